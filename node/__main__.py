@@ -26,7 +26,7 @@ import grpc.aio
 import uvloop
 from prometheus_client import CollectorRegistry, ProcessCollector, start_http_server
 
-from node.background.compaction import compact_history
+from node.background.compaction import keep_compacting
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
 from node.background.replicas import ReplicaDaemon
@@ -345,7 +345,7 @@ class Node:
         owner.start("leaders", self.leaders.run())
         owner.start("replicas", self.replicas.run())
         owner.start("expiry", self.sweeper.run())
-        owner.start("compaction", compact_history(self.store, self.host, SystemClock.monotonic))
+        owner.start("compaction", keep_compacting(self.store, self.host, SystemClock.monotonic))
         HostTimer(self.host, asyncio.get_running_loop().call_later)
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -33,6 +33,13 @@ class RegionOutbox(StreamRecords):
         self.epoch = stored.epoch
         start, end = keyspace.table_range(stream_id)
         self._versions_start, self._versions_end = prefix + start, prefix + end
+        # Not replicated: versions that were dropped since node.background.compaction has been over them.
+        self.forgotten_count = 0
+
+    @property
+    def versions_range(self) -> tuple[bytes, bytes]:
+        """Where they lie in the store."""
+        return self._versions_start, self._versions_end
 
     @property
     def implied_version(self) -> bytes:
@@ -76,6 +83,7 @@ class RegionOutbox(StreamRecords):
                 return
             if time_of(version) <= stored.horizon:
                 self._store.delete(_DATA, key)
+                self.forgotten_count += 1
 
     def drop(self) -> None:
         """Collect the deletion of everything."""

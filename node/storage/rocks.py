@@ -236,10 +236,16 @@ class RocksStore(_Reading):
         except Exception as error:
             raise _translated(error, f"cannot sync {self._folder}") from error
 
-    def compact(self, family: Family, start: bytes, end: bytes) -> None:
-        """Give back the space of what is deleted. Blocks without the interpreter lock. Raises StoreError."""
+    def compact(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool = False) -> None:
+        """Give back the space of what is deleted. Blocks without the interpreter lock. Raises StoreError.
+
+        Without `rewrites_all` a file that overlaps no other is only moved, with the marks of its deleted rows.
+        """
+        options = rocksdict.CompactOptions()
+        if rewrites_all:
+            options.set_bottommost_level_compaction(rocksdict.BottommostLevelCompaction.force_optimized())
         try:
-            self._families[family].compact_range(start, end)
+            self._families[family].compact_range(start, end, options)
         except Exception as error:
             raise _translated(error, f"cannot compact {self._folder}") from error
 

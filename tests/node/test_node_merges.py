@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import closing
 from itertools import permutations
+from pathlib import Path
 
 import pytest
 from transaction_support import Transactions, item_key, key_in, put, transaction_id
 
+from node.background.compaction import FORGOTTEN_COUNT_MIN, compact_versions
 from node.background.stream_lifecycle import trim_of_outboxes, trims_for_room
+from node.machine.history import History
 from node.machine.region_outbox import FORGOTTEN_A_STEP
 from node.machine.state import STREAM_ENTRY_VERSION
+from node.storage import keyspace
+from node.storage.rocks import RocksStore
+from replication.ports import Family
 from simulation.quiet import QuietCluster
 from simulation.table import TABLE_ID, from_item, to_item
 from wire import data_pb2, log_pb2
@@ -182,6 +190,20 @@ def test_versions_go_up_to_the_horizon_and_a_late_write_brings_nothing_back(regi
         assert region.state.is_forgetting == is_forgetting
     assert region.merge((KEY, "late", 9))
     assert list(map(time_of, region.copied().versions)) == [11]
+
+
+def test_dropped_versions_leave_nothing_that_scans_have_to_step_over(tmp_path: Path) -> None:
+    with closing(RocksStore(tmp_path)) as store:
+        history = History(store, keyspace.prefix(PARTITION, 0))
+        history.apply(log_pb2.StreamCommand(stream_id=OUTBOX, open={"view": {"member_id": OWN}}), 1)
+        (outbox,) = history.outboxes.values()
+        for number in range(FORGOTTEN_COUNT_MIN + 1):
+            outbox.put_version(b"%d" % number, encode_version(10 if number else 11, 0, OWN))
+        while store.write_batch():
+            outbox.forget(10)
+        asyncio.run(compact_versions(store, [history]))
+        assert store.property_text(Family.DATA, "num-deletes-active-mem-table") == "0"
+        assert "# entries=1; # deletions=0;" in store.property_text(Family.DATA, "aggregated-table-properties")
 
 
 def test_an_outbox_without_room_loses_its_older_half(region: Region) -> None:
