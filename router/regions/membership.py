@@ -91,8 +91,12 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     if group == table.global_table:
         return None
     own, settings = own_member(group), dict(table.settings)
-    if failed := {one.region: one.failure for one in group.members if one.failure and one.id in sourced}:
-        settings[FAILED_REPLICAS] = settings.get(FAILED_REPLICAS, {}) | failed
+    failed = settings.pop(FAILED_REPLICAS, {})
+    failed = failed | {one.region: one.failure for one in group.members if one.failure and one.id in sourced}
+    # Another region may have added it since: the failure must not show again when that replica is removed.
+    made = {one.region for one in peers_of(group) if one.state == pb.MEMBER_ACTIVE}
+    if failed := {region: why for region, why in failed.items() if region not in made}:
+        settings[FAILED_REPLICAS] = failed
     if own.state == pb.MEMBER_GONE:
         settings.pop(DISASSOCIATION_PROTECTION, None)
     # The survivor of a strong table may need the others until it has sealed the journal.

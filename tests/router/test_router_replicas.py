@@ -130,6 +130,14 @@ def test_a_strong_table_is_given_up_when_one_replica_cannot_be_made() -> None:
     assert (statuses["r2"], statuses["r3"]) == ("CREATION_FAILED", "DELETING")
 
 
+def test_a_failure_is_forgotten_when_another_region_has_made_that_replica() -> None:
+    bench = replica(group(member(1), member(2), member(3, CREATING, source_id=1)))
+    tell(bench, group(member(3, GONE, failure="taken")))
+    for state, shown in ((ACTIVE, ["ACTIVE"]), (GONE, [])):
+        tell(bench, group(member(2), pb.Member(id=4, region="r3", state=state, source_id=2)))
+        assert [one["ReplicaStatus"] for one in bench.describe()["Replicas"] if one["RegionName"] == "r3"] == shown
+
+
 def turn_away(*numbers: int) -> pb.CatalogCommand:
     return pb.CatalogCommand(set_membership=pb.SetMembership(group=group(*(member(one, GONE) for one in numbers))))
 
