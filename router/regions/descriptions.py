@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from dynamo.arns import table_arn
 from router.regions.shared_settings import settings_for
 from topology.members import others_of, own_member, replicas_of
 from topology.tables import TableInfo
@@ -53,7 +54,9 @@ def describe_regions(table: TableInfo) -> dict[str, Any]:
         return {"Replicas": list(replicas.values())} if replicas else {}
     if group.is_legacy:
         return {"GlobalTableVersion": "2017.11.29"}
-    replicas |= {region: _replica(group, one) for region, one in replicas_of(group).items() if region != table.region}
+    replicas |= {
+        region: _replica(table.name, group, one) for region, one in replicas_of(group).items() if region != table.region
+    }
     shown: dict[str, Any] = {"GlobalTableVersion": "2019.11.21", "Replicas": list(replicas.values()), **_MODE}
     if not group.is_strong:
         return shown | {DISASSOCIATION_PROTECTION: table.settings.get(DISASSOCIATION_PROTECTION, True)}
@@ -63,12 +66,16 @@ def describe_regions(table: TableInfo) -> dict[str, Any]:
     return shown | {"MultiRegionConsistency": "STRONG"}
 
 
-def _replica(group: pb.GlobalTable, member: pb.Member) -> dict[str, Any]:
+def _replica(table_name: str, group: pb.GlobalTable, member: pb.Member) -> dict[str, Any]:
     by_index = settings_for(group, member.id, only_overrides=True)
     own = by_index.pop("")
-    shown: dict[str, Any] = {"RegionName": member.region, "ReplicaStatus": member_status(member), **_MODE} | _overrides(
-        own
-    )
+    shown: dict[str, Any] = {
+        "RegionName": member.region,
+        "ReplicaStatus": member_status(member),
+        "ReplicaArn": table_arn(member.region, table_name),
+        **_MODE,
+        **_overrides(own),
+    }
     if "TableClass" in own:
         shown["ReplicaTableClassSummary"] = {"TableClass": own["TableClass"]}
     if by_index:

@@ -138,6 +138,11 @@ def test_a_failure_is_forgotten_when_another_region_has_made_that_replica() -> N
         assert [one["ReplicaStatus"] for one in bench.describe()["Replicas"] if one["RegionName"] == "r3"] == shown
 
 
+def test_a_replica_is_described_with_the_arn_of_its_table() -> None:
+    shown = replica(group(member(1), member(2))).describe()["Replicas"][-1]
+    assert shown["ReplicaArn"] == "arn:aws:dynamodb:r2:000000000000:table/music"
+
+
 def turn_away(*numbers: int) -> pb.CatalogCommand:
     return pb.CatalogCommand(set_membership=pb.SetMembership(group=group(*(member(one, GONE) for one in numbers))))
 
