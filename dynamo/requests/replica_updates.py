@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from dynamo.errors import DynamoError, invalid_parameter, validation
+from dynamo.errors import DynamoError, validation
 from dynamo.requests.create_table import unsupported
 
 # Beside the table's own.
@@ -38,11 +38,11 @@ def one_at_a_time() -> DynamoError:
     return validation("Update table operation with more than one create or delete replica actions not allowed")
 
 
-def actions_of(updates: Sequence[Mapping[str, Any] | None]) -> list[tuple[str, dict[str, Any]]]:
+def actions_of(updates: Sequence[Mapping[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
     """(action, what it says) of a list of updates. Raises ValidationException for an empty one."""
     if not all(updates):
         raise _no_actions()
-    return [action for update in updates if update for action in update.items()]
+    return [action for update in updates for action in update.items()]
 
 
 def parse_replica_updates(body: Mapping[str, Any]) -> ReplicaUpdates:
@@ -76,8 +76,6 @@ def _check_action(action: str, said: Mapping[str, Any]) -> None:
         raise unsupported("Server-side encryption with KMS keys (KMSMasterKeyId)")
     if action == "Update" and len(said) == 1:
         raise _no_actions()
-    if not all(said.get("GlobalSecondaryIndexes", ())):
-        raise invalid_parameter("GlobalSecondaryIndexes of a replica must not have a null member")
 
 
 def _no_actions() -> DynamoError:

@@ -54,7 +54,7 @@ def _asked(part: Json, failed: str, region: str | None = None) -> Iterator[_Aske
         if name := _SETTINGS.get(member.removeprefix("GlobalTable").removeprefix("Replica")):
             yield _Asked(region, part.get("IndexName", ""), name, value)
         elif isinstance(value, list):
-            names = [one and one.get("RegionName", one.get("IndexName")) for one in value]
+            names = [one.get("RegionName", one.get("IndexName")) for one in value]
             if not all(names) or len(set(names)) < len(names):
                 raise validation(f"{failed} because each element of {member} must have a name of its own.")
             for one in value:

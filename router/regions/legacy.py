@@ -34,10 +34,7 @@ JOINING_MS_MAX: Final = 5000
 
 async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
     """Raises GlobalTableAlreadyExistsException, TableNotFoundException, ValidationException."""
-    name, regions = (
-        request["GlobalTableName"],
-        [(one or {}).get("RegionName", "") for one in request["ReplicationGroup"]],
-    )
+    name, regions = request["GlobalTableName"], [one.get("RegionName", "") for one in request["ReplicationGroup"]]
     _check_regions(regions)
     cluster.regions.check_together(regions)
     exists = DynamoError(

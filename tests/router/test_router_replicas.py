@@ -232,7 +232,7 @@ def updates(action: str, *regions: str, **members: Any) -> list[Json]:
 @pytest.mark.parametrize(
     ("replicas", "more", "text"),
     [
-        ([None], {}, "no actions specified"),
+        ([{}], {}, "no actions specified"),
         (updates("Update", "a"), {}, "no actions specified"),
         (updates("Create", "a", "b"), {}, "more than one create or delete"),
         (updates("Create", "a") + updates("Delete", "b"), {}, "more than one type"),
