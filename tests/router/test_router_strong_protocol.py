@@ -9,6 +9,7 @@ import pytest
 from strong_world import World
 
 from router.regions.strong.forwarder import Outcome
+from router.regions.strong.receipts import BODY_BYTES_MAX
 from router.routing.pending import Failure
 from services.regions.strong import IDLE_AFTER_S, keep_following
 from topology.requests import REQUEST_MEMORY_MS
@@ -245,6 +246,17 @@ def test_an_entry_that_was_never_chosen_lets_nothing_be_trimmed() -> None:
     world = World()
     entry = pb.JournalEntry(slot=9, ballot=3, forgotten=pb.ForgottenWrites(slot=7))
     assert world.answer(0, pb.JournalRequest(accept=entry)).head.forgotten_slot == 0
+
+
+def test_a_proposer_forgets_with_its_first_entry_for_it_may_have_no_second() -> None:
+    world = World()
+    for slot in (2, 3, 4):
+        entry = pb.JournalEntry(slot=slot, ballot=3, issued_at=[0] * 3, size_bytes=BODY_BYTES_MAX // 2)
+        entry.forgotten.CopyFrom(pb.ForgottenWrites(slot=1, issued_at=[0] * 3))
+        for seat in range(3):
+            world.answer(seat, pb.JournalRequest(accept=entry))
+    assert world.run(append(world, 0)) == "OK"
+    assert world.routers[0][0].quorum.forgotten_slot == 2
 
 
 def test_who_seals_has_every_write_and_nobody_else_serves() -> None:

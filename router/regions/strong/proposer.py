@@ -164,6 +164,8 @@ class Proposer:
         while last and receipts.last_slot < last.slot:
             for entry in await quorum.read(receipts.last_slot, last.slot, with_bodies=False):
                 receipts.add(entry, site.now_s())
+        # Rivals that take turns may have one entry each: it has to say what is forgotten, or each would read ever more.
+        receipts.forget(site.now_s())
         await self._learner.catch_up(receipts.last_slot)
         self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
         log.info("journal_proposer_began", seat=site.seat, ballot=ballot, slot=receipts.last_slot)
