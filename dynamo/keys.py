@@ -27,9 +27,9 @@ from dynamo.values import AttributeValue, Item
 
 KeyType = Literal["S", "N", "B"]
 
-PARTITION_HASH_BYTES = 16
-_END = b"\x00\x01"
-_ESCAPED_ZERO = b"\x00\xff"
+PARTITION_HASH_BYTES: Final = 16
+_END: Final = b"\x00\x01"
+_ESCAPED_ZERO: Final = b"\x00\xff"
 # The type goes into the hash, so that equal bytes of tables with different key types still spread differently. Copying
 # one that has begun costs half of making one.
 _HASH_BY_TYPE: Final = {kind: blake2b(kind.encode(), digest_size=PARTITION_HASH_BYTES) for kind in ("S", "N", "B")}

@@ -14,23 +14,23 @@ from typing import Final
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import NUMBER_DIGITS_MAX, NUMBER_EXPONENT_MAX, NUMBER_EXPONENT_MIN
 
-_SYNTAX = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
+_SYNTAX: Final = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
 
 # Exact for any two canonical numbers: their digits span at most 126 + 130 + 38 places.
-_EXACT = Context(prec=NUMBER_EXPONENT_MAX - NUMBER_EXPONENT_MIN + NUMBER_DIGITS_MAX + 2)
+_EXACT: Final = Context(prec=NUMBER_EXPONENT_MAX - NUMBER_EXPONENT_MIN + NUMBER_DIGITS_MAX + 2)
 
 # The service reads an exponent as a 64-bit integer; the bound keeps int() from stalling on a megabyte of digits.
-_EXPONENT_DIGITS_MAX = 19
-_EXPONENT_WRITTEN_MAX = 2**63 - 1
+_EXPONENT_DIGITS_MAX: Final = 19
+_EXPONENT_WRITTEN_MAX: Final = 2**63 - 1
 
-_OVERFLOW = "Number overflow. Attempting to store a number with magnitude larger than supported range"
+_OVERFLOW: Final = "Number overflow. Attempting to store a number with magnitude larger than supported range"
 
 # sort_bytes: two digits a byte. Byte 0 (255 for negative numbers) is kept for the end, so values start at 1.
 _PAIR_BYTE: Final = {f"{pair:02d}": pair + 1 for pair in range(100)}
 _COMPLEMENT: Final = bytes(range(255, -1, -1))
-_ZERO_BYTES = b"\x80"
-_POSITIVE = 0x81
-_POSITIVE_END = 0x00
+_ZERO_BYTES: Final = b"\x80"
+_POSITIVE: Final = 0x81
+_POSITIVE_END: Final = 0x00
 
 
 def normalize(text: str) -> str:

@@ -7,6 +7,7 @@ same decision; a refusal is a value, and nothing here touches the store.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 import orjson
 
@@ -21,9 +22,9 @@ from dynamo.values import Item, decode_item, encode_item
 from wire import data_pb2
 from wire.operation_kinds import SEEING
 
-OK = data_pb2.OK
+OK: Final = data_pb2.OK
 # With one of these a write is answered more than OK, which a repeat of it must be answered too.
-ANSWER_FLAGS = (
+ANSWER_FLAGS: Final = (
     data_pb2.RETURN_OLD
     | data_pb2.RETURN_SIZES
     | data_pb2.RETURN_ALL_NEW
@@ -42,7 +43,7 @@ VERDICTS = frozenset(
         data_pb2.HISTORY_FULL,
     )
 )
-_RETURNS_AFTER = data_pb2.RETURN_UPDATED_OLD | data_pb2.RETURN_UPDATED_NEW
+_RETURNS_AFTER: Final = data_pb2.RETURN_UPDATED_OLD | data_pb2.RETURN_UPDATED_NEW
 
 
 class Decision:

@@ -11,7 +11,7 @@ here.
 from __future__ import annotations
 
 import math
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from dynamo.keys import PARTITION_HASH_BYTES
 from node.indexing.incoming import IncomingFeeds
@@ -22,8 +22,8 @@ from node.storage import keyspace
 from replication.raft import RaftReplica
 from wire import data_pb2
 
-_RANGE_EVENTUAL = data_pb2.RANGE_EVENTUAL
-_OF_STREAMS = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data_pb2.VERSIONS_READ))
+_RANGE_EVENTUAL: Final = data_pb2.RANGE_EVENTUAL
+_OF_STREAMS: Final = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data_pb2.VERSIONS_READ))
 # A commit takes a few milliseconds, a hundred on a busy machine. One that takes longer than this is what staleness is
 # made of. Less than a router waits before it asks the next replica.
 WAIT_S_MAX = 0.2

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from mypy_extensions import mypyc_attr
 
@@ -22,15 +22,15 @@ from runtime.memory import LARGE_BYTES_MIN, Budget
 from wire import catalog_pb2, data_pb2
 
 # Bytes of items in one frame from which on the next answer goes into another one.
-FRAME_ITEM_BYTES_MAX = 1024 * 1024
+FRAME_ITEM_BYTES_MAX: Final = 1024 * 1024
 # The same for large answers: what a router reads of a frame, it reads at once, and small answers wait behind it.
-LARGE_FRAME_BYTES_MAX = 256 * 1024
+LARGE_FRAME_BYTES_MAX: Final = 256 * 1024
 # Bytes of items waiting to be sent from which on a router's further operations are refused as OVERLOADED.
-QUEUED_BYTES_MAX = 32 * 1024 * 1024
+QUEUED_BYTES_MAX: Final = 32 * 1024 * 1024
 # While so many wait, further large items stay in the store: enough to keep a router busy until it asks for the next.
-WAITING_BYTES_MAX = 8 * 1024 * 1024
+WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
 # A large item that could not leave for so long is asked for by nobody any more.
-HELD_S_MAX = 3.0
+HELD_S_MAX: Final = 3.0
 
 
 class Rows(Protocol):

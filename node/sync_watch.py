@@ -7,15 +7,16 @@ machine that slept) is not the disk's: its sync may end with the next thing that
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from runtime.logs import get_logger
 
 log = get_logger()
 
 # A sync that takes longer than this will not end: the process stops, and its replicas are rebuilt elsewhere or later.
-SYNC_STUCK_S = 30.0
+SYNC_STUCK_S: Final = 30.0
 # Looks further apart than this: the process itself stood still.
-LOOKS_APART_S = 1.0
+LOOKS_APART_S: Final = 1.0
 
 
 class SyncWatch:

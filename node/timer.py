@@ -7,12 +7,13 @@ is quiescent is not woken for nothing. Law: while a host has anything under way 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from node.host import NodeHost
 
-INTERVAL_S = 0.02
+INTERVAL_S: Final = 0.02
 # A timer may fire a little before its time by the clock that the host looks at.
-_LATE_S = 0.001
+_LATE_S: Final = 0.001
 
 
 class HostTimer:

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Callable
+from typing import Final
 
 from wire import data_pb2
 
 # Items whose conflicts are counted, the latest; and transactions that ended.
-CONTENDED_MAX = 1000
-ENDED_MAX = 100
+CONTENDED_MAX: Final = 1000
+ENDED_MAX: Final = 100
 
 
 class EndedTransaction:

@@ -10,7 +10,7 @@ election; a vote leaves only after the sync that covers it; a replica that is be
 from __future__ import annotations
 
 import math
-from typing import Any
+from typing import Any, Final
 
 from replication.group import ReplicaParts
 from replication.members import MemberReplica
@@ -21,16 +21,16 @@ from replication.rebuild import Rebuild
 from replication.syncobj import CANDIDATE, FOLLOWER, RaftInvariantBroken, ReplicaNode
 
 # After a link to the leader broke, the pre-vote starts within this time instead of a full election time-out.
-_LINK_LOST_DELAY_S = (SHORT_LEASE_S, 0.15)
+_LINK_LOST_DELAY_S: Final = (SHORT_LEASE_S, 0.15)
 # A pre-vote without a majority is repeated so often, about a heartbeat apart: whoever was asked may have heard the
 # leader a moment longer. Then a full time-out passes between two: a replica that is cut off must not ask for ever.
-QUICK_PRE_VOTES_MAX = 5
+QUICK_PRE_VOTES_MAX: Final = 5
 # Who has just said that another could win lets it try for so many heartbeats.
-_YIELD_HEARTBEATS = 2
+_YIELD_HEARTBEATS: Final = 2
 # With every election in a row that nobody won, time-outs double, so often at most. A vote takes two syncs and the way
 # there and back: where that is longer than a time-out (a slow disk, a busy machine), the next candidate would disturb
 # each one before its votes are there, for as long as that lasts.
-_DOUBLINGS_MAX = 4
+_DOUBLINGS_MAX: Final = 4
 
 
 class ElectingReplica(MemberReplica):

@@ -14,19 +14,20 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterator, Mapping
+from typing import Final
 
 from replication.group import ReplicationSettings
 from replication.messages import Kind, Message
 from replication.raft import RaftReplica
 
 # Where such messages are addressed to: no group has this number.
-ALL_GROUPS = 0xFFFF_FFFF
+ALL_GROUPS: Final = 0xFFFF_FFFF
 # As many must be missed in a row before a follower stands for election, as of other heartbeats (topology.relations).
-ROUNDS_PER_ELECTION_TIMEOUT = 3.2
+ROUNDS_PER_ELECTION_TIMEOUT: Final = 3.2
 # A node that was not heard for so many rounds is looked after group by group.
-_ROUNDS_MISSED = 2.5
+_ROUNDS_MISSED: Final = 2.5
 # Group, the leader's term, the last index of its log.
-_HEARTBEAT = struct.Struct("<IQQ")
+_HEARTBEAT: Final = struct.Struct("<IQQ")
 
 
 class _Peer:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import struct
 import zlib
 from collections.abc import Iterable
-from typing import overload
+from typing import Final, overload
 
 from google.protobuf.message import DecodeError
 from pysyncobj.journal import Journal
@@ -43,13 +43,13 @@ from replication.records import (
 )
 from replication.retirement import put_membership, read_floor, read_membership
 
-_TERM = struct.Struct("<Q")
-_BASE = struct.Struct("<QQ")
+_TERM: Final = struct.Struct("<Q")
+_BASE: Final = struct.Struct("<QQ")
 # The first byte of an entry's payload is the engine's command type; this one says who the members are.
-MEMBERSHIP = 2
-MEMBERSHIP_TYPE = bytes((MEMBERSHIP,))
+MEMBERSHIP: Final = 2
+MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
 # Larger than any index: "nothing was cut since the sync began".
-_NO_CUT = 1 << 62
+_NO_CUT: Final = 1 << 62
 FIRST_ENTRY: LogEntry = (b"\x01", *FIRST_POSITION)
 
 

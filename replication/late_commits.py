@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from typing import Final
 
 # Commits heard within this part of the delay are shown together: so many are remembered at most.
-_STEPS = 64
+_STEPS: Final = 64
 
 
 class LateCommits:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from typing import Final
 
 from replication.following import FollowingReplica
 from replication.group import ReplicaParts, ShareAppend
@@ -27,7 +28,7 @@ from runtime.logs import get_logger
 log = get_logger()
 
 # Larger entries have messages of their own.
-SHARED_ENTRY_BYTES_MAX = 64 * 1024
+SHARED_ENTRY_BYTES_MAX: Final = 64 * 1024
 
 
 class LeadingReplica(FollowingReplica):

@@ -11,6 +11,7 @@ for the entry that makes it one may not have come yet; answers are taken from me
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from replication.group import ReplicaParts
 from replication.membership import Membership
@@ -18,7 +19,7 @@ from replication.messages import Kind, Message
 from replication.syncobj import EngineReplica, ReplicaNode
 
 # What is said to somebody who asked as a leader or a candidate: it means something only among members.
-ANSWERS = frozenset(
+ANSWERS: Final = frozenset(
     (
         Kind.APPEND_OK,
         Kind.APPEND_REJECTED,

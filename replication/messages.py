@@ -10,6 +10,7 @@ import enum
 import struct
 import zlib
 from collections.abc import Sequence
+from typing import Final
 
 from replication.membership import Membership, from_wire, to_wire
 from wire import partition_messages, replication_pb2
@@ -65,9 +66,9 @@ class Kind(enum.IntEnum):
 
 
 # Of APPENDS: group, term (of the entry, too), index and term of the entry before it, commit index.
-SHARED_APPEND = struct.Struct("<IQQQQ")
+SHARED_APPEND: Final = struct.Struct("<IQQQQ")
 # Of APPENDS_OK: group, term, index, and whether routers read from the replica.
-SHARED_ACKNOWLEDGEMENT = struct.Struct("<IQQ?")
+SHARED_ACKNOWLEDGEMENT: Final = struct.Struct("<IQQ?")
 
 
 class Message:
@@ -172,7 +173,7 @@ class UnknownKind(Exception):
     """A message of a newer program; to be left out, for its sender must do without an answer."""
 
 
-_WITH_CHUNK = frozenset(
+_WITH_CHUNK: Final = frozenset(
     (
         Kind.SNAPSHOT_CHUNK,
         Kind.HEARTBEATS,
@@ -183,8 +184,8 @@ _WITH_CHUNK = frozenset(
         Kind.APPENDS_OK,
     )
 )
-_SHARED = frozenset((Kind.APPENDS, Kind.APPENDS_OK))
-_KINDS = {int(kind): kind for kind in Kind}
+_SHARED: Final = frozenset((Kind.APPENDS, Kind.APPENDS_OK))
+_KINDS: Final = {int(kind): kind for kind in Kind}
 
 
 def decode(source: replication_pb2.RaftMessage) -> PeerMessage:

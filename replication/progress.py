@@ -9,20 +9,21 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from replication.group import ReplicationSettings
 from replication.messages import Kind, LogEntry, Message
 
 # A follower whose oldest append is not acknowledged for so long is slow: another one is asked first.
-SLOW_S = 0.05
+SLOW_S: Final = 0.05
 # A probe without an answer for this long is sent again.
-PROBE_RETRY_S = 0.5
+PROBE_RETRY_S: Final = 0.5
 # More entries than these, or more than an append takes, are not held back: their messages are full anyway, and a
 # follower that is far behind must catch up.
-_HELD_ENTRIES_MAX = 128
-_PHASES = 3
+_HELD_ENTRIES_MAX: Final = 128
+_PHASES: Final = 3
 # What an entry costs on the wire besides its payload.
-_ENTRY_OVERHEAD_BYTES = 16
+_ENTRY_OVERHEAD_BYTES: Final = 16
 
 
 class Progress:

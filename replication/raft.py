@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from itertools import islice
+from typing import Final
 
 from replication.group import GroupStatus, ProposalCallback, ReadCallback
 from replication.leading import LeadingReplica
@@ -24,11 +25,11 @@ from replication.read_barrier import SHORT_LEASE_S, lease_end
 from replication.syncobj import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
 from runtime.logs import get_logger
 
-_ROLE_NAMES = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
-NEARLY_CAUGHT_UP_ENTRIES = 256
+_ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
+NEARLY_CAUGHT_UP_ENTRIES: Final = 256
 # What a follower looks through for a read: microseconds. A longer tail is that of one that is behind.
-SEARCHED_ENTRIES_MAX = 64
-SEARCHED_BYTES_MAX = 64 * 1024
+SEARCHED_ENTRIES_MAX: Final = 64
+SEARCHED_BYTES_MAX: Final = 64 * 1024
 log = get_logger()
 
 
@@ -309,7 +310,7 @@ def _finished(callback: ProposalCallback) -> FinishedCallback:
 
 
 # What comes with every write.
-_OF_STEADY_GROUPS = frozenset((Kind.APPEND, Kind.APPEND_OK))
+_OF_STEADY_GROUPS: Final = frozenset((Kind.APPEND, Kind.APPEND_OK))
 
 _HANDLERS: dict[Kind, Callable[[RaftReplica, ReplicaNode, Message], None]] = {
     Kind.APPEND: RaftReplica._on_append,

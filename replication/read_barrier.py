@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence, Set
+from typing import Final
 
 from replication.group import ReadCallback
 
 # How long a follower that grants a short lease elects nobody. No longer than it waits anyway when its leader's stream
 # ends (replication.elections), so that the promise costs a failover nothing.
-SHORT_LEASE_S = 0.02
+SHORT_LEASE_S: Final = 0.02
 
 
 def lease_end(echoed_sent_at: Sequence[float], followers_needed: int, promised_s: float) -> float:

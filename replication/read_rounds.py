@@ -13,13 +13,14 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Mapping
+from typing import Final
 
 from replication.heartbeats import ALL_GROUPS
 from replication.messages import Kind, Message
 from replication.raft import RaftReplica
 
 # Group, the leader's term, the number of the round within the group.
-_ROUND = struct.Struct("<IQQ")
+_ROUND: Final = struct.Struct("<IQQ")
 
 
 class ReadRounds:

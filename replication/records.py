@@ -9,18 +9,19 @@ from __future__ import annotations
 
 import struct
 import zlib
+from typing import Final
 
-LOG_KEY = struct.Struct(">IQ")
-_TERM = struct.Struct("<Q")
-_POSITION = struct.Struct("<QQ")
-SEALED_TERM = struct.Struct("<BIQ")
-_GROUP = struct.Struct(">I")
-_SEAL = struct.Struct("<BI")
+LOG_KEY: Final = struct.Struct(">IQ")
+_TERM: Final = struct.Struct("<Q")
+_POSITION: Final = struct.Struct("<QQ")
+SEALED_TERM: Final = struct.Struct("<BIQ")
+_GROUP: Final = struct.Struct(">I")
+_SEAL: Final = struct.Struct("<BI")
 # Written until storage format 3, without a checksum.
-UNSEALED_VERSION = 1
-RECORD_VERSION = 2
+UNSEALED_VERSION: Final = 1
+RECORD_VERSION: Final = 2
 # Every log begins behind an entry that nobody wrote: index 1, term 0.
-FIRST_POSITION = (1, 0)
+FIRST_POSITION: Final = (1, 0)
 
 
 class JournalCorrupt(Exception):

@@ -10,7 +10,7 @@ was given out with it is given out again.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from replication.census import Memory, Standing, successor
 from replication.elections import ElectingReplica
@@ -20,11 +20,11 @@ from replication.syncobj import CANDIDATE, ReplicaNode
 from runtime.logs import get_logger
 
 # A leader that can be elected in the usual way is elected by then.
-PRE_VOTES_BEFORE_CENSUS = 6
+PRE_VOTES_BEFORE_CENSUS: Final = 6
 # Routers, and the positions of indexes in other partitions, remember terms and log indexes that this group forgot. More
 # than a group can have used between two moments at which its files reached the disk.
-TERMS_SKIPPED = 1 << 10
-INDEXES_SKIPPED = 1 << 20
+TERMS_SKIPPED: Final = 1 << 10
+INDEXES_SKIPPED: Final = 1 << 20
 log = get_logger()
 
 

@@ -10,15 +10,16 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from typing import Final
 
 from replication.group import ReplicationSettings
 from replication.membership import Membership
 from replication.messages import Kind, Message
 from replication.ports import StateInstaller, StateMachine
 
-_PAIR = struct.Struct("<II")
+_PAIR: Final = struct.Struct("<II")
 # A sender that hears nothing for this long starts again when the follower next answers.
-SNAPSHOT_STALL_S = 5.0
+SNAPSHOT_STALL_S: Final = 5.0
 
 
 def encode_pairs(pairs: Iterator[tuple[bytes, bytes]], chunk_bytes: int) -> Iterator[bytes]:

@@ -28,13 +28,13 @@ from replication.membership import Membership, to_entry
 from replication.messages import LogEntry
 from replication.records import JournalCorrupt
 
-ENGINE_VERSION = "0.3.17"
-ENGINE_SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
+ENGINE_VERSION: Final = "0.3.17"
+ENGINE_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
 # The engine's type byte of an entry with a payload of ours.
-REGULAR = b"\x00"
+REGULAR: Final = b"\x00"
 # What the engine's callbacks get with a committed entry, and with one that another leader put in its place.
 SUCCESS, DISCARDED = 0, 3
 FinishedCallback = Callable[[object, int], None]
@@ -108,7 +108,7 @@ class _EngineTransport(Transport):
 
 
 _TIME: Final = _Time()
-_POLLER = _NullPoller()
+_POLLER: Final = _NullPoller()
 engine.monotonicTime = lambda: _TIME.now
 engine.createPoller = lambda _: _POLLER
 # The journal travels through the configuration's file name: the engine has no other way in.

@@ -11,12 +11,13 @@ import re
 import resource
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 # The rest of a machine's memory is for its page cache and for others.
-MACHINE_SHARE = 0.75
-_MEMORY_TOTAL = re.compile(r"^MemTotal:\s+(\d+) kB", re.MULTILINE)
-_PROC = Path("/proc")
-_CGROUPS = Path("/sys/fs/cgroup")
+MACHINE_SHARE: Final = 0.75
+_MEMORY_TOTAL: Final = re.compile(r"^MemTotal:\s+(\d+) kB", re.MULTILINE)
+_PROC: Final = Path("/proc")
+_CGROUPS: Final = Path("/sys/fs/cgroup")
 
 
 def process_memory_bytes(processes: int, *, proc: Path = _PROC, cgroups: Path = _CGROUPS) -> int:
@@ -109,4 +110,4 @@ class Budget:
 
 
 # From here on a request is large.
-LARGE_BYTES_MIN = 16 * 1024
+LARGE_BYTES_MIN: Final = 16 * 1024

@@ -9,9 +9,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
+from typing import Final
 
-HASH_BYTES = 16
-RING_SIZE = 1 << (8 * HASH_BYTES)
+HASH_BYTES: Final = 16
+RING_SIZE: Final = 1 << (8 * HASH_BYTES)
 
 
 def initial_boundaries(count: int) -> list[bytes]:

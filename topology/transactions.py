@@ -8,13 +8,14 @@ when all its partitions voted yes, at the largest time of their votes plus one; 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from wire import data_pb2
 
-ID_BYTES = 16
-_TIME_BYTES = 8
+ID_BYTES: Final = 16
+_TIME_BYTES: Final = 8
 # How long a token stands for the transaction that it was used for.
-TOKEN_MS = 10 * 60 * 1000
+TOKEN_MS: Final = 10 * 60 * 1000
 
 
 def new_id(begun: int, random_bytes: bytes) -> bytes:

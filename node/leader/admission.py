@@ -8,6 +8,7 @@ has not happened, and nothing large is put into a log that does not move, for th
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
 from node.indexing.pace import IndexPace
 from node.sessions import RouterSession
@@ -20,10 +21,10 @@ from wire.operation_kinds import URGENT
 PROPOSED_BYTES_MAX = 2 * 1024 * 1024
 # While the oldest entry has waited so long for its commit, the log takes no more than these: disks or followers cannot
 # follow, and what is added now would be committed after its client has given up.
-SLOW_COMMIT_S = 0.25
-SLOW_PROPOSED_BYTES_MAX = 256 * 1024
+SLOW_COMMIT_S: Final = 0.25
+SLOW_PROPOSED_BYTES_MAX: Final = 256 * 1024
 # The same for large writes of all partitions that a node leads: they share its disk with small ones.
-NODE_LARGE_BYTES_MAX = 4 * 1024 * 1024
+NODE_LARGE_BYTES_MAX: Final = 4 * 1024 * 1024
 # A write that waited this long for others to be committed is refused as OVERLOADED.
 WAIT_S_MAX = 0.5
 # Bytes of writes that wait for a turn (what arrived) or for a commit (what is in the log); beyond this new ones are

@@ -6,6 +6,8 @@ the entry before all of it is known.
 
 from __future__ import annotations
 
+from typing import Final
+
 from node.evaluate import OK, Decision, decide_write, depends_on_item
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
@@ -15,9 +17,9 @@ from node.storage import keyspace
 from wire import data_pb2, log_pb2
 
 # Not of the request but of the moment: nothing is voted, and who asks again later may be told better.
-_OF_THE_MOMENT = frozenset((data_pb2.OVERLOADED, data_pb2.UNAVAILABLE))
+_OF_THE_MOMENT: Final = frozenset((data_pb2.OVERLOADED, data_pb2.UNAVAILABLE))
 # Index changes of one entry: they must fit into a frame beside the items.
-CHANGES_BYTES_MAX = 16 * 1024 * 1024
+CHANGES_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class Ballot:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Final
 
 from node.evaluate import Decision
 from node.indexing.cluster import ClusterView
@@ -40,7 +41,7 @@ from wire import data_pb2, log_pb2
 log = get_logger()
 
 # One log entry never grows beyond this by more than one operation: an append must fit into a frame.
-PROPOSAL_BYTES_MAX = 1024 * 1024
+PROPOSAL_BYTES_MAX: Final = 1024 * 1024
 
 # An entry of this node's own, and who wants to know whether it was committed.
 OwnEntry = tuple[log_pb2.LogEntry, Ended | None]

@@ -8,10 +8,11 @@ empty dictionary.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 # Reads whose second round does not come, since their router is gone.
-WATCH_MS_MAX = 5000
-WATCHES_MAX = 8192
+WATCH_MS_MAX: Final = 5000
+WATCHES_MAX: Final = 8192
 
 
 class _Guard:

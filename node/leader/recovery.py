@@ -13,7 +13,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from heapq import heappop, heappush
 from itertools import count
-from typing import Protocol
+from typing import Final, Protocol
 
 from node.indexing.cluster import ClusterView
 from node.leader.transactions import OpenVote, Transactions
@@ -26,13 +26,13 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 log = get_logger()
 
 # How long items may be locked before their partition's leader asks; the first partition's does it before the others.
-OPEN_S_MAX = 0.5
-OTHERS_WAIT_S = 0.2
+OPEN_S_MAX: Final = 0.5
+OTHERS_WAIT_S: Final = 0.2
 # How long a committed transaction may wait for the word that all partitions have applied it.
-UNTOLD_S_MAX = 5.0
+UNTOLD_S_MAX: Final = 5.0
 # Without an answer for this long another replica is asked; after a refusal sooner.
-ANSWER_TIMEOUT_S = 0.3
-REFUSED_WAIT_S = 0.03
+ANSWER_TIMEOUT_S: Final = 0.3
+REFUSED_WAIT_S: Final = 0.03
 
 
 class _Step(IntEnum):

@@ -9,6 +9,7 @@ the vote. What a vote saw is proven as every write's is: the answer leaves when 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from node.evaluate import OK, Decision
 from node.leader.locks import Locks
@@ -22,9 +23,9 @@ from topology.transactions import begun_of
 from wire import data_pb2, log_pb2
 
 # Of one partition: more wait until others have ended.
-OPEN_MAX = 8192
-OPEN_BYTES_MAX = 64 * 1024 * 1024
-_END_BYTES = 32
+OPEN_MAX: Final = 8192
+OPEN_BYTES_MAX: Final = 64 * 1024 * 1024
+_END_BYTES: Final = 32
 
 
 class OpenVote:

@@ -5,10 +5,12 @@ Owned by node.replica. Law: the pause ends, whether the leadership was transferr
 
 from __future__ import annotations
 
+from typing import Final
+
 from replication.raft import RaftReplica
 
 # How long new writes wait while a leadership is being transferred, before this leader goes on.
-TRANSFER_PAUSE_S = 0.5
+TRANSFER_PAUSE_S: Final = 0.5
 
 
 class Transfer:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from dynamo.indexes import IndexDefinition
 from node.storage import keyspace
@@ -22,8 +22,8 @@ log = get_logger()
 
 _DATA, _OUTBOX = Family.DATA, Family.OUTBOX
 # A sequence is the log index of the entry and the place of the change in it.
-SEQUENCE_PLACE_BITS = 24
-HYBRID_TIME_BYTES = 8
+SEQUENCE_PLACE_BITS: Final = 24
+HYBRID_TIME_BYTES: Final = 8
 
 
 class Waiting(NamedTuple):

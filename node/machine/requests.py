@@ -11,26 +11,27 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Iterable
+from typing import Final
 
 from node.storage import keyspace
 from replication.ports import Family, Store
 from topology.requests import REQUEST_MEMORY_MS
 from wire import data_pb2, log_pb2
 
-REQUEST_ID_BYTES = 16
+REQUEST_ID_BYTES: Final = 16
 WINDOW_MS = REQUEST_MEMORY_MS
 # Of one partition. With its keys and objects an id takes about 200 bytes of memory.
 REQUESTS_MAX = 1 << 16
 # Of the records: returned attributes make them large.
 RECORD_BYTES_MAX = 64 * 1024 * 1024
 # Beyond a limit an eighth more than what is too much goes at once, so that ranges are few.
-SPARED = 8
+SPARED: Final = 8
 
-_OUTBOX = Family.OUTBOX
+_OUTBOX: Final = Family.OUTBOX
 
 
 # A record: hybrid time of the entry, number of ids, the ids, a serialized RememberedAnswers if there are any.
-_HEAD = struct.Struct(">QI")
+_HEAD: Final = struct.Struct(">QI")
 
 
 class Remembered:

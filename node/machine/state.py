@@ -24,18 +24,24 @@ from runtime.clock import HybridClock
 from wire import data_pb2, log_pb2
 
 # 3: a mutation may write several rows, which a program for less would take for none.
-LOG_ENTRY_VERSION = 3
+LOG_ENTRY_VERSION: Final = 3
 # With a record of a transaction, which a program for less would take for a write of table 0.
-TRANSACTION_ENTRY_VERSION = 4
+TRANSACTION_ENTRY_VERSION: Final = 4
 # With a command for a stream, which a program for less would ignore.
-STREAM_ENTRY_VERSION = 5
+STREAM_ENTRY_VERSION: Final = 5
 # Entries of version 1 are from before request ids were remembered: they are not, whoever applies them.
-UNREMEMBERED_VERSION = 1
-_READABLE_VERSIONS = (UNREMEMBERED_VERSION, 2, LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, STREAM_ENTRY_VERSION)
+UNREMEMBERED_VERSION: Final = 1
+_READABLE_VERSIONS: Final = (
+    UNREMEMBERED_VERSION,
+    2,
+    LOG_ENTRY_VERSION,
+    TRANSACTION_ENTRY_VERSION,
+    STREAM_ENTRY_VERSION,
+)
 _DATA: Final = Family.DATA
 _META: Final = Family.META
 # Where the replicated state lies: the same prefix in each, one after the other in the order of logical keys.
-STATE_FAMILIES = (Family.DATA, Family.HISTORY, Family.OUTBOX)
+STATE_FAMILIES: Final = (Family.DATA, Family.HISTORY, Family.OUTBOX)
 
 
 class UnreadableEntry(Exception):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from typing import Final
 
 from node.storage import keyspace
 from replication.ports import Family, Store
@@ -17,13 +18,13 @@ from topology.requests import REQUEST_MEMORY_MS
 from topology.transactions import TOKEN_MS, begun_of
 from wire import data_pb2, log_pb2
 
-_OUTBOX = Family.OUTBOX
+_OUTBOX: Final = Family.OUTBOX
 WINDOW_MS = REQUEST_MEMORY_MS
 # Of one partition, beside those that are open. In memory each takes about 150 bytes.
 ROWS_MAX = 1 << 15
 # Tokens go by whole buckets: as many as can hold one that is still good, and one that began later.
-BUCKET_MS = TOKEN_MS // 2
-_BUCKETS = TOKEN_MS // BUCKET_MS + 1
+BUCKET_MS: Final = TOKEN_MS // 2
+_BUCKETS: Final = TOKEN_MS // BUCKET_MS + 1
 
 
 # One item of a transaction that is committed, and what tells what it does to indexes; None: nothing.

@@ -19,37 +19,37 @@ from __future__ import annotations
 import struct
 from typing import Final, NamedTuple
 
-_PREFIX = struct.Struct(">II")
-_TABLE = struct.Struct(">Q")
-_OUTBOX = struct.Struct(">QIQ")
-_REQUESTS = struct.Struct(">QQ")
+_PREFIX: Final = struct.Struct(">II")
+_TABLE: Final = struct.Struct(">Q")
+_OUTBOX: Final = struct.Struct(">QIQ")
+_REQUESTS: Final = struct.Struct(">QQ")
 # The length of prefix(); the logical key follows.
-PREFIX_BYTES = _PREFIX.size
+PREFIX_BYTES: Final = _PREFIX.size
 # What stands in front of an item's key in the store.
 ITEM_HEAD_BYTES: Final = PREFIX_BYTES + _TABLE.size
-_APPLIED = struct.Struct("<BQQI")
-APPLIED_VERSION = 1
+_APPLIED: Final = struct.Struct("<BQQI")
+APPLIED_VERSION: Final = 1
 
 # Records of the machine itself live under table 0, which no table ever gets.
-OWN_RECORDS = _TABLE.pack(0)
-DROPPED_TABLE = OWN_RECORDS + b"dropped"
-CATALOG = OWN_RECORDS + b"catalog"
-INDEX = OWN_RECORDS + b"index"
-BACKFILL = OWN_RECORDS + b"backfill"
-FEED = OWN_RECORDS + b"feed"
-_LAST_TABLE = (1 << 64) - 1
-OUTBOX = _TABLE.pack(_LAST_TABLE)
-REQUESTS = _TABLE.pack(_LAST_TABLE - 1)
-FORGOTTEN = REQUESTS + bytes(8)
-TRANSACTIONS = _TABLE.pack(_LAST_TABLE - 2)
-FORGOTTEN_TRANSACTIONS = TRANSACTIONS + bytes(16)
-TOKENS = _TABLE.pack(_LAST_TABLE - 3)
+OWN_RECORDS: Final = _TABLE.pack(0)
+DROPPED_TABLE: Final = OWN_RECORDS + b"dropped"
+CATALOG: Final = OWN_RECORDS + b"catalog"
+INDEX: Final = OWN_RECORDS + b"index"
+BACKFILL: Final = OWN_RECORDS + b"backfill"
+FEED: Final = OWN_RECORDS + b"feed"
+_LAST_TABLE: Final = (1 << 64) - 1
+OUTBOX: Final = _TABLE.pack(_LAST_TABLE)
+REQUESTS: Final = _TABLE.pack(_LAST_TABLE - 1)
+FORGOTTEN: Final = REQUESTS + bytes(8)
+TRANSACTIONS: Final = _TABLE.pack(_LAST_TABLE - 2)
+FORGOTTEN_TRANSACTIONS: Final = TRANSACTIONS + bytes(16)
+TOKENS: Final = _TABLE.pack(_LAST_TABLE - 3)
 # All logical keys from here on lie in OUTBOX, those of streams in HISTORY, all before in DATA.
-FIRST_BESIDE = TOKENS
-STREAMS = _TABLE.pack(_LAST_TABLE - 4)
-_STREAM_ROW = struct.Struct(">QQQ")
-STREAM_ROW_HEAD = struct.Struct(">BHQ")
-STREAM_ROW_VERSION = 1
+FIRST_BESIDE: Final = TOKENS
+STREAMS: Final = _TABLE.pack(_LAST_TABLE - 4)
+_STREAM_ROW: Final = struct.Struct(">QQQ")
+STREAM_ROW_HEAD: Final = struct.Struct(">BHQ")
+STREAM_ROW_VERSION: Final = 1
 
 
 class Applied(NamedTuple):

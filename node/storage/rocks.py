@@ -19,7 +19,7 @@ import os
 from collections.abc import Callable, Iterator
 from importlib.resources import files
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import rocksdict
 
@@ -32,7 +32,7 @@ from replication.ports import Family, FrozenScan
 from runtime.clock import SystemClock
 
 # HISTORY takes the family that every database has: programs of earlier levels can open no store with another one.
-_NAMES = {
+_NAMES: Final = {
     Family.LOG: "log",
     Family.DATA: "data",
     Family.META: "meta",
@@ -43,7 +43,7 @@ _NAMES = {
 # Items that leave the memtable go into the block cache at once. Else the first read of each block after a load takes it
 # from a file, on the event loop: from the disk, should the system have dropped the file's pages. Not for the log, which
 # is hardly read and would push the items out. rocksdict has no such option but by name, on an open family.
-_CACHE_WHAT_IS_FLUSHED = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
+_CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
 
 
 def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle_files: int) -> rocksdict.Options:

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from email.utils import formatdate
 from itertools import count
+from typing import Final
 from zlib import crc32
 
 import orjson
 
 from dynamo.errors import DynamoError
 
-_REASONS = {
+_REASONS: Final = {
     200: b"OK",
     202: b"Accepted",
     204: b"No Content",
@@ -30,25 +31,25 @@ _REASONS = {
     500: b"Internal Server Error",
     503: b"Service Unavailable",
 }
-CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
-JSON_TYPE = b"application/x-amz-json-1.0"
-REST_TYPE = b"application/json"
-TEXT_TYPE = b"text/plain"
+CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+JSON_TYPE: Final = b"application/x-amz-json-1.0"
+REST_TYPE: Final = b"application/json"
+TEXT_TYPE: Final = b"text/plain"
 
 # Up to what differs between two answers of one status.
-_BEGINNINGS = {
+_BEGINNINGS: Final = {
     (status, content_type, keep_alive): b"HTTP/1.1 %d %b\r\nServer: trizone\r\nContent-Type: %b\r\nConnection: %b\r\n"
     % (status, reason, content_type, b"keep-alive" if keep_alive else b"close")
     for status, reason in _REASONS.items()
     for content_type in (JSON_TYPE, REST_TYPE, TEXT_TYPE)
     for keep_alive in (True, False)
 }
-_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-_REQUEST_ID_LENGTH = 52
-_COUNTER_DIGITS = 13
-_NUMBERS = b"%d\r\nx-amz-crc32: %d\r\nContent-Length: %d\r\n"
+_ALPHABET: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+_REQUEST_ID_LENGTH: Final = 52
+_COUNTER_DIGITS: Final = 13
+_NUMBERS: Final = b"%d\r\nx-amz-crc32: %d\r\nContent-Length: %d\r\n"
 # Errors whose text stands in `Message`, as recorded of the service; all others have `message`.
-_CAPITAL_MESSAGE = frozenset(
+_CAPITAL_MESSAGE: Final = frozenset(
     (
         "AccessDeniedException",
         "IdempotentParameterMismatchException",

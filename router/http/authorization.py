@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Final
 
-DEFAULT_REGION = "us-east-1"
+DEFAULT_REGION: Final = "us-east-1"
 # Region becomes part of ARNs and catalog keys; what no AWS region could be is not taken from a client.
-_REGION_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-")
-_REGION_LENGTH_MAX = 32
+_REGION_CHARACTERS: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-")
+_REGION_LENGTH_MAX: Final = 32
 # Longer ones are not kept.
-CREDENTIAL_BYTES_MAX = 512
-_MARK = b"Credential="
+CREDENTIAL_BYTES_MAX: Final = 512
+_MARK: Final = b"Credential="
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,7 @@ class Scope:
     region: str
 
 
-DEFAULT_SCOPE = Scope("", DEFAULT_REGION)
+DEFAULT_SCOPE: Final = Scope("", DEFAULT_REGION)
 
 
 @lru_cache(maxsize=1024)

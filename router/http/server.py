@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from dynamo.errors import DynamoError, internal_server_error
 from router import limits
@@ -31,7 +31,7 @@ from wire.router_health import HEALTH_PATH, RouterHealth
 log = get_logger()
 
 # Operations that one node answers.
-_TRACED_METRICS = frozenset(
+_TRACED_METRICS: Final = frozenset(
     METRIC_NAMES.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
 )
 

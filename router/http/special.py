@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from router import limits
 from router.http import answers, headers
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 log = get_logger()
 
 # Any page may read the answers, as with the service: who may call is a matter of signatures, not of origins.
-_ORIGIN_LINES = b"Access-Control-Allow-Origin: *\r\nAccess-Control-Expose-Headers: x-amzn-RequestId, Date\r\n"
-_PREFLIGHT_LINES = (
+_ORIGIN_LINES: Final = b"Access-Control-Allow-Origin: *\r\nAccess-Control-Expose-Headers: x-amzn-RequestId, Date\r\n"
+_PREFLIGHT_LINES: Final = (
     b"Access-Control-Allow-Methods: %b\r\nAccess-Control-Allow-Headers: %b\r\nAccess-Control-Max-Age: 172800\r\n"
 )
 # Names with commas: what is sent back must not be able to end its line.

@@ -26,7 +26,7 @@ from router.operations.tables import denied, find_active
 from topology.tables import TableInfo
 from wire import data_pb2
 
-_TOKEN_BYTES = 16
+_TOKEN_BYTES: Final = 16
 
 
 class _Kind(NamedTuple):

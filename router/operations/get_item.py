@@ -5,7 +5,7 @@ Called by router.operations.registry. Without a projection the stored bytes are 
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from dynamo.capacity import read_units
 from dynamo.expressions import Bindings, project
@@ -19,7 +19,7 @@ from router.operations.parameters import Expressions, ParameterNames
 from router.operations.tables import denied, find_active
 from wire import data_pb2
 
-_PARAMETERS = ParameterNames(("ProjectionExpression",), ("AttributesToGet",))
+_PARAMETERS: Final = ParameterNames(("ProjectionExpression",), ("AttributesToGet",))
 
 
 class _GetPending(ItemPending):

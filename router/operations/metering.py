@@ -6,7 +6,7 @@ it; an index is listed when it took units. Source: API reference, ConsumedCapaci
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from dynamo.capacity import consumed_capacity_json, read_units, write_units
 from dynamo.indexes import IndexDefinition, IndexKind
@@ -14,9 +14,9 @@ from dynamo.values import Item
 from topology.tables import TableInfo
 from wire import data_pb2
 
-CAPACITY_MODES = frozenset({"TOTAL", "INDEXES"})
+CAPACITY_MODES: Final = frozenset({"TOTAL", "INDEXES"})
 
-_GIGABYTE = 1 << 30
+_GIGABYTE: Final = 1 << 30
 
 
 class Consumed:

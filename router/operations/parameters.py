@@ -7,7 +7,7 @@ parameters, then placeholders without expressions, then the expressions themselv
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
+from typing import Any, Final
 
 import orjson
 
@@ -28,7 +28,9 @@ from dynamo.queries.legacy import translate_attributes_to_get, translate_expecte
 from dynamo.values import Item, canonical_item, canonical_value
 from topology.tables import TableInfo
 
-_VALUE_PARAMETERS = frozenset({"ConditionExpression", "UpdateExpression", "FilterExpression", "KeyConditionExpression"})
+_VALUE_PARAMETERS: Final = frozenset(
+    {"ConditionExpression", "UpdateExpression", "FilterExpression", "KeyConditionExpression"}
+)
 
 
 class ParameterNames:

@@ -5,7 +5,7 @@ Called by router.operations.registry. The canonical item is encoded once, here; 
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from dynamo.errors import validation
 from dynamo.items import measured_item
@@ -17,7 +17,7 @@ from router.operations.items import all_old_or_none, common_flags, find_write_ta
 from router.operations.parameters import ParameterNames
 from wire import data_pb2
 
-_PARAMETERS = ParameterNames(("ConditionExpression",), ("Expected", "ConditionalOperator"))
+_PARAMETERS: Final = ParameterNames(("ConditionExpression",), ("Expected", "ConditionalOperator"))
 
 
 def put_item(services: Services, call: Call, request: dict[str, Any]) -> None:

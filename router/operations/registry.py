@@ -46,8 +46,8 @@ log = get_logger()
 
 Run = Callable[[Services, Call, dict[str, Any]], None]
 
-TARGET_PREFIX = "DynamoDB_20120810."
-STREAMS_TARGET_PREFIX = "DynamoDBStreams_20120810."
+TARGET_PREFIX: Final = "DynamoDB_20120810."
+STREAMS_TARGET_PREFIX: Final = "DynamoDBStreams_20120810."
 OPERATIONS: Final[dict[str, Run]] = {
     "BatchExecuteStatement": batch_execute_statement,
     "BatchGetItem": batch_get_item,

@@ -6,13 +6,15 @@ an ARN of another account never names a table of ours.
 
 from __future__ import annotations
 
+from typing import Final
+
 from dynamo.arns import ACCOUNT_ID
 from dynamo.errors import DynamoError, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services
 from topology.tables import TableInfo
 
 # Of the cluster's own tables. No front door takes it from a client, and no ARN leads there from another region.
-SYSTEM_REGION = "*system"
+SYSTEM_REGION: Final = "*system"
 
 
 def split_table_name(given: str, region: str) -> tuple[str, str]:

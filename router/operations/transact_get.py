@@ -6,7 +6,7 @@ Called by router.operations.registry; statements.execute_transaction reads throu
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import orjson
 
@@ -22,7 +22,7 @@ from router.operations.metering import CAPACITY_MODES, Consumed
 from router.operations.parameters import Expressions
 from router.transactions.outcome import Ending, Outcome
 
-_NOTHING = b"{}"
+_NOTHING: Final = b"{}"
 
 
 def transact_get_items(services: Services, call: Call, request: dict[str, Any]) -> None:

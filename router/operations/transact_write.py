@@ -7,7 +7,7 @@ complaints is the service's: the shape, expressions, tables, then what is wrong 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import Any, Final
 
 import orjson
 
@@ -21,7 +21,7 @@ from router.operations.metering import CAPACITY_MODES, Consumed, collection_metr
 from router.transactions.outcome import Ending, Outcome
 from wire import data_pb2
 
-_NO_ACTION = (
+_NO_ACTION: Final = (
     "Value '' at 'transactItems' failed to satisfy constraint: TransactWriteRequest should contain Delete or Put or "
     "Update or ConditionCheck"
 )

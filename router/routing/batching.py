@@ -12,15 +12,17 @@ their own time.
 
 from __future__ import annotations
 
+from typing import Final
+
 # Up to so many operations under way hold nobody up.
-FEW_UNDER_WAY = 4
+FEW_UNDER_WAY: Final = 4
 # So much fills a frame: it gains nothing by waiting, and nodes would have nothing to do meanwhile.
-WAITING_MAX = 256
-WAITING_BYTES_MAX = 256 * 1024
-HOLD_S_MAX = 0.020
+WAITING_MAX: Final = 256
+WAITING_BYTES_MAX: Final = 256 * 1024
+HOLD_S_MAX: Final = 0.020
 # A stream that has brought nothing for so long is not waited for, until it speaks again.
-SILENCE_S_MAX = 0.050
-_WEIGHT_OF_NEWEST = 0.2
+SILENCE_S_MAX: Final = 0.050
+_WEIGHT_OF_NEWEST: Final = 0.2
 
 
 class Stream:

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from typing import Final, Protocol
 
 from router import limits
 from router.routing.partition_map import PartitionMap, read_order
@@ -28,7 +28,7 @@ from runtime.memory import LARGE_BYTES_MIN
 from topology.placement import CATALOG_PARTITION
 from wire import data_pb2 as pb
 
-_FINAL = frozenset(
+_FINAL: Final = frozenset(
     {
         pb.OK,
         pb.CONDITION_FAILED,

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from typing import Final
 
 from dynamo.keys import PARTITION_HASH_BYTES
 from wire import data_pb2
 
-HASH_BYTES = PARTITION_HASH_BYTES
+HASH_BYTES: Final = PARTITION_HASH_BYTES
 
 
 def partitions_of(actions: Iterable[data_pb2.Operation]) -> tuple[int, ...]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, Final
 
 from h2 import events
 from h2.config import H2Configuration
@@ -24,15 +24,15 @@ from wire.http2.stream import MESSAGE_BYTES_MAX, WINDOW_BYTES, Stream, nobody
 
 Headers = list[tuple[str, str]]
 
-FRAME_BYTES_MAX = 1024 * 1024
-STREAMS_MAX = 100
+FRAME_BYTES_MAX: Final = 1024 * 1024
+STREAMS_MAX: Final = 100
 # On all streams together, of messages that are not whole yet.
-UNFINISHED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
-CONNECTION_WINDOW_BYTES = 4 * WINDOW_BYTES
+UNFINISHED_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
+CONNECTION_WINDOW_BYTES: Final = 4 * WINDOW_BYTES
 # A peer that said nothing for so long is asked, and has as long to answer.
-KEEPALIVE_S = 2.0
+KEEPALIVE_S: Final = 2.0
 # What h2 has to answer to a peer that does not read.
-UNSENT_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
+UNSENT_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
 
 class Connection(asyncio.Protocol):

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from h2.exceptions import ProtocolError
 
 from wire.http2.frames import DATA, PREFIX, PREFIX_BYTES, head, whole_message
 
-MESSAGE_BYTES_MAX = 64 * 1024 * 1024
+MESSAGE_BYTES_MAX: Final = 64 * 1024 * 1024
 # What a peer may send on a stream before it hears of us.
-WINDOW_BYTES = 4 * 1024 * 1024
+WINDOW_BYTES: Final = 4 * 1024 * 1024
 # Of whole messages that nobody has taken: beyond it the peer gets no more credit.
-UNREAD_BYTES_MAX = 4 * 1024 * 1024
+UNREAD_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 def nobody(*_: object) -> None:
