@@ -36,6 +36,7 @@ from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2, services
+from wire.http2.unary import UnaryChannel
 from wire.levels import LEVEL
 
 log = get_logger()
@@ -57,7 +58,7 @@ class TableDaemon:
         host: NodeHost,
         clock: Clock,
         addresses: dict[str, str],
-        open_channel: services.OpenChannel = services.open_channel,
+        open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel] = UnaryChannel,
         shape_call: Callable[[str, Call], Call] = lambda _, call: call,
     ) -> None:
         """`shape_call` may put something around a call to the node it is given (fault injection)."""
@@ -76,7 +77,7 @@ class TableDaemon:
         self._reported_at = -REPORT_INTERVAL_S
         # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
         self.confirmed_at = -math.inf
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
         host.on_catalog_changed = self.changed
 
     def changed(self) -> None:

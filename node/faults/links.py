@@ -22,6 +22,7 @@ from replication.transport.shaping import Direction
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from wire import data_pb2, faults_pb2, replication_pb2, services
+from wire.http2.client import rpc_error
 
 log = get_logger()
 
@@ -132,10 +133,7 @@ class FaultyLinks:
                     await self._pass_once(LinkEnd(False, peer, Direction.IN))
                     return answer
             except (TimeoutError, LinkBroken) as error:
-                nothing = grpc.aio.Metadata()
-                raise grpc.aio.AioRpcError(
-                    grpc.StatusCode.DEADLINE_EXCEEDED, nothing, nothing, details=f"a fault rule: {error}"
-                ) from error
+                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, f"a fault rule: {error}") from error
 
         return shaped
 

@@ -21,12 +21,18 @@ from wire.http2.stream import Stream
 _CODES: Final = {str(code.value[0]): code for code in grpc.StatusCode}
 
 
+def rpc_error(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
+    """What grpc.aio raises for a call that ended so."""
+    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
+
+
 class PipeChannel:
     """A connection to one server; made with the first call that needs it."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, connect_s_max: float | None = None) -> None:
         """`address` as `host:port`, an IPv6 host in brackets."""
         self.address = address
+        self._connect_s_max = connect_s_max
         self._connecting: asyncio.Task[Connection] | None = None
         self._calls: list[PipeCall] = []
 
@@ -49,6 +55,14 @@ class PipeChannel:
         if not connecting.cancelled() and connecting.exception() is None:
             connecting.result().close()
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether its connection could not be made, or has ended."""
+        connecting = self._connecting
+        if connecting is None or not connecting.done():
+            return False
+        return connecting.cancelled() or bool(connecting.exception() or connecting.result().transport.is_closing())
+
     async def connection(self) -> Connection:
         """The connection, as soon as it is up. Raises OSError."""
         if self._connecting is None:
@@ -59,7 +73,10 @@ class PipeChannel:
     async def _connect(self) -> Connection:
         host, _, port = self.address.rpartition(":")
         loop = asyncio.get_running_loop()
-        _, connection = await loop.create_connection(lambda: Connection(is_client=True), host.strip("[]"), int(port))
+        async with asyncio.timeout(self._connect_s_max):
+            _, connection = await loop.create_connection(
+                lambda: Connection(is_client=True), host.strip("[]"), int(port)
+            )
         return connection
 
     def stream_stream(
@@ -135,8 +152,7 @@ class PipeCall:
             self._stream.writable()
 
     def _error(self) -> grpc.aio.AioRpcError:
-        code, details = self._status or (grpc.StatusCode.UNKNOWN, "")
-        return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
+        return rpc_error(*self._status or (grpc.StatusCode.UNKNOWN, ""))
 
     async def write(self, message: Any) -> None:
         """Send a message; returns when the peer takes more. Raises AioRpcError when the call is over."""
@@ -146,6 +162,11 @@ class PipeCall:
         stream.send(self._encode(message))
         if stream.is_blocked:
             await until_writable(stream, lambda: self._status is not None)
+
+    def done_writing(self) -> None:
+        """Say, behind a `write` that has returned, that nothing follows."""
+        if self._status is None and self._stream is not None and self._connection is not None:
+            self._connection.half_close(self._stream)
 
     async def read(self) -> Any:
         """The next message, or grpc.aio.EOF. Raises AioRpcError when the call ended with another status than OK."""

@@ -14,12 +14,12 @@ from typing import Any, Final
 
 from h2 import events
 from h2.config import H2Configuration
-from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
 
 from wire.http2 import frames
+from wire.http2.rules import Rules
 from wire.http2.stream import MESSAGE_BYTES_MAX, WINDOW_BYTES, Stream, nobody
 
 Headers = list[tuple[str, str]]
@@ -41,7 +41,7 @@ class Connection(asyncio.Protocol):
     def __init__(self, *, is_client: bool, opened: Callable[[Stream, dict[str, str]], None] = nobody) -> None:
         """`opened` is a server's: it hears of every call. Must be made on the running loop."""
         self._loop = asyncio.get_running_loop()
-        self.rules = H2Connection(H2Configuration(client_side=is_client, header_encoding=None))
+        self.rules = Rules(H2Configuration(client_side=is_client, header_encoding=None))
         wanted = {
             SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES,
             SettingCodes.MAX_FRAME_SIZE: FRAME_BYTES_MAX,
@@ -303,6 +303,11 @@ class Connection(asyncio.Protocol):
     def send_headers(self, stream: Stream, headers: Headers, *, is_last: bool = False) -> None:
         """Send headers or trailers."""
         self.rules.send_headers(stream.id, headers, end_stream=is_last)
+        self.flush()
+
+    def half_close(self, stream: Stream) -> None:
+        """A client has sent all its messages."""
+        self.rules.end_stream(stream.id)
         self.flush()
 
     def reset(self, stream: Stream, code: ErrorCodes = ErrorCodes.CANCEL) -> None:

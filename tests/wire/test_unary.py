@@ -1,0 +1,84 @@
+"""wire.http2.unary against our server and against grpcio's, which nodes of older versions have."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import wraps
+from typing import Any
+
+import grpc
+import grpc.aio
+import pytest
+
+from wire.http2.server import PipeServer
+from wire.http2.unary import UnaryChannel
+
+pytestmark = [pytest.mark.integration, pytest.mark.parametrize("new_server", [PipeServer, grpc.aio.server])]
+
+PATIENCE_S = 30
+# The second is what grpcio answers while it stops.
+GONE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
+
+
+def on_loop(test: Callable[..., Any]) -> Callable[..., None]:
+    return wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
+
+
+async def echo(request: bytes, context: Any) -> bytes:
+    if request == b"refuse":
+        await context.abort(grpc.StatusCode.NOT_FOUND, "no such thing")
+    if request == b"hang":
+        await asyncio.Event().wait()
+    return request
+
+
+@asynccontextmanager
+async def serving(new_server: Callable[[], Any], port: int = 0) -> AsyncIterator[int]:
+    server, method = new_server(), grpc.unary_unary_rpc_method_handler(echo, bytes, bytes)
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("Test", {"Echo": method})])
+    port = server.add_insecure_port(f"127.0.0.1:{port}")
+    await server.start()
+    try:
+        yield port
+    finally:
+        await server.stop(0)
+
+
+@asynccontextmanager
+async def calling(port: int) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
+    channel = UnaryChannel(f"127.0.0.1:{port}")
+    try:
+        yield channel.unary_unary("/Test/Echo", request_serializer=bytes, response_deserializer=bytes)
+    finally:
+        await channel.close()
+
+
+async def status_of(call: Awaitable[Any]) -> grpc.StatusCode:
+    with pytest.raises(grpc.aio.AioRpcError) as raised:
+        await call
+    return raised.value.code()
+
+
+@on_loop
+async def test_answers_of_any_size_follow_refusals_and_time_outs(new_server: Callable[[], Any]) -> None:
+    async with serving(new_server) as port, calling(port) as call:
+        # More than may be open at once, and one beyond the first credit.
+        for request in [b"", b"x" * 1_000_000, *[b"%d" % number for number in range(150)]]:
+            assert await call(request, timeout=PATIENCE_S) == request
+        assert await status_of(call(b"refuse", timeout=PATIENCE_S)) is grpc.StatusCode.NOT_FOUND
+        assert await status_of(call(b"hang", timeout=0.05)) is grpc.StatusCode.DEADLINE_EXCEEDED
+        assert await call(b"still", timeout=PATIENCE_S) == b"still"
+
+
+@on_loop
+async def test_a_server_that_is_back_is_called_again(new_server: Callable[[], Any]) -> None:
+    async with AsyncExitStack() as stack:
+        async with serving(new_server) as port:
+            call = await stack.enter_async_context(calling(port))
+            assert await call(b"first", timeout=PATIENCE_S) == b"first"
+        for _ in range(2):
+            assert await status_of(call(b"away", timeout=PATIENCE_S)) in GONE
+        async with serving(new_server, port):
+            assert await call(b"back", timeout=PATIENCE_S) == b"back"
