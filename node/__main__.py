@@ -11,7 +11,6 @@ import argparse
 import asyncio
 import dataclasses
 import functools
-import gc
 import os
 import random
 import signal
@@ -64,6 +63,7 @@ from replication.transport.grpc import QUEUED_BYTES_MAX, PeerLink, PeerLinks, Pe
 from runtime import compiled, logs
 from runtime.clock import Clock, SystemClock
 from runtime.fault_token import NoToken, read_token
+from runtime.garbage import end_start_up
 from runtime.listening import bind_each
 from runtime.memory import process_memory_bytes
 from runtime.open_files import allow_open_files
@@ -81,6 +81,8 @@ OPEN_FILES_WANTED = 8192
 EXIT_UNSAFE = 1
 EXIT_USAGE = 2
 DAMAGE_OPTION = "--damage"
+# Log entries and request ids stay, and are looked at in small portions: 50,000 at once stop the loop for 20 ms.
+_GC_THRESHOLDS = (2000, 1, 10_000)
 
 
 @dataclass(frozen=True, slots=True)
@@ -358,7 +360,7 @@ class Node:
             pid=os.getpid(),
             form=compiled.form(),
         )
-        _tune_collector()
+        end_start_up(_GC_THRESHOLDS)
         await stop.wait()
         log.info("node_drains")
         if self.faults is not None:
@@ -372,16 +374,6 @@ class Node:
         await owner.close()
         self.loop.close()
         stop_metrics()
-
-
-def _tune_collector() -> None:
-    """What lives since start is never garbage; young objects of the hot path die by reference count.
-
-    Log entries and request ids stay, and are looked at in small portions: 50,000 at once stop the loop for 20 ms.
-    """
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(2000, 1, 10_000)
 
 
 def run(start: Start) -> None:

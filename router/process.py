@@ -7,7 +7,6 @@ first no new connections, then the answers, then the streams to the nodes.
 from __future__ import annotations
 
 import asyncio
-import gc
 import random
 import secrets
 import signal
@@ -37,6 +36,7 @@ from router.triggers.names import Names
 from router.triggers.rest import RestApi
 from runtime import compiled
 from runtime.clock import SystemClock
+from runtime.garbage import end_start_up
 from runtime.logs import get_logger
 from runtime.memory import process_memory_bytes
 from runtime.offload import Offload
@@ -202,10 +202,7 @@ async def run(settings: ClusterSettings, identity: Identity, ready_descriptor: i
     stop_admin: Callable[[], None] | None = None
     try:
         port, stop_admin = await _begin(parts, settings, identity, ready_descriptor)
-        # Modules, settings and compiled validators live as long as the process: not to be scanned again and again.
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(*_GC_THRESHOLDS)
+        end_start_up(_GC_THRESHOLDS)
         sys.setswitchinterval(_SWITCH_INTERVAL_S)
         log.info(
             "router_started",

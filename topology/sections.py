@@ -22,7 +22,8 @@ _TRUTHS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "
 class Section(BaseModel):
     """A mapping of keys to values that a person wrote."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
+    # Deferred: a section is checked as a part of its file, and a validator of its own would only take memory.
+    model_config = ConfigDict(frozen=True, extra="forbid", strict=True, defer_build=True)
 
     @model_validator(mode="before")
     @classmethod
