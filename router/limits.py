@@ -17,6 +17,9 @@ URL_BYTES_MAX = 8 * 1024
 PIPELINED_REQUESTS_MAX: Final = 64
 # One read is given to the parser in slices of this size, so that the limit above is overrun by one slice at most.
 FEED_BYTES_MAX: Final = 4 * 1024
+# Requests that one turn of the event loop begins. Were it all that have arrived, clients that wait for their answers
+# would travel as one convoy, and router and node would work in turn instead of at the same time.
+BEGUN_A_TURN_MAX: Final = 16
 # Bodies being received, over all connections of the process; above it a further body is refused with 503.
 BODY_BYTES_BUFFERED_MAX: Final = 512 * 1024 * 1024
 # Bytes of answers the transport may hold before the connection is no longer read.

@@ -7,6 +7,7 @@ connections, and one call a loop turn flushes all answers.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
@@ -98,6 +99,8 @@ class HttpServer:
         # What this loop turn has brought, and what it has answered.
         self._arrived: list[Exchange] = []
         self._answered: list[Exchange] = []
+        # What earlier turns have brought and not begun.
+        self._waiting: deque[Exchange] = deque()
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
@@ -222,23 +225,31 @@ class HttpServer:
         """A POST / has arrived. It begins when everything has been read that has arrived by now."""
         arrived = self._arrived
         arrived.append(exchange)
-        if len(arrived) == 1:
+        if len(arrived) == 1 and not self._waiting:
             assert self._loop is not None, "attach comes before connections"
             self._loop.call_soon(self._begin)
 
     def _begin(self) -> None:
-        """Begin what has arrived, one after the other: between reads from sockets each would find cold caches."""
+        """Begin some of what has arrived, one after the other: between reads from sockets each finds cold caches."""
         arrived, self._arrived = self._arrived, []
         now_s = self._clock.monotonic()
         self.counts.in_flight += len(arrived)
         for exchange in arrived:
             exchange.received_at = now_s
+        waiting = self._waiting
+        waiting.extend(arrived)
+        for _ in range(min(len(waiting), limits.BEGUN_A_TURN_MAX)):
+            exchange = waiting.popleft()
             try:
                 self._operations.dispatch(exchange.target, exchange)
             except Exception as error:
                 # A defect of ours. Without an answer the client would wait, and all that it asks behind this.
                 log.error("operation_failed", exc_info=error)
                 exchange.fail(internal_server_error())
+        if waiting:
+            assert self._loop is not None, "attach comes before connections"
+            # Behind the frame that these have asked for.
+            self._loop.call_soon(self._begin)
 
     def served_by(self, exchange: Exchange) -> str:
         """`node;az` while that node's verdict answers this request; "" for requests that several nodes may answer."""

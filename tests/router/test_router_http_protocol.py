@@ -54,6 +54,22 @@ def test_answers_that_are_ready_out_of_order_leave_in_request_order_and_in_one_w
     assert [body for _, _, body in peer.answers()] == [b"first", b"second", b"third"]
 
 
+def test_a_turn_begins_some_requests_and_the_next_ones_the_rest_in_order() -> None:
+    peer, most = Peer(), limits.BEGUN_A_TURN_MAX
+    peer.handler.hold = True
+    bodies = [b"%d" % number for number in range(2 * most + 2)]
+    peer.connection.data_received(b"".join(map(post, bodies[:-1])))
+    peer.loop.ready.pop()()
+    assert len(peer.handler.calls) == most
+    peer.connection.data_received(post(bodies[-1]))
+    peer.loop.ready.pop()()
+    assert len(peer.handler.calls) == 2 * most
+    assert len(peer.loop.ready) == 1
+    peer.loop.turn()
+    assert [call.body for call in peer.handler.calls] == bodies
+    assert peer.server.counts.in_flight == len(bodies)
+
+
 def test_an_answer_carries_id_checksum_length_and_type() -> None:
     peer = Peer()
     peer.send(post(b'{"a":1}') * 2)
