@@ -89,7 +89,8 @@ class CatalogReader:
             if result.status == data_pb2.OK and result.item:
                 self._port.catalog_received(catalog_pb2.Catalog.FromString(result.item))
             else:
-                error = internal_server_error()
+                # OK and empty: the cluster is so new that its leader has not written the first catalog.
+                error = service_unavailable() if result.status == data_pb2.OK else internal_server_error()
         for callback in served:
             callback(error)
         self._begin()

@@ -835,6 +835,12 @@ def test_list_tables(bench: Bench, body: dict[str, object], names: list[str], la
     assert answer == {"TableNames": names} | ({"LastEvaluatedTableName": last} if last else {})
 
 
+def test_a_cluster_that_has_no_catalog_yet_says_that_nothing_happened(bench: Bench) -> None:
+    call = bench.call("GetItem", request("GetItem", TableName="other"))
+    bench.complete(item=b"")
+    assert call.refusal.status == 503
+
+
 def test_a_router_without_a_catalog_reads_it_before_it_lists_tables(bench: Bench) -> None:
     bench.copy = CatalogCopy()
     bench.operations = bench.new_operations()
