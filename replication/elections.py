@@ -21,7 +21,7 @@ from replication.rebuild import Rebuild
 from replication.syncobj import CANDIDATE, FOLLOWER, RaftInvariantBroken, ReplicaNode
 
 # After a link to the leader broke, the pre-vote starts within this time instead of a full election time-out.
-_LINK_LOST_DELAY_S: Final = (SHORT_LEASE_S, 0.15)
+_LINK_LOST_DELAY_S: Final[tuple[float, ...]] = (SHORT_LEASE_S, 0.15)
 # A pre-vote without a majority is repeated so often, about a heartbeat apart: whoever was asked may have heard the
 # leader a moment longer. Then a full time-out passes between two: a replica that is cut off must not ask for ever.
 QUICK_PRE_VOTES_MAX: Final = 5

@@ -19,10 +19,18 @@ from tools.compile import EXIT_NO_COMPILER, hot_modules
 pytestmark = pytest.mark.integration
 
 
+def is_bare_final_of_floats(constant: ast.AnnAssign) -> bool:
+    members = constant.value.elts if isinstance(constant.value, ast.Tuple) else []
+    has_floats = any(isinstance(one, ast.Constant) and isinstance(one.value, float) for one in members)
+    return has_floats and ast.unparse(constant.annotation) == "Final"
+
+
 def traps(source: str) -> Iterator[str]:
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.AsyncFunctionDef):
             yield f"{function.name}: a coroutine"
+        if isinstance(function, ast.AnnAssign) and is_bare_final_of_floats(function):
+            yield f"{ast.unparse(function.target)}: a final tuple of floats without its type"
         if not isinstance(function, ast.FunctionDef):
             continue
         inside = list(ast.walk(function))[1:]
@@ -39,6 +47,7 @@ def traps(source: str) -> Iterator[str]:
     "source",
     [
         "async def f(): pass",
+        "BOUNDS: Final = (0.5, 1.0)",
         "def f():\n try: pass\n except A as e: pass\n except B as e: pass",
         "def f():\n def g(): pass\n return lambda: g()",
     ],
