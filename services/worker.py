@@ -129,8 +129,11 @@ class Worker:
         try:
             await self._add_from_catalog()
             await self._remove_expired()
-            for name, kind in self._kinds.items():
-                found = await context.jobs.all_of(name, unfinished=kind.follow_catalog is None)
+            # All at once, so that they share a frame: each one apart would wake a node that may be serving clients.
+            reads = [
+                context.jobs.all_of(name, unfinished=one.follow_catalog is None) for name, one in self._kinds.items()
+            ]
+            for kind, found in zip(self._kinds.values(), await asyncio.gather(*reads), strict=True):
                 if kind.follow_catalog is not None:
                     await kind.follow_catalog(context, found)
                 # One that was disabled while its worker was dead still has to be released.

@@ -9,6 +9,7 @@ Streams for the archive and outboxes of global tables take every write uncompare
 
 from __future__ import annotations
 
+import struct
 from typing import Final
 
 from dynamo.records import same_item
@@ -19,6 +20,7 @@ from replication.ports import Family, Store
 from wire import changes, data_pb2, log_pb2
 
 _DATA: Final = Family.DATA
+_pack_time: Final = struct.Struct(">Q").pack
 # A snapshot keeps a memtable alive, and those of a few seconds mostly the same one. Beyond so many a base is read from
 # the table as it is.
 _SNAPSHOT_MOMENTS_MAX: Final = 4
@@ -55,7 +57,7 @@ class History:
         self.is_full = False
         # Items of their tables that are in the batch, where the store does not show them yet. Empty: deleted.
         self._unwritten: dict[bytes, bytes] = {}
-        self._changed: dict[int, StreamRecords] = {}
+        self._changed: list[StreamRecords] = []
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
         for key, value in store.scan(Family.HISTORY, start, end):
             self._list(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
@@ -95,13 +97,11 @@ class History:
 
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
         """The item at this key of the store, in a table of `recording`, becomes `new`; empty: it goes. Hot path."""
-        item_key, old = (
-            key[keyspace.ITEM_HEAD_BYTES :],
-            self._replace(key, new) if self.reads_old_items(table_id) else b"",
-        )
+        item_key = key[keyspace.ITEM_HEAD_BYTES :]
+        old = self._replace(key, new) if table_id in self._reading_old_items else b""
         for stream in self.recording[table_id]:
             if stream.for_archive:
-                time = commit_time.to_bytes(8, "big")
+                time = _pack_time(commit_time)
                 if stream.needs_old_item:
                     stream.add(changes.WRITE, item_key, old, time, hybrid_time)
                 stream.add(changes.WRITE, item_key, new, time, hybrid_time)
@@ -116,7 +116,9 @@ class History:
                 stream.add(changes.MODIFY if old else changes.INSERT, item_key, new, old, hybrid_time)
             else:
                 stream.add(changes.EXPIRE if origin == BY_EXPIRY else changes.REMOVE, item_key, new, old, hybrid_time)
-            self._changed[stream.stream_id] = stream
+            if not stream.is_changed:
+                stream.is_changed = True
+                self._changed.append(stream)
 
     def _replace(self, key: bytes, new: bytes) -> bytes:
         old = self._unwritten.get(key)
@@ -126,7 +128,8 @@ class History:
     def end_entry(self, hybrid_time: int) -> None:
         """Collect what one entry has changed."""
         if self._changed:
-            for stream in self._changed.values():
+            for stream in self._changed:
+                stream.is_changed = False
                 stream.end_row(hybrid_time)
             self._changed.clear()
 

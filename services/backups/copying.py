@@ -56,7 +56,7 @@ async def _as_opened(recording: Recording, shipper: Shipper, base: Base) -> Base
 async def _objects(recording: Recording, shipper: Shipper, base: Base, after: bytes) -> AsyncIterator[list[Version]]:
     """The items behind a key, as many at a time as make an object."""
     cluster, states = recording.cluster, await recording.partitions.states()
-    opened_time = await recording.partitions.opened_time()
+    opened_time = max(state.opened_time for state in states.values())
     base.valid_time = max(base.valid_time, opened_time)
     assert cluster.copy.partition_map is not None
     versions: list[Version] = []
