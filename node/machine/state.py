@@ -236,11 +236,15 @@ class PartitionState:
 
     def _apply_merge(self, table_id: int, head: bytes, merge: data_pb2.Merge) -> None:
         rows, outbox, origin = merge.rows, self.history.outboxes.get(table_id), BY_LOAD if merge.is_load else BY_OTHERS
-        keys = rows.keys[:]
-        for key, item in zip(keys, rows.items[:], strict=False):
-            self._write(table_id, head + key, item, origin)
+        keys, items, time = rows.keys[:], rows.items[:], self._hybrid_time
+        if table_id in self.history.recording:
+            for key, item in zip(keys, items, strict=False):
+                self.history.record(table_id, head + key, item, time, time, origin)
+        # A merge has a fifth of a second of writes, so many of a hot item: streams get each, the store the last.
+        for key, item in dict(zip(keys, items, strict=False)).items():
+            self._store_item(head + key, item)
         if outbox is not None:
-            for key, version in zip(keys, rows.versions[:], strict=False):
+            for key, version in dict(zip(keys, rows.versions[:], strict=False)).items():
                 outbox.put_version(key, version)
             outbox.observe(merge.clock, merge.epoch, self._hybrid_time)
 
@@ -248,6 +252,9 @@ class PartitionState:
         """Store an item at a physical key; none deletes. `commit_time`: of its transaction, if not the entry's."""
         if table_id in self.history.recording:
             self.history.record(table_id, key, item, self._hybrid_time, commit_time or self._hybrid_time, origin)
+        self._store_item(key, item)
+
+    def _store_item(self, key: bytes, item: bytes) -> None:
         if item:
             self._store.put(_DATA, key, item)
         else:

@@ -21,6 +21,7 @@ from replication.ports import Family
 from simulation.quiet import QuietCluster
 from simulation.table import TABLE_ID, from_item, to_item
 from wire import data_pb2, log_pb2
+from wire.changes import decode_changes
 from wire.versions import encode_version, rows_of_outbox, time_of
 
 pytestmark = pytest.mark.unit
@@ -157,6 +158,17 @@ def test_a_failed_condition_whose_verdict_is_logged_beats_nothing(region: Region
     assert is_complete(region.in_one_turn(failing, merge_of((KEY, "theirs", 1))))
     assert region.value(KEY) == "theirs"
     assert not region.sent().keys
+
+
+def test_a_stream_gets_each_write_of_an_item_that_a_merge_has_several_of(region: Region) -> None:
+    stream_id, view = OUTBOX + 1, {"new_image": True, "old_image": True}
+    region.tell_outbox(stream_id=stream_id, open={"table_id": TABLE_ID, "view": view})
+    assert region.merge((KEY, "a", 1), (KEY, "b", 2), (KEY, None, 3), (KEY, "c", 4))
+    stream = region.cluster.settle(PARTITION).host.replicas[PARTITION].state.history.streams[stream_id]
+    a, b, c = (to_item(KEY, value) for value in "abc")
+    images = [(old, new) for _, _, row in stream.rows_from(0) for _, _, new, old in decode_changes(row)]
+    assert images == [(b"", a), (a, b), (b, b""), (b"", c)]
+    assert (region.value(KEY), region.copied().versions) == ("c", [encode_version(4, 0, OTHER)])
 
 
 def test_a_later_epoch_fences_at_once(region: Region) -> None:
