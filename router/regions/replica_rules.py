@@ -19,6 +19,8 @@ from wire import catalog_pb2 as pb
 REPLICAS_MAX: Final = 32
 # Those that are gone too: they are remembered for as long as the table is global.
 MEMBERS_MAX: Final = 256
+# A job keeps one for each partition and peer, of up to 90 bytes, in one item. Beyond its size nothing could be saved.
+CURSORS_MAX: Final = 4096
 
 
 def quoted(name: str) -> str:
@@ -40,16 +42,17 @@ def check_staying(table: TableInfo, member: pb.Member) -> None:
         raise resource_in_use(f"{IN_USE}The replica in {member.region} is being removed: {table.name}")
 
 
-def check_room(group: pb.GlobalTable, added: int) -> None:
-    """For so many more replicas."""
-    if len(replicas_of(group)) + added > REPLICAS_MAX or len(group.members) + added > MEMBERS_MAX:
+def check_room(group: pb.GlobalTable, added: int, partitions: int) -> None:
+    """For so many more replicas, in a cluster of so many partitions."""
+    replicas_max = min(REPLICAS_MAX, 1 + CURSORS_MAX // partitions)
+    if len(replicas_of(group)) + added > replicas_max or len(group.members) + added > MEMBERS_MAX:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: A global table can have {REPLICAS_MAX} replicas at a time, and {MEMBERS_MAX} "
+            f"Subscriber limit exceeded: A global table can have {replicas_max} replicas at a time, and {MEMBERS_MAX} "
             "with those that were removed since it was last in one region"
         )
 
 
-def check_addition(table: TableInfo, wanted: ReplicaUpdates) -> None:
+def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) -> None:
     """Of Create actions."""
     group = table.global_table
     if table.region in wanted.witnesses:
@@ -72,7 +75,7 @@ def check_addition(table: TableInfo, wanted: ReplicaUpdates) -> None:
         if region in wanted.replicas:
             check_staying(table, member)
             raise name_taken(table.name)
-    check_room(group, len(wanted.replicas))
+    check_room(group, len(wanted.replicas), partitions)
 
 
 def check_known(table: TableInfo, wanted: ReplicaUpdates) -> None:

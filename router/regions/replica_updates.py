@@ -52,7 +52,7 @@ async def _create(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) ->
     ids = {region: new_member_id(cluster) for region in (*wanted.replicas, *wanted.witnesses)}
 
     def plan(now: TableInfo) -> TableChange:
-        rules.check_addition(now, wanted)
+        rules.check_addition(now, wanted, cluster.settings.partitions.count)
         if now.global_table is None:
             change = plan_joining(cluster, now, group := deepcopy(founded))
         else:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from copy import deepcopy
-from dataclasses import replace
+from dataclasses import astuple, replace
 from itertools import permutations
 from typing import Any
 
+import orjson
 import pytest
 from control_bench import Bench, definitions, index
 
 from dynamo.errors import DynamoError
+from dynamo.limits import ITEM_BYTES_MAX
 from dynamo.requests.replica_updates import parse_replica_updates
 from router.regions import replica_rules as rules
 from router.regions.capacity import set_capacity
+from router.regions.cursors import Cursor
 from router.regions.following import plan_following
 from router.regions.membership import giving_up, hear, next_membership
 from router.regions.shared_settings import DEFINITION, Key, join_settings, settings_for, share
@@ -222,7 +225,17 @@ def test_a_source_is_protected_for_its_time() -> None:
 
 def test_removed_members_count_against_the_limit() -> None:
     with pytest.raises(DynamoError, match="with those that were removed"):
-        rules.check_room(group(member(1), *(member(one + 2, GONE) for one in range(rules.MEMBERS_MAX - 1))), 1)
+        rules.check_room(group(member(1), *(member(one + 2, GONE) for one in range(rules.MEMBERS_MAX - 1))), 1, 6)
+
+
+def test_no_more_replicas_are_allowed_than_a_job_can_keep_the_cursors_of() -> None:
+    four, partitions = group(*map(member, range(1, 5))), 1024
+    rules.check_room(four, 1, partitions)
+    with pytest.raises(DynamoError, match="can have 5 replicas"):
+        rules.check_room(four, 2, partitions)
+    longest = Cursor(rules.MEMBERS_MAX, 10**18 - 1, "f" * 32, 10**13 - 1)
+    of_peer = orjson.dumps({str(partition): astuple(longest) for partition in range(partitions)})
+    assert 4 * len(of_peer) < 0.9 * ITEM_BYTES_MAX
 
 
 def updates(action: str, *regions: str, **members: Any) -> list[Json]:
