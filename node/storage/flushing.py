@@ -11,7 +11,7 @@ is wrong by seconds costs speed, nothing else.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 SLOT_MS = 4_000
 # A flush takes a second or two: one that begins late would reach into the next slot.
@@ -20,6 +20,7 @@ BEGIN_WITHIN_MS = 2_000
 IN_SLOT_FROM = 0.75
 OUT_OF_SLOT_FROM = 1.5
 OUT_OF_SLOT_APART = 0.25
+SMALLEST_MEMTABLE_BYTES = 4 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +30,14 @@ class FlushSlots:
     memtable_bytes: int
     slot: int = 0
     slots: int = 1
+
+    def sized_for(self, stored_bytes: int) -> FlushSlots:
+        """Those of a store with so much in its table files: a small one flushes as if its memtables were small.
+
+        From the second flush on a log file is used again, and a sync that overwrites takes half as long as one that
+        appends. Compactions rewrite what is stored, so flushes grow with it.
+        """
+        return replace(self, memtable_bytes=min(self.memtable_bytes, max(SMALLEST_MEMTABLE_BYTES, stored_bytes)))
 
     def is_due(self, unflushed_bytes: int, wall_ms: int) -> bool:
         """Whether a store that wrote so much since its last flush shall flush now."""

@@ -127,11 +127,10 @@ class RocksStore(_Reading):
             raise StoreError(f"cannot make the data folder {folder}: {refusal.strerror}") from refusal
         self._folder = folder
         self.on_damage = lambda _: None
-        self._slots = slots or FlushSlots(memtable_bytes)
+        self._largest_slots = slots or FlushSlots(memtable_bytes)
         self._wall_ms = wall_ms
         # Bytes of the log since all families were flushed.
         self._unflushed_bytes = 0
-        self._looks_from = IN_SLOT_FROM * memtable_bytes
         cache = rocksdict.Cache(block_cache_bytes)
         # Opening a store ends with the log being rewritten: what a damaged one held would be gone as evidence.
         logs = KeptLogs(folder)
@@ -171,6 +170,7 @@ class RocksStore(_Reading):
         self._batch = rocksdict.WriteBatch(raw_mode=True)
         try:
             self._families[Family.DATA].set_options(_CACHE_WHAT_IS_FLUSHED)
+            self._size_flushes()
         except Exception as error:
             self.close()
             raise _translated(error, f"cannot open the store in {folder}") from error
@@ -225,6 +225,13 @@ class RocksStore(_Reading):
         self._unflushed_bytes = 0
         for family in self._families:
             family.flush(wait=False)
+        self._size_flushes()
+
+    def _size_flushes(self) -> None:
+        # Not the log: it is cut by ranges, whatever its files take.
+        sizes = [self.property_text(family, "live-sst-files-size") for family in Family if family is not Family.LOG]
+        self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
+        self._looks_from = IN_SLOT_FROM * self._slots.memtable_bytes
 
     def sync(self) -> None:
         """Make everything written so far durable. Blocks without the interpreter lock. Raises StoreError."""

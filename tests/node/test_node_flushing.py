@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,19 @@ def test_a_store_that_fills_faster_than_slots_come_does_not_wait() -> None:
     for zone in ZONES:
         slots = slots_of_zone(zone, ZONES, 64 * MIB)
         assert len(list(flushes(slots, 100 * MIB, 0, 60))) > 30
+
+
+@pytest.mark.parametrize(("set_mib", "stored_mib", "used_mib"), [(64, 0, 4), (64, 20, 20), (64, 900, 64), (1, 0, 1)])
+def test_flushes_grow_with_the_store_up_to_the_setting(set_mib: int, stored_mib: int, used_mib: int) -> None:
+    assert FlushSlots(set_mib * MIB, 1, 3).sized_for(stored_mib * MIB) == FlushSlots(used_mib * MIB, 1, 3)
+
+
+def test_a_small_store_flushes_long_before_its_memtable_is_full(tmp_path: Path) -> None:
+    with closing(RocksStore(tmp_path, memtable_bytes=64 * MIB)) as store:
+        for number in range(70):
+            store.put(Family.DATA, b"%d" % number, bytes(100_000))
+            store.write_batch()
+        assert int(store.property_text(Family.DATA, "num-entries-active-mem-table")) < 70
 
 
 def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path: Path) -> None:
