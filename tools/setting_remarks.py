@@ -54,7 +54,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "streams.when_full": "throttle: writes to tables with a stream are refused; trim: the oldest records go",
         "replication.replica_delay_ms": "plain reads see a write only when it is so old, to test with stale replicas; "
         "`trizone replica delay` replaces it while the cluster runs",
-        "storage.memtable_bytes": "written items that RocksDB keeps in memory before it writes a table file",
+        "storage.memtable_bytes": "written items that RocksDB keeps in memory at most before it writes a table file",
         "storage.block_cache_bytes": "read items that stay in memory",
         "storage.wal_recycle_files": "files of RocksDB's log that are used again, not deleted",
         "storage.on_damage": "a damaged store is set aside and rebuilt from its peers; `stop`: the node ends instead, "
