@@ -188,9 +188,10 @@ def test_a_table_made_while_a_node_is_dead_is_there_when_it_comes_back(cluster: 
         assert "Item" in http.call("GetItem", key("a") | {"TableName": "made-without-n3"}).json
 
 
-def fill_until_it_ends(cluster: LocalCluster, name: str) -> int:
+def fill_until_it_ends(cluster: LocalCluster, name: str, take_room: Callable[[], None]) -> int:
     """Write large items until the process ends by itself; its exit status."""
     record = cluster.record(name)
+    take_room()
     number = 0
     with cluster.http() as http:
         while record.is_alive:
@@ -212,8 +213,7 @@ def stop_reasons(cluster: LocalCluster, name: str) -> list[str]:
 def test_a_node_whose_files_cannot_grow_stops_and_the_others_go_on(cluster: LocalCluster) -> None:
     process = psutil.Process(cluster.pid("n2"))
     _, hard = process.rlimit(psutil.RLIMIT_FSIZE)
-    process.rlimit(psutil.RLIMIT_FSIZE, (4 * MIB, hard))
-    assert fill_until_it_ends(cluster, "n2") == 1
+    assert fill_until_it_ends(cluster, "n2", lambda: process.rlimit(psutil.RLIMIT_FSIZE, (4 * MIB, hard))) == 1
     assert ["File too large" in reason for reason in stop_reasons(cluster, "n2")] == [True]
     put_soon(cluster, "after-n2")
     cluster.start_process("n2")
@@ -225,8 +225,14 @@ def test_a_node_whose_disk_is_full_stops_and_catches_up_when_there_is_room(
 ) -> None:
     if small_disk is None:
         pytest.skip("mounting a small tmpfs is not allowed here (needs CAP_SYS_ADMIN)")
+
+    def take_room() -> None:
+        # A store whose items are written over and over stays small.
+        with pytest.raises(OSError, match="No space left"):
+            (small_disk / "ballast").write_bytes(bytes(SMALL_DISK_BYTES))
+
     try:
-        assert fill_until_it_ends(cluster, "n3") == 1
+        assert fill_until_it_ends(cluster, "n3", take_room) == 1
     finally:
         larger = f"remount,size={16 * SMALL_DISK_BYTES}"
         subprocess.run(["mount", "-o", larger, str(small_disk)], check=True)
