@@ -44,11 +44,11 @@ class RaftInvariantBroken(Exception):
     """The engine or a peer contradicts what Raft guarantees: this process must stop before it does harm."""
 
 
-def check_engine() -> None:
+def check_engine(version: str = ENGINE_VERSION, sha256: str = ENGINE_SHA256) -> None:
     """Raise unless the engine is exactly the one whose private methods this module overrides."""
     with open(inspect.getfile(engine), "rb") as source:
         digest = hashlib.sha256(source.read()).hexdigest()
-    if VERSION != ENGINE_VERSION or digest != ENGINE_SHA256:
+    if (VERSION, digest) != (version, sha256):
         raise RaftInvariantBroken(f"pysyncobj {VERSION} ({digest[:12]}) is not the engine this adapter was proven with")
 
 

@@ -6,7 +6,6 @@ import dataclasses
 
 import pytest
 
-from replication import syncobj
 from replication.membership import first_membership
 from replication.messages import Kind
 from replication.outcomes import Outcome
@@ -34,14 +33,13 @@ def test_the_installed_engine_is_the_proven_one() -> None:
 @pytest.mark.parametrize(
     ("name", "value"),
     [
-        pytest.param("ENGINE_SHA256", "0" * 64, id="another source"),
-        pytest.param("ENGINE_VERSION", "0.3.18", id="another version"),
+        pytest.param("sha256", "0" * 64, id="another source"),
+        pytest.param("version", "0.3.18", id="another version"),
     ],
 )
-def test_another_engine_is_refused(monkeypatch: pytest.MonkeyPatch, name: str, value: str) -> None:
-    monkeypatch.setattr(syncobj, name, value)
+def test_another_engine_is_refused(name: str, value: str) -> None:
     with pytest.raises(RaftInvariantBroken, match=r"pysyncobj 0\.3\.17"):
-        check_engine()
+        check_engine(**{name: value})
 
 
 def test_a_state_ahead_of_its_log_is_damage(lone: Lone) -> None:
