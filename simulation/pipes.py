@@ -21,6 +21,7 @@ from simulation.life import Life
 from simulation.network import NOTICED_AT_ONCE_S, NOTICED_LATE_S, Network
 from simulation.world import World
 from wire import services
+from wire.http2.client import rpc_error
 
 Decode = Callable[[bytes], Any]
 StreamHandler = Callable[[AsyncIterator[Any], Any], AsyncIterator[Any]]
@@ -37,10 +38,6 @@ class Server:
     life: Life
     streams: dict[str, tuple[Decode, StreamHandler]]
     calls: dict[str, tuple[Decode, CallHandler]]
-
-
-def _broken(code: grpc.StatusCode, why: str) -> grpc.aio.AioRpcError:
-    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), why)
 
 
 class _Inbox:
@@ -142,7 +139,7 @@ class _Context:
 
     async def abort(self, code: grpc.StatusCode, details: str) -> None:
         """End the call with an error. Always raises."""
-        raise _broken(code, details)
+        raise rpc_error(code, details)
 
 
 class _Requests:
@@ -174,7 +171,7 @@ class _Call:
         """Send one message. Raises AioRpcError once the end is known."""
         connection = self._connection
         if connection is None or connection.back.inbox.is_ended:
-            raise _broken(grpc.StatusCode.UNAVAILABLE, "connection reset")
+            raise rpc_error(grpc.StatusCode.UNAVAILABLE, "connection reset")
         connection.pipes.send(connection, connection.there, self._encode(message))
 
     async def read(self) -> Any:
@@ -185,7 +182,7 @@ class _Call:
             return self._decode(data)
         if connection is not None and connection.handler is not None and connection.handler.done():
             return grpc.aio.EOF
-        raise _broken(grpc.StatusCode.UNAVAILABLE, "connection reset")
+        raise rpc_error(grpc.StatusCode.UNAVAILABLE, "connection reset")
 
     async def code(self) -> grpc.StatusCode:
         """The status of a stream that the server ended."""
@@ -235,7 +232,7 @@ class _Channel:
                 async with asyncio.timeout(timeout):
                     return response_deserializer(await answered)
             except TimeoutError as error:
-                raise _broken(grpc.StatusCode.DEADLINE_EXCEEDED, "no answer") from error
+                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "no answer") from error
 
         return call
 
@@ -357,7 +354,7 @@ class Pipes:
 
         def refuse() -> None:
             if not answered.done():
-                answered.set_exception(_broken(grpc.StatusCode.UNAVAILABLE, "connection refused"))
+                answered.set_exception(rpc_error(grpc.StatusCode.UNAVAILABLE, "connection refused"))
 
         if server is None:
             self._world.at(self._latency_s, lambda: client.post(refuse))
