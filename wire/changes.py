@@ -20,18 +20,12 @@ EXPIRE: Final = 3
 WRITE: Final = 4
 
 _HEAD: Final = struct.Struct(">BHII")
-_HEAD_BYTES: Final = _HEAD.size
 _pack: Final = _HEAD.pack
-_unpack_from: Final = _HEAD.unpack_from
 
 
-def add_change(pieces: list[bytes], kind: int, key: bytes, new: bytes, old: bytes) -> int:
-    """Append one change to the pieces of a row, so that its images are copied once; returns its size."""
-    pieces.append(_pack(kind, len(key), len(new), len(old)))
-    pieces.append(key)
-    pieces.append(new)
-    pieces.append(old)
-    return _HEAD_BYTES + len(key) + len(new) + len(old)
+def encode_change(kind: int, key: bytes, new: bytes, old: bytes) -> bytes:
+    """One change; a row has them one behind the other."""
+    return b"".join((_pack(kind, len(key), len(new), len(old)), key, new, old))
 
 
 def decode_changes(row: bytes) -> list[tuple[int, bytes, bytes, bytes]]:
@@ -39,9 +33,8 @@ def decode_changes(row: bytes) -> list[tuple[int, bytes, bytes, bytes]]:
     changes = []
     end = 0
     while end < len(row):
-        head: tuple[int, int, int, int] = _unpack_from(row, end)
-        kind, key_bytes, new_bytes, old_bytes = head
-        key_at = end + _HEAD_BYTES
+        kind, key_bytes, new_bytes, old_bytes = _HEAD.unpack_from(row, end)
+        key_at = end + _HEAD.size
         new_at = key_at + key_bytes
         old_at = new_at + new_bytes
         end = old_at + old_bytes

@@ -9,7 +9,6 @@ Streams for the archive and outboxes of global tables take every write uncompare
 
 from __future__ import annotations
 
-import struct
 from typing import Final
 
 from dynamo.records import same_item
@@ -20,7 +19,6 @@ from replication.ports import Family, Store
 from wire import changes, data_pb2, log_pb2
 
 _DATA: Final = Family.DATA
-_pack_time: Final = struct.Struct(">Q").pack
 # A snapshot keeps a memtable alive, and those of a few seconds mostly the same one. Beyond so many a base is read from
 # the table as it is.
 _SNAPSHOT_MOMENTS_MAX: Final = 4
@@ -57,7 +55,7 @@ class History:
         self.is_full = False
         # Items of their tables that are in the batch, where the store does not show them yet. Empty: deleted.
         self._unwritten: dict[bytes, bytes] = {}
-        self._changed: list[StreamRecords] = []
+        self._changed: dict[int, StreamRecords] = {}
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
         for key, value in store.scan(Family.HISTORY, start, end):
             self._list(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
@@ -98,10 +96,10 @@ class History:
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
         """The item at this key of the store, in a table of `recording`, becomes `new`; empty: it goes. Hot path."""
         item_key = key[keyspace.ITEM_HEAD_BYTES :]
-        old = self._replace(key, new) if table_id in self._reading_old_items else b""
+        old = self._replace(key, new) if self.reads_old_items(table_id) else b""
         for stream in self.recording[table_id]:
             if stream.for_archive:
-                time = _pack_time(commit_time)
+                time = commit_time.to_bytes(8, "big")
                 if stream.needs_old_item:
                     stream.add(changes.WRITE, item_key, old, time, hybrid_time)
                 stream.add(changes.WRITE, item_key, new, time, hybrid_time)
@@ -116,9 +114,7 @@ class History:
                 stream.add(changes.MODIFY if old else changes.INSERT, item_key, new, old, hybrid_time)
             else:
                 stream.add(changes.EXPIRE if origin == BY_EXPIRY else changes.REMOVE, item_key, new, old, hybrid_time)
-            if not stream.is_changed:
-                stream.is_changed = True
-                self._changed.append(stream)
+            self._changed[stream.stream_id] = stream
 
     def _replace(self, key: bytes, new: bytes) -> bytes:
         old = self._unwritten.get(key)
@@ -128,8 +124,7 @@ class History:
     def end_entry(self, hybrid_time: int) -> None:
         """Collect what one entry has changed."""
         if self._changed:
-            for stream in self._changed:
-                stream.is_changed = False
+            for stream in self._changed.values():
                 stream.end_row(hybrid_time)
             self._changed.clear()
 

@@ -51,9 +51,7 @@ class RegionOutbox(StreamRecords):
 
     def add_write(self, key: bytes, item: bytes, hybrid_time: int) -> None:
         """Give a write of this region its version, and record it. Hot path."""
-        self.put_version(
-            key, encode_version(max(hybrid_time, self.last_position + 1), self._row_changes, self.member_id)
-        )
+        self.put_version(key, encode_version(max(hybrid_time, self.last_position + 1), len(self._row), self.member_id))
         self.add(changes.WRITE, key, item, b"", hybrid_time)
 
     def put_version(self, key: bytes, version: bytes) -> None:

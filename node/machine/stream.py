@@ -13,11 +13,9 @@ from typing import Final
 from node.storage import keyspace
 from replication.ports import Family, FrozenScan, Store
 from wire import data_pb2
-from wire.changes import add_change
+from wire.changes import encode_change
 
 _HISTORY: Final = Family.HISTORY
-_HEAD_BYTES: Final = keyspace.STREAM_ROW_HEAD.size
-_pack_head: Final = keyspace.STREAM_ROW_HEAD.pack
 # A row ends with the change that reaches one of these: readers get whole rows.
 ROW_CHANGES_MAX: Final = 100
 ROW_BYTES_MAX: Final = 128 * 1024
@@ -37,11 +35,8 @@ class StreamRecords:
         self._has_old = stored.view.old_image or self.for_archive
         # Not replicated: the items as they were when a stream for the archive was opened.
         self.snapshot: FrozenScan | None = None
-        # By the entry that is being applied (node.machine.history).
-        self.is_changed = False
-        # Of the row that is being collected; the first piece is the place of its head.
-        self._pieces = [b""]
-        self._row_changes = self._row_bytes = 0
+        self._row: list[bytes] = []
+        self._row_bytes = 0
         # Positions of the first and the last row that are left; 0 without any.
         self.oldest = self.newest = 0
         self._written_bytes = stored.trimmed_bytes
@@ -76,25 +71,24 @@ class StreamRecords:
     # ------------------------------------------------------------------ effects of entries
     def add(self, kind: int, key: bytes, new: bytes, old: bytes, hybrid_time: int) -> None:
         """Record a change; `end_row` must follow before the next entry. Hot path."""
-        self._row_bytes += add_change(
-            self._pieces, kind, key, new if self._has_new else b"", old if self._has_old else b""
-        )
-        self._row_changes += 1
-        if self._row_changes >= ROW_CHANGES_MAX or self._row_bytes >= ROW_BYTES_MAX:
+        change = encode_change(kind, key, new if self._has_new else b"", old if self._has_old else b"")
+        self._row.append(change)
+        self._row_bytes += len(change)
+        if len(self._row) >= ROW_CHANGES_MAX or self._row_bytes >= ROW_BYTES_MAX:
             self.end_row(hybrid_time)
 
     def end_row(self, hybrid_time: int) -> None:
         """Collect the changes added so far, if there are any."""
-        if not self._row_changes:
+        if not self._row:
             return
         self.newest = self._next_position(hybrid_time)
         self.oldest = self.oldest or self.newest
-        key, pieces = self._key(self.newest), self._pieces
-        self._written_bytes += len(key) + _HEAD_BYTES + self._row_bytes
-        pieces[0] = _pack_head(keyspace.STREAM_ROW_VERSION, self._row_changes, self._written_bytes)
-        self._store.put(_HISTORY, key, b"".join(pieces))
-        self._pieces = [b""]
-        self._row_changes = self._row_bytes = 0
+        key, changes = self._key(self.newest), b"".join(self._row)
+        self._written_bytes += len(key) + keyspace.STREAM_ROW_HEAD.size + len(changes)
+        head = keyspace.STREAM_ROW_HEAD.pack(keyspace.STREAM_ROW_VERSION, len(self._row), self._written_bytes)
+        self._store.put(_HISTORY, key, head + changes)
+        self._row.clear()
+        self._row_bytes = 0
 
     def _next_position(self, hybrid_time: int) -> int:
         self.last_position = max(hybrid_time, self.last_position + 1)
