@@ -45,6 +45,11 @@ _NAMES: Final = {
 # is hardly read and would push the items out. rocksdict has no such option but by name, on an open family.
 _CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
 
+# So many flushed files of a family wait for a compaction; that of items keeps RocksDB's four. Most rows of these are
+# deleted within seconds, and each compaction rewrites all that is left: after four small flushes, that is ten times
+# what they brought. A scan looks into every such file, so the fewer the more a family is read.
+_FILES_BEFORE_COMPACTION: Final = {"log": 32, "meta": 32, "outbox": 16, "default": 12}
+
 
 def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle_files: int) -> rocksdict.Options:
     options = rocksdict.Options.load_latest(str(files("node.storage") / "options"))[1][name]
@@ -63,11 +68,27 @@ def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle
     options.set_keep_log_file_num(5)
     blocks = rocksdict.BlockBasedOptions()
     blocks.set_block_cache(cache)
-    blocks.set_bloom_filter(10, False)
+    if name in ("data", "outbox"):  # the others are scanned, or read at start only
+        blocks.set_bloom_filter(10, False)
     blocks.set_cache_index_and_filter_blocks(True)
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
     options.set_block_based_table_factory(blocks)
+    if name in _FILES_BEFORE_COMPACTION:
+        _expect_short_lives(options, name, memtable_bytes)
     return options
+
+
+def _expect_short_lives(options: rocksdict.Options, name: str, memtable_bytes: int) -> None:
+    files = _FILES_BEFORE_COMPACTION[name]
+    options.set_level_zero_file_num_compaction_trigger(files)
+    # As far behind it as RocksDB has them by default.
+    options.set_level_zero_slowdown_writes_trigger(files + 16)
+    options.set_level_zero_stop_writes_trigger(files + 32)
+    # So many bytes begin a compaction too: large flushes must not keep gigabytes of deleted rows.
+    options.set_max_bytes_for_level_base(2 * memtable_bytes)
+    options.set_compression_type(rocksdict.DBCompressionType.none())
+    if name == "default":  # records of streams that stay for a day
+        options.set_bottommost_compression_type(rocksdict.DBCompressionType.lz4())
 
 
 class _Reading:
@@ -131,6 +152,8 @@ class RocksStore(_Reading):
         self._wall_ms = wall_ms
         # Bytes of the log since all families were flushed.
         self._unflushed_bytes = 0
+        # Of all batches since the store was opened.
+        self.written_bytes = 0
         cache = rocksdict.Cache(block_cache_bytes)
         # Opening a store ends with the log being rewritten: what a damaged one held would be gone as evidence.
         logs = KeptLogs(folder)
@@ -206,7 +229,9 @@ class RocksStore(_Reading):
             return False
         # A WriteBatch of rocksdict can be written once only.
         batch, self._batch = self._batch, rocksdict.WriteBatch(raw_mode=True)
-        self._unflushed_bytes += batch.size_in_bytes()
+        size_bytes: int = batch.size_in_bytes()
+        self._unflushed_bytes += size_bytes
+        self.written_bytes += size_bytes
         try:
             self._db.write(batch)
             if self._unflushed_bytes >= self._looks_from and self._slots.is_due(self._unflushed_bytes, self._wall_ms()):
@@ -228,8 +253,8 @@ class RocksStore(_Reading):
         self._size_flushes()
 
     def _size_flushes(self) -> None:
-        # Not the log: it is cut by ranges, whatever its files take.
-        sizes = [self.property_text(family, "live-sst-files-size") for family in Family if family is not Family.LOG]
+        # What a compaction would rewrite, without the deleted rows that wait for it. Not the log, which waits longest.
+        sizes = [self.property_text(family, "estimate-live-data-size") for family in Family if family is not Family.LOG]
         self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
         self._looks_from = IN_SLOT_FROM * self._slots.memtable_bytes
 

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import wait_until
+from node.background.compaction import is_worth_compacting
 from node.storage.flushing import BEGIN_WITHIN_MS, SLOT_MS, FlushSlots, slots_of_zone
 from node.storage.rocks import RocksStore
 from replication.ports import Family
@@ -74,3 +76,35 @@ def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path:
             largest = max(largest, store.log_bytes())
     store.close()
     assert largest < 4 * MIB
+
+
+def flush_log_entries(store: RocksStore, flush_count: int) -> Iterator[int]:
+    """A MiB of a log is written for each flush; yields how many files wait for a compaction when RocksDB rests."""
+    for first in range(0, 10 * flush_count, 10):
+        for number in range(first, first + 10):
+            store.put(Family.LOG, b"%08d" % number, bytes(MIB // 10))
+        store.write_batch()
+        work = ("num-immutable-mem-table", "num-running-flushes", "compaction-pending", "num-running-compactions")
+        wait_until(
+            lambda work=work: {store.property_text(Family.LOG, name) for name in work} == {"0"},
+            timeout_s=30,
+            what="rest",
+        )
+        yield int(store.property_text(Family.LOG, "num-files-at-level0"))
+
+
+def test_small_flushes_of_the_log_wait_for_a_compaction_until_they_take_two_memtables(tmp_path: Path) -> None:
+    with closing(RocksStore(tmp_path, memtable_bytes=6 * MIB, slots=FlushSlots(MIB // 2))) as store:
+        assert 10 <= max(flush_log_entries(store, 30)) <= 12
+
+
+@pytest.mark.parametrize(
+    ("largest_mib", "live_mib", "written_mib", "is_worth"),
+    [(8, 0, 0, True), (8, 4, 0, False), (8, 0, 20, False), (100, 4, 20, True)],
+    ids=["quiet", "not half", "busy, and one run is shipped", "busy, and much is freed"],
+)
+def test_a_busy_store_is_asked_to_compact_its_history_only_for_much(
+    largest_mib: int, live_mib: int, written_mib: int, is_worth: bool
+) -> None:
+    sizes = {"largest_bytes": largest_mib * MIB, "live_bytes": live_mib * MIB, "written_bytes": written_mib * MIB}
+    assert is_worth_compacting(**sizes) is is_worth
