@@ -46,8 +46,8 @@ class ElectingReplica(MemberReplica):
         # Leader -> this replica's slot among the voters that lose it (see `_slot_after`), in this membership.
         self._slots: dict[str, tuple[int, int]] = {}
         self._slots_among: Membership | None = None
-        # The leader it was drawn for, until when it holds, and the time-out.
-        self._drawn_timeout: tuple[ReplicaNode | None, float, float] = (None, 0.0, 0.0)
+        # The id of the leader it was drawn for, until when it holds, and the time-out.
+        self._drawn_timeout = ("", 0.0, 0.0)
         self._votes: set[str] = set()
         self._forced_election = False
         # A number of its own for each candidacy: a vote is for a candidate as it was when it asked, not for what a lost
@@ -335,10 +335,10 @@ class ElectingReplica(MemberReplica):
             return (low + (high - low) * self._random.random()) * (1 << doublings)
         # One draw serves what comes within a heartbeat's time: under load that is many entries.
         now, (drawn_for, until, timeout_s) = self._monotonic(), self._drawn_timeout
-        if drawn_for == leader and now < until:
+        if drawn_for == leader.id and now < until:
             return timeout_s
         timeout_s = self._draw_in_slot(leader.id, low, high)
-        self._drawn_timeout = (leader, now + self._settings.heartbeat_s, timeout_s)
+        self._drawn_timeout = (leader.id, now + self._settings.heartbeat_s, timeout_s)
         return timeout_s
 
     def report_change(self) -> None:
