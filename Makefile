@@ -64,7 +64,7 @@ test-unit: $(TESTS)
 # Both forms behave alike: the tests of the hot modules against their extensions, and equal digests of simulated runs.
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(BIN)/python -m pytest -m "not interpreted and not cluster" $(ARGS) \
-		tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire
+		tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire
 
 # Real containers, apart from `make test`: it needs a docker engine, or root and Debian's docker.io to start one.
 test-compose: $(TESTS)

@@ -16,9 +16,10 @@ from typing import Final
 
 from archive.stores import ObjectMissing, ObjectStore
 from archive.zstd import zstd
+from wire.changes import decode_changes
 
-# Before compression. A merge holds one object of each of its runs.
-OBJECT_BYTES: Final = 2 * 1024 * 1024
+# Before compression. A merge holds one object of each of its runs. Not final: the simulation makes it small.
+OBJECT_BYTES = 2 * 1024 * 1024
 _MAGIC: Final = b"TZR1"
 _HEAD: Final = struct.Struct(">HIQ")
 _OPTIONS: Final[dict[int, int]] = {
@@ -78,9 +79,15 @@ def segment_of(root: str, name: str) -> str:
     return name.removeprefix(root).partition(".")[0]
 
 
+def versions_in(row: bytes) -> list[Version]:
+    """The changes in a row of a recording."""
+    return [(key, int.from_bytes(time, "big"), item) for _, key, item, time in decode_changes(row)]
+
+
 def take_object(versions: Iterator[Version]) -> list[Version]:
     """As many as make one object; none at the end."""
-    taken, size_bytes = [], 0
+    taken: list[Version] = []
+    size_bytes = 0
     for version in versions:
         taken.append(version)
         size_bytes += len(version[0]) + len(version[2])

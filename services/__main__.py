@@ -21,10 +21,14 @@ from router.__main__ import load_cluster
 from router.core import build_core
 from runtime import logs
 from runtime.clock import SystemClock
+from runtime.garbage import end_start_up
 from runtime.tasks import TaskOwner
 from services.kinds import KINDS
 from services.worker import Context, Worker
 from topology.settings import ClusterSettings
+
+# A run is some 100,000 tuples, and a collection by the defaults would look through them again and again.
+_GC_THRESHOLDS = (50_000, 20, 50)
 
 
 async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router_id: str) -> None:
@@ -51,6 +55,7 @@ async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router
     loop.add_reader(channel, stop)
     core.dispatcher.acknowledges_catalog = False
     core.dispatcher.start()
+    end_start_up(_GC_THRESHOLDS)
     try:
         if idle_version := await worker.run():
             os.write(channel, b"%d" % idle_version)

@@ -88,7 +88,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "archive.check_interval_ms": "how often the archive is searched for damaged and lost objects",
         "archive.base_interval_ms": "the least time between two whole copies of a table with point-in-time recovery",
         "archive.latest_lag_ms": "how far the latest restorable time lies behind now; DynamoDB's is about 300,000",
-        "archive.copy_bytes_per_s": "how much of a table a backup reads in a second; of a busy table a quarter",
+        "archive.copy_bytes_per_s": "how much of a table a backup reads in a second; in a busy cluster a quarter",
         "archive.incremental_export_ms_min": "the shortest period of an incremental export",
         "s3.endpoint": "the URL of an S3-compatible server, for `archive.url` and for the buckets of exports and "
         "imports. No proxy is used; `AWS_CA_BUNDLE` names a private certificate authority",

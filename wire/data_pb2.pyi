@@ -249,7 +249,7 @@ class Shard(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ...) -> None: ...
 
 class StreamShards(_message.Message):
-    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed")
+    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed", "gap_end")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -264,6 +264,7 @@ class StreamShards(_message.Message):
     HORIZON_FIELD_NUMBER: _ClassVar[int]
     FORGOTTEN_KEY_FIELD_NUMBER: _ClassVar[int]
     IS_SEALED_FIELD_NUMBER: _ClassVar[int]
+    GAP_END_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     view: _catalog_pb2.StreamView
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
@@ -278,7 +279,8 @@ class StreamShards(_message.Message):
     horizon: int
     forgotten_key: bytes
     is_sealed: bool
-    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ...) -> None: ...
+    gap_end: int
+    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ...) -> None: ...
 
 class StreamRead(_message.Message):
     __slots__ = ("shard_ms", "position", "place", "skips_trimmed", "limit", "until")
@@ -309,7 +311,7 @@ class StreamPage(_message.Message):
     def __init__(self, positions: _Optional[_Iterable[int]] = ..., rows: _Optional[_Iterable[bytes]] = ..., ends_shard: bool = ..., is_trimmed: bool = ...) -> None: ...
 
 class RecordingState(_message.Message):
-    __slots__ = ("opened_time", "applied_time", "closed_time", "newest_position", "size_bytes", "trimmed_position", "clock", "is_forgetting")
+    __slots__ = ("opened_time", "applied_time", "closed_time", "newest_position", "size_bytes", "trimmed_position", "clock", "is_forgetting", "gap_end", "applied_bytes")
     OPENED_TIME_FIELD_NUMBER: _ClassVar[int]
     APPLIED_TIME_FIELD_NUMBER: _ClassVar[int]
     CLOSED_TIME_FIELD_NUMBER: _ClassVar[int]
@@ -318,6 +320,8 @@ class RecordingState(_message.Message):
     TRIMMED_POSITION_FIELD_NUMBER: _ClassVar[int]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     IS_FORGETTING_FIELD_NUMBER: _ClassVar[int]
+    GAP_END_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_BYTES_FIELD_NUMBER: _ClassVar[int]
     opened_time: int
     applied_time: int
     closed_time: int
@@ -326,19 +330,25 @@ class RecordingState(_message.Message):
     trimmed_position: int
     clock: int
     is_forgetting: bool
-    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: bool = ...) -> None: ...
+    gap_end: int
+    applied_bytes: int
+    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: bool = ..., gap_end: _Optional[int] = ..., applied_bytes: _Optional[int] = ...) -> None: ...
 
 class RecordingMark(_message.Message):
-    __slots__ = ("shipped_position", "has_base", "horizon", "seals")
+    __slots__ = ("shipped_position", "has_base", "horizon", "seals", "pauses", "resumes")
     SHIPPED_POSITION_FIELD_NUMBER: _ClassVar[int]
     HAS_BASE_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
     SEALS_FIELD_NUMBER: _ClassVar[int]
+    PAUSES_FIELD_NUMBER: _ClassVar[int]
+    RESUMES_FIELD_NUMBER: _ClassVar[int]
     shipped_position: int
     has_base: bool
     horizon: int
     seals: bool
-    def __init__(self, shipped_position: _Optional[int] = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seals: bool = ...) -> None: ...
+    pauses: bool
+    resumes: bool
+    def __init__(self, shipped_position: _Optional[int] = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seals: bool = ..., pauses: bool = ..., resumes: bool = ...) -> None: ...
 
 class BaseRead(_message.Message):
     __slots__ = ("after", "time_min", "needs_snapshot")

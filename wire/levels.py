@@ -14,7 +14,7 @@ from types import MappingProxyType
 from wire import catalog_pb2
 
 # The highest that this program reads and writes. A program that says none is of level 0.
-LEVEL = 5
+LEVEL = 6
 
 # From here on there are transactions: their operations (TRANSACT to READ_COLOCATED), their log entries and what
 # partitions keep of them.
@@ -29,6 +29,9 @@ BACKUPS_LEVEL = 4
 # From here on there are global tables: in the catalog, their outboxes and versions, and the operations from MERGE on.
 REGIONS_LEVEL = 5
 
+# From here on a stream for the archive can pause and resume.
+PAUSES_LEVEL = 6
+
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
@@ -41,7 +44,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
 SHARED_APPENDS_LEVEL = 2
 
 # By level, the format of what nodes store (node.identity): a program that cannot read it refuses the data folder.
-STORAGE_FORMATS: Mapping[int, int] = MappingProxyType({0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10})
+STORAGE_FORMATS: Mapping[int, int] = MappingProxyType({0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11})
 
 
 def storage_format(level: int) -> int:

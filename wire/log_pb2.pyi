@@ -203,7 +203,7 @@ class DropTable(_message.Message):
     def __init__(self, table_id: _Optional[int] = ...) -> None: ...
 
 class StreamCommand(_message.Message):
-    __slots__ = ("stream_id", "open", "roll_over", "close", "trim", "drop", "has_base", "horizon", "seal", "shard_start")
+    __slots__ = ("stream_id", "open", "roll_over", "close", "trim", "drop", "has_base", "horizon", "seal", "pause", "resume", "shard_start")
     STREAM_ID_FIELD_NUMBER: _ClassVar[int]
     OPEN_FIELD_NUMBER: _ClassVar[int]
     ROLL_OVER_FIELD_NUMBER: _ClassVar[int]
@@ -213,6 +213,8 @@ class StreamCommand(_message.Message):
     HAS_BASE_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
     SEAL_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
     SHARD_START_FIELD_NUMBER: _ClassVar[int]
     stream_id: int
     open: _data_pb2.StreamShards
@@ -223,8 +225,10 @@ class StreamCommand(_message.Message):
     has_base: bool
     horizon: int
     seal: bool
+    pause: bool
+    resume: bool
     shard_start: int
-    def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: bool = ..., trim: _Optional[int] = ..., drop: bool = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seal: bool = ..., shard_start: _Optional[int] = ...) -> None: ...
+    def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: bool = ..., trim: _Optional[int] = ..., drop: bool = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seal: bool = ..., pause: bool = ..., resume: bool = ..., shard_start: _Optional[int] = ...) -> None: ...
 
 class LogEntry(_message.Message):
     __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands")

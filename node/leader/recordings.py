@@ -29,6 +29,8 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
         size_bytes=stream.size_bytes,
         clock=max(state.applied_time, stream.last_position),
         is_forgetting=bool(stream.stored.forgotten_key),
+        gap_end=stream.stored.gap_end,
+        applied_bytes=state.applied_bytes,
     )
 
 
@@ -43,5 +45,9 @@ def judge_mark(_grounds: Grounds, proposal: Proposal, session: RouterSession, op
         entry.stream_commands.add(stream_id=operation.table_id, horizon=mark.horizon)
     if mark.seals:
         entry.stream_commands.add(stream_id=operation.table_id, seal=True)
+    if mark.pauses:
+        entry.stream_commands.add(stream_id=operation.table_id, pause=True)
+    if mark.resumes:
+        entry.stream_commands.add(stream_id=operation.table_id, resume=True)
     proposal.holds_own = True
     proposal.readers.append((session, operation.id, Decision(OK)))

@@ -40,7 +40,7 @@ class History:
         self._store = store
         self._prefix = prefix
         self.streams: dict[int, StreamRecords] = {}
-        # By table id, those that are open.
+        # By table id, those that are open and do not pause.
         self.recording: dict[int, list[StreamRecords]] = {}
         # Of those the outbox, by the id of a global table.
         self.outboxes: dict[int, RegionOutbox] = {}
@@ -149,6 +149,10 @@ class History:
         elif which == "has_base" and stream.for_archive:
             stream.snapshot = None
             stream.stored.view.old_image = stream.needs_old_item = False
+        elif which == "pause" and stream.for_archive:
+            stream.pause()
+        elif which == "resume" and stream.for_archive:
+            stream.resume(hybrid_time)
         elif which == "horizon" and isinstance(stream, RegionOutbox):
             stream.forget(command.horizon)
         elif which == "seal":
@@ -178,10 +182,10 @@ class History:
         return stream
 
     def _list(self, stream: StreamRecords) -> None:
-        """Let `recording` have the stream exactly if it is open."""
+        """Let `recording` have the stream exactly if it records."""
         table_id = stream.stored.table_id
         streams = [other for other in self.recording.pop(table_id, []) if other is not stream]
-        if stream.is_open:
+        if stream.is_recording:
             streams.append(stream)
         if streams:
             self.recording[table_id] = streams

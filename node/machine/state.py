@@ -80,6 +80,8 @@ class PartitionState:
         applied = keyspace.decode_applied(store.get(Family.META, self._applied_key))
         self._index = self._recorded_index = applied.applied_index
         self._hybrid_time = applied.hybrid_time
+        # Not replicated: of the entries that were applied since this was made.
+        self.applied_bytes = 0
         self._generation = applied.generation
         self._prefix = keyspace.prefix(group_id, self._generation)
         # Reads go on in the old state until the batch that switches to an installed one is written.
@@ -169,6 +171,7 @@ class PartitionState:
                 # The request ids of its writes have ended with its journal.
                 self._requests.doubt_until(self._prefix, entry.hybrid_time)
         self._index = index
+        self.applied_bytes += len(payload)
         self._hybrid_time = entry.hybrid_time
         self._hybrid_clock.observe(self._hybrid_time)
         return self._apply_entry(entry)

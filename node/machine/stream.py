@@ -19,6 +19,8 @@ _HISTORY: Final = Family.HISTORY
 # A row ends with the change that reaches one of these: readers get whole rows.
 ROW_CHANGES_MAX: Final = 100
 ROW_BYTES_MAX: Final = 128 * 1024
+# The end of a gap while it lasts.
+_NEVER: Final = 2**64 - 1
 
 
 class StreamRecords:
@@ -59,9 +61,14 @@ class StreamRecords:
 
     @property
     def is_open(self) -> bool:
-        """Whether it records."""
+        """Whether it has begun and not ended."""
         shards = self.stored.shards
         return bool(shards) and not shards[-1].end
+
+    @property
+    def is_recording(self) -> bool:
+        """Whether it is open and does not pause."""
+        return self.is_open and self.stored.gap_end != _NEVER
 
     @property
     def size_bytes(self) -> int:
@@ -106,6 +113,15 @@ class StreamRecords:
         """End the open shard, if there is one."""
         if self.is_open:
             self.stored.shards[-1].end = self._next_position(hybrid_time)
+
+    def pause(self) -> None:
+        """Record nothing more. Once only: the late word of a deposed worker must not tear a second gap."""
+        self.stored.gap_end = self.stored.gap_end or _NEVER
+
+    def resume(self, hybrid_time: int) -> None:
+        """Record from now on, also if the word to pause is still on its way."""
+        if self.stored.gap_end in (0, _NEVER):
+            self.stored.gap_end = hybrid_time
 
     def trim(self, position: int) -> None:
         """Delete rows and closed shards up to `position`. The last shard stays: it tells lagging from trimmed."""

@@ -1,4 +1,7 @@
-"""Copies a table from its partitions into a base, at a set pace. It goes on where an earlier worker stopped."""
+"""Copies a table from its partitions into a base, at a set pace. It goes on where an earlier worker stopped.
+
+Law: a base counts only if it is of the snapshots alone, or all changes behind its beginning are recorded.
+"""
 
 from __future__ import annotations
 
@@ -11,28 +14,32 @@ from archive.chain import Base
 from archive.replay import rewound, share_before
 from archive.runs import OBJECT_BYTES, Damaged, Version
 from services.backups.objects import append_object
+from services.backups.partitions import States
 from services.backups.recording import Recording
 from services.backups.shipping import Shipper
+from wire import data_pb2
 
-# A backup gives way to the writers of its table.
+# A backup gives way to writers.
 BUSY_SLOWDOWN: Final = 4
+
+
+class _GapInChanges(Exception):
+    """A base has pages from behind the snapshots, and needs changes that a pause has left out."""
 
 
 async def copy_table(recording: Recording, shipper: Shipper) -> Base:
     """Add a base to the chain: the first one, or one behind damage."""
-    cluster, chain, progress = recording.cluster, recording.chain, recording.progress
+    chain, progress = recording.chain, recording.progress
     if "copying" not in progress:
         # Behind damage it must have all that the lost runs had.
-        complete_time = await recording.partitions.now() if chain.bases else 0
-        await shipper.close(complete_time)
-        progress |= {"copying": Base(complete_time=complete_time), "cursor": ""}
-    base: Base = progress["copying"]
-    with recording.new_segment() as segment:
-        async for versions in _objects(recording, shipper, base, bytes.fromhex(progress["cursor"])):
-            await append_object(cluster, chain.root, base.run, segment, versions)
-            cursor = versions[-1][0]
-            progress |= {"cursor": cursor.hex(), "done": share_before(cursor), "items": base.run.versions}
-            await recording.compact()
+        await _begin(recording, shipper, await recording.partitions.now() if chain.bases else 0)
+    while True:
+        try:
+            base = await _go_on(recording, shipper)
+            break
+        except _GapInChanges:
+            await recording.partitions.mark_all(data_pb2.RecordingMark(resumes=True))
+            await _begin(recording, shipper, await recording.partitions.now())
     if recording.has_old_items and not chain.bases:
         with suppress(Damaged):
             base = await _as_opened(recording, shipper, base)
@@ -41,6 +48,31 @@ async def copy_table(recording: Recording, shipper: Shipper) -> Base:
     progress["done"] = 1.0
     await recording.lease.save()
     return base
+
+
+async def _begin(recording: Recording, shipper: Shipper, complete_time: int) -> None:
+    await shipper.close(complete_time)
+    recording.progress |= {"copying": Base(complete_time=complete_time), "cursor": ""}
+
+
+async def _go_on(recording: Recording, shipper: Shipper) -> Base:
+    """Until the base is whole. Raises _GapInChanges."""
+    progress = recording.progress
+    base: Base = progress["copying"]
+    with recording.new_segment() as segment:
+        async for versions in _objects(recording, shipper, base, bytes.fromhex(progress["cursor"])):
+            await append_object(recording.cluster, recording.chain.root, base.run, segment, versions)
+            cursor = versions[-1][0]
+            progress |= {"cursor": cursor.hex(), "done": share_before(cursor), "items": base.run.versions}
+            await recording.compact()
+    _refuse_gap(base, await recording.partitions.states())
+    return base
+
+
+def _refuse_gap(base: Base, states: States) -> None:
+    is_late = base.valid_time > max(state.opened_time for state in states.values())
+    if is_late and any(state.gap_end > base.complete_time for state in states.values()):
+        raise _GapInChanges
 
 
 async def _as_opened(recording: Recording, shipper: Shipper, base: Base) -> Base:
@@ -69,6 +101,7 @@ async def _objects(recording: Recording, shipper: Shipper, base: Base, after: by
             from_snapshot = not time_min and base.valid_time == opened_time
             page = await recording.partitions.items(partition, after, time_min, from_snapshot=from_snapshot)
             base.valid_time = max(base.valid_time, page.time)
+            _refuse_gap(base, states)
             if not page.rows.keys:
                 break
             keys, records = page.rows.keys[:], page.rows.items[:]
@@ -79,7 +112,7 @@ async def _objects(recording: Recording, shipper: Shipper, base: Base, after: by
                 yield versions
                 versions, size_bytes = [], 0
             # While old items are recorded, writers gain most by an early end.
-            slowdown = BUSY_SLOWDOWN if shipper.is_table_busy and not recording.has_old_items else 1
+            slowdown = BUSY_SLOWDOWN if shipper.is_cluster_busy and not recording.has_old_items else 1
             due_s = began_s + slowdown * page_bytes / cluster.settings.archive.copy_bytes_per_s
             await asyncio.sleep(max(0.0, due_s - cluster.clock.monotonic()))
     if versions:

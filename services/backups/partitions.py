@@ -59,6 +59,10 @@ class Partitions:
         item, ask = mark.SerializeToString(), self._cluster.ask
         await _answered(lambda: ask(data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than))
 
+    async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
+        """Log the same entry in each."""
+        await asyncio.gather(*[self.mark(partition, mark) for partition in await self.states()])
+
     async def changes(self, partition: int, state: data_pb2.RecordingState, after: int) -> data_pb2.StreamPage:
         """One row or more behind the position `after`; `state` must show that there are some."""
         read = data_pb2.StreamRead(

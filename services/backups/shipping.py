@@ -11,12 +11,11 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from archive.chain import end_of_ms
-from archive.runs import Run, Version, key_of
+from archive.runs import Run, Version, key_of, versions_in
 from router.backups.records import readers_among
 from services.backups.partitions import RETRY_S, States
 from services.backups.recording import Recording
 from wire import data_pb2
-from wire.changes import decode_changes
 
 # Of changes as partitions hold them: so many are sorted in memory.
 RUN_BYTES: Final = 16 * 1024 * 1024
@@ -27,9 +26,13 @@ BUSY_BYTES_PER_S: Final = 256 * 1024
 
 
 def _sorted_versions(rows: list[bytes]) -> Iterator[Version]:
-    found = [(key, int.from_bytes(time, "big"), item) for row in rows for _, key, item, time in decode_changes(row)]
+    """The work is done when the first is asked for: in the thread that writes the run."""
+    found: list[Version] = []
+    for row in rows:
+        found += versions_in(row)
     rows.clear()
-    yield from sorted(found, key=key_of)
+    found.sort(key=key_of)
+    yield from found
 
 
 def reachable_time(newest: int, wall_ms: int) -> int:
@@ -51,9 +54,9 @@ class Shipper:
         self._is_eager = is_eager
         # By partition, of the last row that is shipped.
         self._positions: dict[str, int] = recording.progress.setdefault("positions", {})
-        # When the partitions were asked last, and the bytes that they held.
-        self._recorded = 0.0, 0
-        self.is_table_busy = False
+        # When the partitions were asked last, and the bytes that they had applied.
+        self._applied = 0.0, 0
+        self.is_cluster_busy = False
         self._turn = asyncio.Lock()
 
     @asynccontextmanager
@@ -70,8 +73,7 @@ class Shipper:
         while True:
             if holds_snapshots and recording.chain.bases:
                 await recording.lease.save()
-                for partition in await self._partitions.states():
-                    await self._partitions.mark(partition, data_pb2.RecordingMark(has_base=True))
+                await self._partitions.mark_all(data_pb2.RecordingMark(has_base=True))
                 holds_snapshots = False
             for reader in readers_among(recording.board.jobs, recording.lease.job.id):
                 await self._try_to_close(end_of_ms(reader.spec["source"]["time_ms"]))
@@ -83,10 +85,10 @@ class Shipper:
             await recording.board.next_look()
 
     def _note_load(self, states: States) -> None:
-        now_s, (then_s, before) = self._recording.cluster.clock.monotonic(), self._recorded
-        self._recorded = now_s, sum(state.size_bytes for state in states.values())
-        if then_s and self._recorded[1] >= before:
-            self.is_table_busy = self._recorded[1] - before > BUSY_BYTES_PER_S * (now_s - then_s)
+        now_s, (then_s, before) = self._recording.cluster.clock.monotonic(), self._applied
+        self._applied = now_s, sum(state.applied_bytes for state in states.values())
+        if then_s and self._applied[1] >= before:
+            self.is_cluster_busy = self._applied[1] - before > BUSY_BYTES_PER_S * (now_s - then_s)
 
     def _is_due(self, states: States) -> bool:
         cluster, sizes = self._recording.cluster, [state.size_bytes for state in states.values()]
@@ -95,6 +97,10 @@ class Shipper:
         waited_ms = abs(cluster.clock.wall_ms() - self._recording.progress.get("shipped_ms", 0))
         is_time = any(sizes) and waited_ms >= cluster.settings.archive.ship_interval_ms
         return self._is_eager and (is_time or 2 * sum(sizes) >= RUN_BYTES)
+
+    async def close_opening(self) -> None:
+        """Return when the chain has all that the snapshots of the partitions lack to be of one moment."""
+        await self.close(end_of_ms(await self._partitions.opened_time() >> 16))
 
     async def close(self, time: int) -> None:
         """Return when the chain has every change up to a hybrid time."""

@@ -24,6 +24,8 @@ from services.backups.recording import Recording
 from services.backups.shipping import Shipper
 from services.leases import Lease
 from services.worker import Context
+from wire import data_pb2
+from wire.levels import PAUSES_LEVEL
 
 # So many are counted at a time.
 STEP_ITEMS: Final = 2048
@@ -38,16 +40,25 @@ async def run(context: Context, lease: Lease) -> None:
     if recording.table is not None and not is_sealed:
         shipper = Shipper(recording, is_eager=False)
         async with shipper.following():
+            await _pause(recording, shipper)
             await seal(recording, shipper, Backup.of(lease.job).manifest, 0)
     await publish(recording)
     await context.jobs.discard(lease.job)
+
+
+async def _pause(recording: Recording, shipper: Shipper) -> None:
+    """Spare the writers the recording: while snapshots last, the backup needs no change behind its moment."""
+    has_begun = "copying" in recording.progress or bool(recording.chain.bases)
+    if not has_begun and recording.cluster.copy.level >= PAUSES_LEVEL:
+        await shipper.close_opening()
+        await recording.partitions.mark_all(data_pb2.RecordingMark(pauses=True))
 
 
 async def seal(recording: Recording, shipper: Shipper, manifest: Manifest, time_min: int) -> None:
     """Note the manifest of a backup as of `time_min`, or of the first time behind it that can be had."""
     root, chain = backup_root(manifest.backup_id), recording.chain
     # Before the copy, while little has to be shipped for it.
-    await shipper.close(end_of_ms(await recording.partitions.opened_time() >> 16))
+    await shipper.close_opening()
     while "manifest" not in recording.progress:
         base = chain.current_base or await copy_table(recording, shipper)
         time = end_of_ms(max(time_min, base.valid_time) >> 16)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from archive.chain import FOREVER
 from dynamo.records import encode_record
 from node.background.streams import STREAMS_A_LOOK, StreamUpkeep
 from node.base_pages import read_base_page
@@ -269,6 +270,31 @@ def test_a_page_of_a_base_says_of_when_it_is(recorded: Partition) -> None:
     assert page(recorded, time_min=now + 1) is page(restarted, needs_snapshot=True) is None
     recorded.command(has_base=True)
     assert page(recorded, needs_snapshot=True) is None
+
+
+def test_a_pause_records_nothing_keeps_the_snapshot_and_outlasts_a_restart(recorded: Partition) -> None:
+    recorded.command(pause=True)
+    recorded.put(record(2))
+    recorded.turn()
+    page = read_base_page(recorded.state, STREAM, data_pb2.BaseRead(needs_snapshot=True))
+    assert list(page.rows.items) == [record(1)]
+    restarted = Partition(recorded.store)
+    restarted.put(record(3))
+    assert restarted.changes() == []
+    assert recording_state(restarted.state, STREAM).gap_end == FOREVER
+
+
+@pytest.mark.parametrize("before", [["pause"], []], ids=["paused", "the pause is late"])
+def test_the_first_resume_ends_the_gap_for_good(recorded: Partition, before: list[str]) -> None:
+    for word in (*before, "resume"):
+        recorded.command(**{word: True})
+    resumed = recorded.state.applied_time
+    for word in ("resume", "pause"):
+        recorded.now_ms += 1
+        recorded.command(**{word: True})
+    recorded.put(record(2))
+    assert [item for _, item in recorded.changes()] == [record(2)]
+    assert recording_state(recorded.state, STREAM).gap_end == resumed
 
 
 def test_neither_age_nor_lack_of_room_trims_what_waits_for_the_archive(recorded: Partition) -> None:

@@ -18,6 +18,8 @@ from botocore.exceptions import ClientError
 from harness.clients import make_table
 from harness.cluster import LocalCluster
 from harness.waiting import wait_until
+from services.backups.command.admin import BackupOperator
+from tools.folder import ClusterFolder
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
@@ -256,6 +258,20 @@ def test_no_hole_after_the_archive_was_away_and_all_was_killed(user: User) -> No
     moment = user.db.describe_table(TableName="away3")["Table"]["RestoreSummary"]["RestoreDateTime"]
     assert values == user.values("away" if moment.timestamp() > between else "away2")
     until(lambda: not user.objects("recovery"), what="the objects of recovery are gone")
+
+
+def test_a_backup_that_loses_its_snapshots_half_way_is_of_one_later_moment(tmp_path: Path) -> None:
+    (objects := tmp_path / "objects").mkdir()
+    with running(tmp_path / "cluster", objects, copy_bytes_per_s=1 << 20) as user:
+        make_table(user.db, "twice")
+        user.put("twice", **(before := {f"k{number}": "old" * 100_000 for number in range(60)}))
+        arn, operator = user.backup("twice"), BackupOperator(ClusterFolder(user.cluster.data))
+        until(lambda: operator.report()["backups"][0]["done"], what="a part is copied for good")
+        user.put("twice", **(after := dict.fromkeys(before, "new")))
+        for name in ("r1", "n1", "n2", "n3"):
+            user.cluster.kill(name)
+        user.cluster.start()
+        assert user.from_backup(arn, "twice2") == after
 
 
 def test_a_new_cluster_has_the_backups_and_finds_damage(user: User, tmp_path: Path) -> None:
