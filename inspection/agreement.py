@@ -187,7 +187,7 @@ def _rows(store: Salvage, partition: int, family: Family, found: Comparison) -> 
             before = None if one.before is None else one.before[keyspace.PREFIX_BYTES :]
             found.damaged.append((one.after[keyspace.PREFIX_BYTES :], before))
             found.unknown.append(f"some rows are damaged: {one.reason}")
-        else:
+        elif not (family is Family.HISTORY and keyspace.may_be_deferred(one[1])):
             yield one[0][keyspace.PREFIX_BYTES :], one[1]
 
 

@@ -32,7 +32,8 @@ def read_page(stream: StreamRecords | None, asked: data_pb2.StreamRead) -> data_
         if changes_left <= 0 or bytes_left <= 0 or (until and position > until):
             return page
         unread = changes - asked.place if position == first else changes
-        if unread > 0:
+        # A deferred row may turn out to have no change; its worker has to get past it all the same.
+        if unread > 0 or not changes:
             page.positions.append(position)
             page.rows.append(row)
             changes_left -= unread

@@ -415,6 +415,7 @@ class LeadingReplica(FollowingReplica):
             present=present,
         )
         if position > 0:
+            self.machine.release_entries(journal.first_index + position)
             journal.deleteEntriesTo(position)
 
     # ------------------------------------------------------------------ rebuilding a follower

@@ -120,6 +120,10 @@ class StateMachine(Protocol):
         """The same for an entry without effect (no-op)."""
         ...
 
+    def release_entries(self, last_index: int) -> None:
+        """The log is cut up to this applied entry with the batch being collected: collect what is needed of it."""
+        ...
+
     def flush(self) -> None:
         """Collect the applied index; called once a turn before write_batch, in the same batch as the effects."""
         ...

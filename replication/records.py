@@ -1,4 +1,4 @@
-"""The records in which replication keeps its facts: their keys, their version and their checksum. Pure.
+"""The records in which replication keeps its facts: their keys, their version and their checksum.
 
 Used by replication.journal, replication.retirement and replication.rebuild. Law: a sealed record's checksum covers its
 key and what follows; one that was flipped in memory or by the disk, or that lies under another key, is never taken for
@@ -9,7 +9,10 @@ from __future__ import annotations
 
 import struct
 import zlib
+from collections.abc import Iterator
 from typing import Final
+
+from replication.ports import Family, Store
 
 LOG_KEY: Final = struct.Struct(">IQ")
 _TERM: Final = struct.Struct("<Q")
@@ -22,6 +25,8 @@ UNSEALED_VERSION: Final = 1
 RECORD_VERSION: Final = 2
 # Every log begins behind an entry that nobody wrote: index 1, term 0.
 FIRST_POSITION: Final = (1, 0)
+# The engine's type byte of an entry with a payload of ours.
+REGULAR: Final = b"\x00"
 
 
 class JournalCorrupt(Exception):
@@ -100,6 +105,17 @@ def log_entry_in(key: bytes, record: bytes) -> tuple[bytes, int, int]:
     """The entry under a key of LOG: type byte and payload, index, term. Raises JournalCorrupt."""
     content = unseal(key, record)
     return content[_TERM.size :], LOG_KEY.unpack(key)[1], _TERM.unpack_from(content)[0]
+
+
+def stored_payloads(store: Store, group_id: int, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+    """Index and payload of the regular entries from `first` to `last` that are not cut. Raises JournalCorrupt."""
+    if first > last:
+        return
+    first = max(first, base_in(store.get(Family.META, base_key(group_id)), group_id)[0] + 1)
+    for key, record in store.scan(Family.LOG, LOG_KEY.pack(group_id, first), LOG_KEY.pack(group_id, last + 1)):
+        command, index, _ = log_entry_in(key, record)
+        if command[:1] == REGULAR:
+            yield index, command[1:]
 
 
 def hard_state_in(record: bytes | None, group_id: int) -> tuple[int, str | None]:

@@ -26,15 +26,13 @@ from replication.group import ReplicaParts, ReplicationSettings
 from replication.journal import MEMBERSHIP_TYPE, GroupJournal
 from replication.membership import Membership, to_entry
 from replication.messages import LogEntry
-from replication.records import JournalCorrupt
+from replication.records import REGULAR, JournalCorrupt
 
 ENGINE_VERSION: Final = "0.3.17"
 ENGINE_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
-# The engine's type byte of an entry with a payload of ours.
-REGULAR: Final = b"\x00"
 # What the engine's callbacks get with a committed entry, and with one that another leader put in its place.
 SUCCESS, DISCARDED = 0, 3
 FinishedCallback = Callable[[object, int], None]

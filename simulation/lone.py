@@ -42,6 +42,9 @@ class ListMachine:
         """Nothing was given out but numbers of entries."""
         return 0
 
+    def release_entries(self, last_index: int) -> None:
+        """Nothing refers to the log."""
+
     def flush(self) -> None:
         """Nothing is stored."""
 

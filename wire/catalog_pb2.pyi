@@ -275,18 +275,20 @@ class RegionLink(_message.Message):
     def __init__(self, first: _Optional[str] = ..., second: _Optional[str] = ..., delay_ms: _Optional[int] = ..., is_paused: bool = ...) -> None: ...
 
 class StreamView(_message.Message):
-    __slots__ = ("new_image", "old_image", "for_archive", "member_id", "is_strong")
+    __slots__ = ("new_image", "old_image", "for_archive", "member_id", "is_strong", "defers_rows")
     NEW_IMAGE_FIELD_NUMBER: _ClassVar[int]
     OLD_IMAGE_FIELD_NUMBER: _ClassVar[int]
     FOR_ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     IS_STRONG_FIELD_NUMBER: _ClassVar[int]
+    DEFERS_ROWS_FIELD_NUMBER: _ClassVar[int]
     new_image: bool
     old_image: bool
     for_archive: bool
     member_id: int
     is_strong: bool
-    def __init__(self, new_image: bool = ..., old_image: bool = ..., for_archive: bool = ..., member_id: _Optional[int] = ..., is_strong: bool = ...) -> None: ...
+    defers_rows: bool
+    def __init__(self, new_image: bool = ..., old_image: bool = ..., for_archive: bool = ..., member_id: _Optional[int] = ..., is_strong: bool = ..., defers_rows: bool = ...) -> None: ...
 
 class Stream(_message.Message):
     __slots__ = ("stream_id", "table_id", "table_name", "region", "partition_key", "sort_key", "view", "created_at_ms", "state", "disabled_at_ms", "rollovers", "consumer", "job_json")

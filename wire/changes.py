@@ -21,11 +21,17 @@ WRITE: Final = 4
 
 _HEAD: Final = struct.Struct(">BHII")
 _pack: Final = _HEAD.pack
+_TIME: Final = struct.Struct(">Q")
 
 
 def encode_change(kind: int, key: bytes, new: bytes, old: bytes) -> bytes:
     """One change; a row has them one behind the other."""
     return b"".join((_pack(kind, len(key), len(new), len(old)), key, new, old))
+
+
+def encode_timed_write(key: bytes, item: bytes, commit_time: int) -> bytes:
+    """One change for the archive."""
+    return encode_change(WRITE, key, item, _TIME.pack(commit_time))
 
 
 def decode_changes(row: bytes) -> list[tuple[int, bytes, bytes, bytes]]:

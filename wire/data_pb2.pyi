@@ -249,7 +249,7 @@ class Shard(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ...) -> None: ...
 
 class StreamShards(_message.Message):
-    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed", "gap_end")
+    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed", "gap_end", "stored_index")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -265,6 +265,7 @@ class StreamShards(_message.Message):
     FORGOTTEN_KEY_FIELD_NUMBER: _ClassVar[int]
     IS_SEALED_FIELD_NUMBER: _ClassVar[int]
     GAP_END_FIELD_NUMBER: _ClassVar[int]
+    STORED_INDEX_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     view: _catalog_pb2.StreamView
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
@@ -280,7 +281,8 @@ class StreamShards(_message.Message):
     forgotten_key: bytes
     is_sealed: bool
     gap_end: int
-    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ...) -> None: ...
+    stored_index: int
+    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ..., stored_index: _Optional[int] = ...) -> None: ...
 
 class StreamRead(_message.Message):
     __slots__ = ("shard_ms", "position", "place", "skips_trimmed", "limit", "until")

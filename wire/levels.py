@@ -31,6 +31,8 @@ REGIONS_LEVEL = 5
 
 # From here on a stream for the archive can pause and resume.
 PAUSES_LEVEL = 6
+# And it can leave its newest rows in the log.
+DEFERRED_ROWS_LEVEL = 6
 
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.

@@ -3,15 +3,19 @@
 Owned by node.machine.state. Every replica compares a write with the item that it replaces, so the log holds no old
 images, and a stream begins exactly at the entry that opens it (docs/decisions/0032).
 
-Law: a change is recorded in the batch that applies it; a write that leaves its item as it was is no change.
+Law: a change is recorded in the batch that applies it, or deferred (node.machine.deferred_rows); a write that leaves
+its item as it was is no change.
 Streams for the archive and outboxes of global tables take every write uncompared (docs/decisions/0033 and 0034).
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from dynamo.records import same_item
+from node.machine.deferred_rows import DeferringRecords
 from node.machine.region_outbox import RegionOutbox
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
@@ -42,7 +46,13 @@ class History:
         self.streams: dict[int, StreamRecords] = {}
         # By table id, those that are open and do not pause.
         self.recording: dict[int, list[StreamRecords]] = {}
-        # Of those the outbox, by the id of a global table.
+        # Of those, the ones that take a deferrable entry as a whole, and the others.
+        self.deferring: dict[int, list[DeferringRecords]] = {}
+        self._not_deferring: dict[int, list[StreamRecords]] = {}
+        # Those that are told of each write of the entry that is being applied, and that entry if it is deferrable.
+        self.told = self.recording
+        self._payload = b""
+        # Of `recording` the outbox, by the id of a global table.
         self.outboxes: dict[int, RegionOutbox] = {}
         # Tables that are written by their journals alone. A router that does not know yet has to ask again.
         self.strong_tables: set[int] = set()
@@ -93,16 +103,26 @@ class History:
         shards.MergeFrom(stream.stored)
         return shards.SerializeToString()
 
+    def begin_entry(self, payload: bytes) -> None:
+        """Its writes follow. `payload`: the entry if it is deferrable, else empty."""
+        self._payload = payload
+        self.told = self._not_deferring if payload else self.recording
+
+    def meet_table(self, table_id: int) -> None:
+        """The entry has writes of a table of `deferring`, with or without effect."""
+        if self._payload:
+            for stream in self.deferring[table_id]:
+                self._changed[stream.stream_id] = stream
+
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
-        """The item at this key of the store, in a table of `recording`, becomes `new`; empty: it goes. Hot path."""
+        """The item at this key of the store, in a table of `told`, becomes `new`; empty: it goes. Hot path."""
         item_key = key[keyspace.ITEM_HEAD_BYTES :]
         old = self._replace(key, new) if self.reads_old_items(table_id) else b""
-        for stream in self.recording[table_id]:
+        for stream in self.told[table_id]:
             if stream.for_archive:
-                time = commit_time.to_bytes(8, "big")
                 if stream.needs_old_item:
-                    stream.add(changes.WRITE, item_key, old, time, hybrid_time)
-                stream.add(changes.WRITE, item_key, new, time, hybrid_time)
+                    stream.add_timed(item_key, old, commit_time, hybrid_time)
+                stream.add_timed(item_key, new, commit_time, hybrid_time)
             elif isinstance(stream, RegionOutbox):
                 # A write that was judged before its table became strong is part of the base, which has no versions.
                 if origin in (BY_OTHERS, BY_LOAD) or table_id in self.strong_tables:
@@ -121,12 +141,23 @@ class History:
         self._unwritten[key] = new
         return (self._store.get(_DATA, key) or b"") if old is None else old
 
-    def end_entry(self, hybrid_time: int) -> None:
-        """Collect what one entry has changed."""
+    def end_entry(self, hybrid_time: int, log_index: int, skipped: frozenset[int]) -> None:
+        """Collect what one entry has changed; `skipped` are the places of its mutations that had no effect."""
         if self._changed:
             for stream in self._changed.values():
-                stream.end_row(hybrid_time)
+                stream.end_entry(hybrid_time, log_index, self._payload, skipped)
             self._changed.clear()
+
+    def release_entries(self, last_index: int) -> None:
+        """Collect what is deferred of the log up to this entry."""
+        for streams in self.deferring.values():
+            for stream in streams:
+                stream.release_entries(last_index)
+
+    def deferred_pairs(self) -> Iterator[tuple[bytes, bytes]]:
+        """What the store lacks now, in the order of the keys."""
+        by_id = {stream.stream_id: stream for streams in self.deferring.values() for stream in streams}
+        return chain.from_iterable([by_id[stream_id].deferred_pairs() for stream_id in sorted(by_id)])
 
     def batch_written(self, hybrid_time: int) -> None:
         """The store shows every item again, as of this time."""
@@ -166,8 +197,10 @@ class History:
             stream.open_shard(hybrid_time)
         self._list(stream)
         if which == "drop":
+            self._changed.pop(stream.stream_id, None)
             self.streams.pop(stream.stream_id).drop()
         else:
+            self._changed[stream.stream_id] = stream
             stream.save()
 
     def _take_snapshot(self, stream: StreamRecords) -> None:
@@ -177,7 +210,8 @@ class History:
             stream.snapshot = lambda start, end: scan(prefix + start, prefix + end)
 
     def _add(self, stream_id: int, stored: data_pb2.StreamShards) -> StreamRecords:
-        kind = RegionOutbox if stored.view.member_id else StreamRecords
+        view = stored.view
+        kind = RegionOutbox if view.member_id else DeferringRecords if view.defers_rows else StreamRecords
         stream = self.streams[stream_id] = kind(self._store, self._prefix, stream_id, stored)
         return stream
 
@@ -189,6 +223,7 @@ class History:
             streams.append(stream)
         if streams:
             self.recording[table_id] = streams
+        self._list_deferring(table_id, streams)
         self.outboxes.pop(table_id, None)
         for tables in (self._reading_old_items, self.strong_tables, self.closed_tables):
             tables.discard(table_id)
@@ -203,3 +238,12 @@ class History:
                 self.strong_tables.add(table_id)
             if outbox.stored.view.is_strong or outbox.stored.is_sealed:
                 self.closed_tables.add(table_id)
+
+    def _list_deferring(self, table_id: int, streams: list[StreamRecords]) -> None:
+        self.deferring.pop(table_id, None)
+        self._not_deferring.pop(table_id, None)
+        for stream in streams:
+            if isinstance(stream, DeferringRecords) and not stream.needs_old_item:
+                self.deferring.setdefault(table_id, []).append(stream)
+            else:
+                self._not_deferring.setdefault(table_id, []).append(stream)

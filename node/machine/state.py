@@ -7,6 +7,7 @@ batch.
 
 from __future__ import annotations
 
+import heapq
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import chain
@@ -20,6 +21,7 @@ from node.machine.requests import REQUEST_ID_BYTES, Remembered, RequestMemory, r
 from node.machine.transactions import TransactionRecords
 from node.storage import keyspace
 from replication.ports import Family, Store
+from replication.records import stored_payloads
 from runtime.clock import HybridClock
 from wire import data_pb2, log_pb2
 
@@ -38,6 +40,9 @@ _READABLE_VERSIONS: Final = (
     TRANSACTION_ENTRY_VERSION,
     STREAM_ENTRY_VERSION,
 )
+# Of an entry that a stream for the archive takes as one row.
+_DEFERRABLE_BYTES_MAX: Final = 64 * 1024
+_NO_PLACES: Final = frozenset[int]()
 _DATA: Final = Family.DATA
 _META: Final = Family.META
 # Where the replicated state lies: the same prefix in each, one after the other in the order of logical keys.
@@ -53,6 +58,11 @@ class WithoutEffect(NamedTuple):
 
     gone: frozenset[int]  # their table is
     repeated: frozenset[int]  # an earlier entry, or an earlier place of this one, applied their request
+
+
+def _is_deferrable(version: int, payload: bytes) -> bool:
+    """What transactions write cannot be read from an entry alone, and stream commands change who records."""
+    return version == LOG_ENTRY_VERSION and len(payload) <= _DEFERRABLE_BYTES_MAX
 
 
 def _answers_of(entry: log_pb2.LogEntry, without_effect: set[int]) -> dict[bytes, data_pb2.Result]:
@@ -93,6 +103,7 @@ class PartitionState:
         self.transactions = TransactionRecords(store, group_id)
         self.history = History(store, self._prefix)
         self.history.batch_written(self._hybrid_time)
+        self._defer_again()
         hybrid_clock.observe(self._hybrid_time)
         self._drop_leftovers()
         start, end = keyspace.table_range(0)
@@ -101,6 +112,18 @@ class PartitionState:
         self._index_records.load_outbox([waiting_in(key, value) for key, value in self._scan_beside(keyspace.OUTBOX)])
         self._requests.load([remembered_in(key, value) for key, value in self._scan_beside(keyspace.REQUESTS)])
         self.transactions.load(self._scan_beside(keyspace.TRANSACTIONS))
+
+    def _defer_again(self) -> None:
+        """Find the rows in the log that were deferred when the process ended."""
+        deferring = self.history.deferring
+        after = min([stream.stored_index for streams in deferring.values() for stream in streams], default=self._index)
+        for index, payload in stored_payloads(self._store, self._group_id, after + 1, self._index):
+            entry = log_pb2.LogEntry.FromString(payload)
+            if _is_deferrable(entry.version, payload):
+                for table_id in sorted({mutation.table_id for mutation in entry.mutations}):
+                    for stream in deferring.get(table_id, []):
+                        if index > stream.stored_index:
+                            stream.defer(entry.hybrid_time, index, payload)
 
     def _scan_beside(self, table: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Records of a table that lies in OUTBOX, by logical key."""
@@ -174,7 +197,11 @@ class PartitionState:
         self.applied_bytes += len(payload)
         self._hybrid_time = entry.hybrid_time
         self._hybrid_clock.observe(self._hybrid_time)
-        return self._apply_entry(entry)
+        self.history.begin_entry(payload if _is_deferrable(version, payload) else b"")
+        result = self._apply_entry(entry)
+        skipped = result.gone | result.repeated if isinstance(result, WithoutEffect) else _NO_PLACES
+        self.history.end_entry(self._hybrid_time, index, skipped)
+        return result
 
     def _apply_entry(self, entry: log_pb2.LogEntry) -> object:
         """Returns WithoutEffect, None when there is nothing without."""
@@ -188,9 +215,13 @@ class PartitionState:
         remembers = entry.version != UNREMEMBERED_VERSION
         remembered = Remembered(self._index, self._hybrid_time, [])
         request_ids = remembered.request_ids
-        head, head_table = b"", -1
+        head, head_table, met_table = b"", -1, -1
         for position, mutation in enumerate(entry.mutations[:]):
             table_id = mutation.table_id
+            if table_id != met_table:
+                met_table = table_id
+                if table_id in self.history.deferring:
+                    self.history.meet_table(table_id)
             # A write that lost the race against DropTable must not bring a row of a dead table back.
             if dropped and table_id in dropped:
                 gone.add(position)
@@ -213,7 +244,6 @@ class PartitionState:
             if table_id in indexed:
                 indexes.write_rows(prefix, mutation.local_writes)
                 sequence = indexes.put_in_outbox(prefix, mutation.index_changes, sequence, self._hybrid_time)
-        self.history.end_entry(self._hybrid_time)
         is_plain = entry.is_plain
         if request_ids:
             self._requests.remember(prefix, remembered, {} if is_plain else _answers_of(entry, gone | repeated))
@@ -240,7 +270,7 @@ class PartitionState:
     def _apply_merge(self, table_id: int, head: bytes, merge: data_pb2.Merge) -> None:
         rows, outbox, origin = merge.rows, self.history.outboxes.get(table_id), BY_LOAD if merge.is_load else BY_OTHERS
         keys, items, time = rows.keys[:], rows.items[:], self._hybrid_time
-        if table_id in self.history.recording:
+        if table_id in self.history.told:
             for key, item in zip(keys, items, strict=False):
                 self.history.record(table_id, head + key, item, time, time, origin)
         # A merge has a fifth of a second of writes, so many of a hot item: streams get each, the store the last.
@@ -253,7 +283,7 @@ class PartitionState:
 
     def _write(self, table_id: int, key: bytes, item: bytes, origin: int = BY_CLIENT, commit_time: int = 0) -> None:
         """Store an item at a physical key; none deletes. `commit_time`: of its transaction, if not the entry's."""
-        if table_id in self.history.recording:
+        if table_id in self.history.told:
             self.history.record(table_id, key, item, self._hybrid_time, commit_time or self._hybrid_time, origin)
         self._store_item(key, item)
 
@@ -272,7 +302,7 @@ class PartitionState:
             if table_id in self.dropped_tables:
                 continue
             key = prefix + keyspace.item_key(table_id, write.key)
-            commit_time = mutation.end.time if table_id in self.history.recording else 0
+            commit_time = mutation.end.time if table_id in self.history.told else 0
             self._write(table_id, key, b"" if write.deleted else write.item, commit_time=commit_time)
             if effects is not None and table_id in indexes.definitions:
                 indexes.write_rows(prefix, effects.local_writes)
@@ -309,6 +339,12 @@ class PartitionState:
         """An entry without effect."""
         self._index = index
 
+    def release_entries(self, last_index: int) -> None:
+        """Collect what the history still needs of the log up to this entry."""
+        # Else that is the history of a state which a snapshot has just replaced.
+        if self._read_prefix is self._prefix:
+            self.history.release_entries(last_index)
+
     def flush(self) -> None:
         """Collect the applied record when it moved; in the same batch as the effects."""
         if self._index != self._recorded_index:
@@ -323,8 +359,9 @@ class PartitionState:
         """All pairs as of the last write_batch, by logical key; the first is the hybrid time."""
         start, end = keyspace.generation_range(self._group_id, self._generation)
         # All views are of this moment, whenever they are read.
-        scans = [self._store.scan(family, start, end) for family in STATE_FAMILIES]
-        return self._snapshot_pairs(self._hybrid_time, len(start), chain.from_iterable(scans))
+        items, history, beside = [self._store.scan(family, start, end) for family in STATE_FAMILIES]
+        pairs = chain(items, heapq.merge(history, self.history.deferred_pairs()), beside)
+        return self._snapshot_pairs(self._hybrid_time, len(start), pairs)
 
     @staticmethod
     def _snapshot_pairs(

@@ -13,7 +13,7 @@ from typing import Final
 from node.storage import keyspace
 from replication.ports import Family, FrozenScan, Store
 from wire import data_pb2
-from wire.changes import encode_change
+from wire.changes import encode_change, encode_timed_write
 
 _HISTORY: Final = Family.HISTORY
 # A row ends with the change that reaches one of these: readers get whole rows.
@@ -33,8 +33,8 @@ class StreamRecords:
         self.stored = stored
         self.for_archive = stored.view.for_archive
         self.needs_old_item = stored.view.old_image or not self.for_archive
-        self._has_new = stored.view.new_image or self.for_archive
-        self._has_old = stored.view.old_image or self.for_archive
+        self._has_new = stored.view.new_image
+        self._has_old = stored.view.old_image
         # Not replicated: the items as they were when a stream for the archive was opened.
         self.snapshot: FrozenScan | None = None
         self._row: list[bytes] = []
@@ -48,7 +48,7 @@ class StreamRecords:
         if last is not None:
             self.newest = keyspace.last_number(last[0])
             self._written_bytes = keyspace.STREAM_ROW_HEAD.unpack_from(last[1])[2]
-            self.oldest = next(self.rows_from(stored.trimmed_position + 1))[0]
+            self.oldest = self._stored_position_behind(stored.trimmed_position)
         bounds = [max(shard.start, shard.end) for shard in stored.shards]
         self.last_position = max([self.newest, stored.trimmed_position, *bounds])
 
@@ -77,25 +77,39 @@ class StreamRecords:
 
     # ------------------------------------------------------------------ effects of entries
     def add(self, kind: int, key: bytes, new: bytes, old: bytes, hybrid_time: int) -> None:
-        """Record a change; `end_row` must follow before the next entry. Hot path."""
-        change = encode_change(kind, key, new if self._has_new else b"", old if self._has_old else b"")
+        """Record a change; `end_entry` must follow before the next entry. Hot path."""
+        self._add(encode_change(kind, key, new if self._has_new else b"", old if self._has_old else b""), hybrid_time)
+
+    def add_timed(self, key: bytes, item: bytes, commit_time: int, hybrid_time: int) -> None:
+        """The same for the archive."""
+        self._add(encode_timed_write(key, item, commit_time), hybrid_time)
+
+    def _add(self, change: bytes, hybrid_time: int) -> None:
         self._row.append(change)
         self._row_bytes += len(change)
         if len(self._row) >= ROW_CHANGES_MAX or self._row_bytes >= ROW_BYTES_MAX:
             self.end_row(hybrid_time)
 
+    def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:  # noqa: ARG002
+        """All changes of an entry are added. `payload`: the entry, if deferrable; `skipped`: its idle mutations."""
+        self.end_row(hybrid_time)
+
     def end_row(self, hybrid_time: int) -> None:
         """Collect the changes added so far, if there are any."""
         if not self._row:
             return
-        self.newest = self._next_position(hybrid_time)
-        self.oldest = self.oldest or self.newest
-        key, changes = self._key(self.newest), b"".join(self._row)
-        self._written_bytes += len(key) + keyspace.STREAM_ROW_HEAD.size + len(changes)
-        head = keyspace.STREAM_ROW_HEAD.pack(keyspace.STREAM_ROW_VERSION, len(self._row), self._written_bytes)
-        self._store.put(_HISTORY, key, head + changes)
+        self._count_row(hybrid_time, self._row_bytes)
+        self._store.put(_HISTORY, self._key(self.newest), self._head(len(self._row)) + b"".join(self._row))
         self._row.clear()
         self._row_bytes = 0
+
+    def _count_row(self, hybrid_time: int, changes_bytes: int) -> None:
+        self.newest = self._next_position(hybrid_time)
+        self.oldest = self.oldest or self.newest
+        self._written_bytes += keyspace.STREAM_ROW_OVERHEAD_BYTES + changes_bytes
+
+    def _head(self, change_count: int) -> bytes:
+        return keyspace.STREAM_ROW_HEAD.pack(keyspace.STREAM_ROW_VERSION, change_count, self._written_bytes)
 
     def _next_position(self, hybrid_time: int) -> int:
         self.last_position = max(hybrid_time, self.last_position + 1)
@@ -138,7 +152,7 @@ class StreamRecords:
         if last == self.newest:
             self.oldest = self.newest = 0
         else:
-            self.oldest = next(self.rows_from(last + 1))[0]
+            self.oldest = self._position_behind(last)
 
     def save(self) -> None:
         """Collect the record of the shards."""
@@ -153,14 +167,25 @@ class StreamRecords:
     # ------------------------------------------------------------------ reading
     def rows_from(self, position: int) -> Iterator[tuple[int, int, bytes]]:
         """Position, number of changes and the changes of each row from `position` on."""
-        if not self.newest or position > self.newest:
+        return self._stored_rows(position, self.newest, keyspace.STREAM_ROW_HEAD.size)
+
+    def _stored_rows(self, first: int, last: int, head_bytes: int) -> Iterator[tuple[int, int, bytes]]:
+        """`last`: the position of the last row that was stored."""
+        first = max(first, self.oldest)
+        if not self.newest or first > last:
             return
-        head = keyspace.STREAM_ROW_HEAD
-        for key, row in self._store.scan(_HISTORY, self._key(max(position, self.oldest)), self._end_key):
+        for key, row in self._store.scan(_HISTORY, self._key(first), self._end_key):
             found = keyspace.last_number(key)
-            yield found, head.unpack_from(row)[1], row[head.size :]
-            if found == self.newest:
+            yield found, keyspace.STREAM_ROW_HEAD.unpack_from(row)[1], row[head_bytes:]
+            if found == last:
                 return
+
+    def _position_behind(self, position: int) -> int:
+        """Of the next row; there must be one."""
+        return self._stored_position_behind(position)
+
+    def _stored_position_behind(self, position: int) -> int:
+        return keyspace.last_number(next(self._store.scan(_HISTORY, self._key(position + 1), self._end_key))[0])
 
     def position_freeing(self, size_bytes: int) -> int:
         """Up to where a trim frees at least so many bytes, or all."""

@@ -8,7 +8,8 @@ a table does. Table 0 holds the machine's own records, which are few and kept in
 each under a table of its own, request ids, transactions by id, and their tokens by the time of their bucket. These four
 are in a family of their own under the same prefix: a scan of DATA would stop only behind all records that have left.
 Before them, in HISTORY, lies the table of streams: `stream id(8) position(8)` -> `version(1) count(2) bytes(8)`
-and changes (wire.changes); bytes are those of all its rows up to this one. Under stream 0, by id, the shards of each.
+and changes (wire.changes); bytes are those of all its rows up to this one. Version 2 has `log index(8)` before the
+changes (node.machine.deferred_rows). Under stream 0, by id, the shards of each.
 The versions of a global table's items lie in DATA, under the id of its outbox, which is a stream.
 
 Law: logical keys are equal on all replicas; physical prefixes need not be.
@@ -50,6 +51,11 @@ STREAMS: Final = _TABLE.pack(_LAST_TABLE - 4)
 _STREAM_ROW: Final = struct.Struct(">QQQ")
 STREAM_ROW_HEAD: Final = struct.Struct(">BHQ")
 STREAM_ROW_VERSION: Final = 1
+# What a row counts with beside its changes: its key and that head.
+STREAM_ROW_OVERHEAD_BYTES: Final[int] = PREFIX_BYTES + _STREAM_ROW.size + STREAM_ROW_HEAD.size
+# The same and the index of the row's log entry.
+INDEXED_ROW_HEAD: Final = struct.Struct(">BHQQ")
+INDEXED_ROW_VERSION: Final = 2
 
 
 class Applied(NamedTuple):
@@ -140,6 +146,11 @@ def token_key(bucket: int, token: bytes) -> bytes:
 def stream_row_key(stream_id: int, position: int) -> bytes:
     """The logical key of a stream's changes at a position."""
     return _STREAM_ROW.pack(_LAST_TABLE - 4, stream_id, position)
+
+
+def may_be_deferred(history_value: bytes) -> bool:
+    """Whether a value in HISTORY is a row that another replica, as far as this one, may have only in its log."""
+    return bool(history_value) and history_value[0] == INDEXED_ROW_VERSION
 
 
 def stream_shards_key(stream_id: int) -> bytes:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from sortedcontainers import SortedDict
 
 from node.storage.errors import StoreError
+from node.storage.keyspace import may_be_deferred
 from replication.ports import Family, FrozenScan
 
 _Operation = tuple[Family, bytes, bytes | None, bytes | None]  # family, key, value or None, end of a range or None
@@ -46,6 +47,8 @@ class StateSums:
         """A pair comes or goes: the sum is its own inverse."""
         length = self.prefix_bytes
         prefix = key[:length]
+        if family is Family.HISTORY and may_be_deferred(value):
+            return
         self.sums[prefix] = self.sums.get(prefix, 0) ^ hash((int(family), key[length:], value))
 
     def of(self, prefix: bytes) -> int:

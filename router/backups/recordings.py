@@ -16,8 +16,9 @@ from router.jobs.table import Job
 from router.operations.change_table import Plan
 from topology.tables import TableInfo
 from wire import catalog_pb2
+from wire.levels import DEFERRED_ROWS_LEVEL
 
-# Each of them stores every write once more.
+# Each of them may store every write once more.
 RECORDINGS_OF_TABLE_MAX: Final = 50
 # Longer than elections take: what a client writes behind the answer is not to be in its backup.
 OPENING_MS_MAX: Final = 10_000
@@ -35,8 +36,9 @@ def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.S
             f"Subscriber limit exceeded: Only {RECORDINGS_OF_TABLE_MAX} backups of a table can be created at a time, "
             f"and {limits.STREAMS_MAX} backups and tables with recovery can be recorded"
         )
+    defers_rows = cluster.copy.level >= DEFERRED_ROWS_LEVEL
     return catalog_pb2.Stream(
-        view=catalog_pb2.StreamView(for_archive=True, old_image=job.kind == RECOVERY),
+        view=catalog_pb2.StreamView(for_archive=True, old_image=job.kind == RECOVERY, defers_rows=defers_rows),
         created_at_ms=cluster.clock.wall_ms(),
         consumer=recording_name(job.kind, job.id),
         job_json=job.for_catalog(),

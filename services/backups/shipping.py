@@ -134,7 +134,8 @@ class Shipper:
             if not rows:
                 break
             run = await recording.write_run(chain.root, _sorted_versions(rows))
-            chain.changes.append(run)
+            if run.versions:
+                chain.changes.append(run)
             self._positions.update(positions)
         chain.closed_time = max(chain.closed_time, min(state.closed_time for state in states.values()))
         recording.progress["shipped_ms"] = recording.cluster.clock.wall_ms()

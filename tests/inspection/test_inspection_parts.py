@@ -192,6 +192,15 @@ def test_a_replica_that_lacks_the_end_of_a_transaction_agrees() -> None:
     assert (found.agrees, found.ahead, found.unknown) == (True, 1, [])
 
 
+@pytest.mark.parametrize(
+    ("version", "agrees"), [(keyspace.INDEXED_ROW_VERSION, True), (keyspace.STREAM_ROW_VERSION, False)]
+)
+def test_a_replica_may_lack_only_such_rows_of_a_stream_as_can_be_deferred(version: int, agrees: bool) -> None:
+    stored = partition_store(2, {})
+    stored.put(Family.HISTORY, keyspace.prefix(1, 1) + keyspace.stream_row_key(8, 5), bytes([version]) + b"changes")
+    assert compare(salvaged(stored), salvaged(partition_store(2, {})), 1).agrees is agrees
+
+
 def test_a_replica_that_lacks_a_merge_agrees_in_items_and_versions() -> None:
     rows = {"keys": [b"a"], "items": [b"item"], "versions": [b"version"]}
     command = b"\x00" + log_pb2.LogEntry(mutations=[{"table_id": 7, "merge": {"rows": rows}}]).SerializeToString()

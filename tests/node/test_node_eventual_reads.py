@@ -14,7 +14,7 @@ from dynamo.queries.ranges import prefix_end
 from node.eventual_reads import WAIT_S_MAX
 from replication.late_commits import LateCommits
 from replication.messages import Kind
-from replication.syncobj import REGULAR
+from replication.records import REGULAR
 from simulation.lone import SETTINGS, Lone
 from simulation.process import Process
 from simulation.quiet import Asker, QuietCluster

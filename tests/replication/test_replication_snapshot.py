@@ -62,6 +62,9 @@ class Machine:
     def apply(self, index: int, payload: bytes) -> object:
         raise NotImplementedError
 
+    def release_entries(self, last_index: int) -> None:
+        pass
+
     def note_applied(self, index: int) -> None:
         raise NotImplementedError
 

@@ -1,0 +1,164 @@
+"""Deferred rows of a recording: readers get what a recording of whole rows gives them."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from node.machine.deferred_rows import DEFERRED_BYTES_MAX, DEFERRED_ROWS_MAX
+from node.machine.state import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, PartitionState
+from node.storage.memory import MemoryStore
+from node.stream_pages import read_page
+from replication.journal import GroupJournal
+from replication.ports import Family
+from replication.records import REGULAR
+from runtime.clock import HybridClock, ManualClock
+from wire import data_pb2, log_pb2
+
+pytestmark = pytest.mark.unit
+
+GROUP, TABLE, OTHER_TABLE, DEFERRING, WHOLE = range(1, 6)
+
+
+class Replica:
+    """A log and its state. The table has one recording of each kind, unless the replica waits for a snapshot."""
+
+    def __init__(self, *, is_empty: bool = False) -> None:
+        self.store = MemoryStore()
+        self.restart()
+        for stream_id in () if is_empty else (DEFERRING, WHOLE):
+            view = {"for_archive": True, "defers_rows": stream_id == DEFERRING}
+            self.command(stream_id, open={"table_id": TABLE, "view": view})
+
+    def restart(self) -> None:
+        self.state = PartitionState(self.store, GROUP, HybridClock(ManualClock()))
+        self.journal = GroupJournal(self.store, Mock(), GROUP, ["n1"])
+
+    def apply(self, version: int = LOG_ENTRY_VERSION, **members: Any) -> None:
+        index = self.journal.last_index + 1
+        payload = log_pb2.LogEntry(version=version, hybrid_time=index << 16, **members).SerializeToString()
+        self.journal.add(REGULAR + payload, index, 1)
+        self.state.apply(index, payload)
+
+    def command(self, stream_id: int, **members: Any) -> None:
+        self.apply(STREAM_ENTRY_VERSION, stream_commands=[{"stream_id": stream_id, **members}])
+
+    def put(self, item: bytes = bytes(50)) -> None:
+        self.apply(mutations=[{"table_id": TABLE, "key": b"k", "item": item}])
+
+    def cut(self, position: int) -> None:
+        self.state.release_entries(self.journal.first_index + position)
+        self.journal.deleteEntriesTo(position)
+
+    def turn(self) -> None:
+        self.state.flush()
+        self.store.write_batch()
+        self.state.batch_written()
+
+    def copied(self) -> Replica:
+        other = Replica(is_empty=True)
+        installer = other.state.begin_install()
+        for key, value in self.state.snapshot():
+            installer.put(key, value)
+        installer.commit(self.state.applied_index)
+        other.journal.reset(self.state.applied_index, 1, self.journal.membership)
+        return other
+
+    def agreed_rows(self) -> list[tuple[int, int, bytes]]:
+        self.turn()
+        deferring, whole = (self.state.history.streams[one] for one in (DEFERRING, WHOLE))
+        rows = list(whole.rows_from(0))
+        assert list(deferring.rows_from(0)) == rows
+        assert (deferring.oldest, deferring.newest) == (whole.oldest, whole.newest)
+        assert deferring.stored.trimmed_changes == whole.stored.trimmed_changes
+        return rows
+
+    @property
+    def deferred_count(self) -> int:
+        return len(list(self.state.history.deferred_pairs()))
+
+
+def mutation(draw: random.Random) -> dict[str, Any]:
+    item, rows = draw.randbytes(draw.choice([1, 80, 80, 80, 40_000])), {"keys": [b"a", b"b"], "items": [bytes(90), b""]}
+    write = draw.choice([{"item": item}, {"item": item}, {"deleted": True}, {"rows": rows}, {"merge": {"rows": rows}}])
+    # Few request ids, so that some writes are repeats and have no effect.
+    common = {"key": draw.randbytes(2), "request_id": b"%016d" % draw.randrange(600)}
+    return {"table_id": draw.choice([TABLE, TABLE, TABLE, OTHER_TABLE]), **common, **write}
+
+
+def transaction(draw: random.Random) -> list[dict[str, Any]]:
+    name, writes = draw.randbytes(16), [{"table_id": TABLE, "key": b"t", "item": bytes(200)}]
+    vote = {"id": name, "partitions": [1, 2], "writes": writes, "answer": {"vote": "VOTE_YES", "time": 1}}
+    return [{"vote": vote}, {"end": {"id": name, "time": 7}}]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_readers_get_the_same_whatever_is_cut_trimmed_restarted_or_copied(seed: int) -> None:
+    draw, replica, deferred_count = random.Random(seed), Replica(), 0
+    for _ in range(150):
+        replica.apply(mutations=[mutation(draw) for _ in range(draw.choice([1, 1, 2, 5, 20]))])
+        chance = draw.random()
+        if chance < 0.1:
+            replica.cut(draw.randrange(len(replica.journal)))
+        elif chance < 0.15:
+            position = draw.randrange(replica.journal.last_index) << 16
+            for stream_id in (DEFERRING, WHOLE):
+                replica.command(stream_id, trim=position)
+        elif chance < 0.2:
+            replica.apply(TRANSACTION_ENTRY_VERSION, mutations=[mutation(draw), *transaction(draw)])
+        elif chance < 0.3:
+            replica.turn()
+            size_bytes = replica.state.history.size_bytes
+            replica.restart()
+            assert replica.state.history.size_bytes == size_bytes
+        elif chance < 0.33:
+            replica.turn()
+            replica = replica.copied()
+        if chance < 0.6:
+            replica.agreed_rows()
+            deferred_count += replica.deferred_count
+    assert deferred_count
+
+
+@pytest.mark.parametrize(("item_bytes", "kept"), [(50, DEFERRED_ROWS_MAX), (60_000, DEFERRED_BYTES_MAX // 60_000 + 1)])
+def test_what_is_not_shipped_in_time_is_stored(item_bytes: int, kept: int) -> None:
+    replica = Replica()
+    for _ in range(kept + 5):
+        replica.put(bytes(item_bytes))
+    assert (len(replica.agreed_rows()), replica.deferred_count) == (kept + 5, kept)
+
+
+def test_a_cut_behind_a_snapshot_writes_nothing_of_the_state_before() -> None:
+    replica = Replica()
+    replica.put()
+    replica.turn()
+    replica.state.begin_install().commit(replica.state.applied_index)
+    replica.state.release_entries(replica.state.applied_index)
+    replica.turn()
+    assert list(replica.store.scan(Family.HISTORY, b"", b"\xff")) == []
+
+
+def test_a_reader_gets_past_a_row_without_changes() -> None:
+    replica = Replica()
+    replica.apply(mutations=[{"table_id": TABLE, "merge": {"clock": 1}}])
+    replica.turn()
+    stream = replica.state.history.streams[DEFERRING]
+    page = read_page(stream, data_pb2.StreamRead(shard_ms=stream.stored.shards[0].start >> 16, position=1, limit=9))
+    assert (page.positions, page.rows) == ([stream.newest], [b""])
+
+
+def test_a_restart_defers_nothing_of_a_pause_and_no_repeated_write() -> None:
+    replica, write = Replica(), {"table_id": TABLE, "key": b"k", "item": b"once", "request_id": bytes(16)}
+    for stream_id in (DEFERRING, WHOLE):
+        replica.command(stream_id, pause=True)
+    replica.put()
+    for stream_id in (DEFERRING, WHOLE):
+        replica.command(stream_id, resume=True)
+    for row_count in (0, 1, 1):
+        replica.turn()
+        replica.restart()
+        assert len(replica.agreed_rows()) == row_count
+        replica.apply(mutations=[write])
