@@ -11,13 +11,14 @@ differs between replicas; what readers get does not.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
 from replication.ports import Family, Store
+from replication.records import stored_payloads
 from wire import data_pb2, log_pb2
 from wire.changes import encode_timed_write
 
@@ -154,3 +155,21 @@ class DeferringRecords(StreamRecords):
             return super()._row_up_to(position)
         row = self._deferred[count - 1]
         return row.position, len(self._changes_of(row.payload)), row.written_bytes
+
+
+def defer_again(
+    by_table: dict[int, list[DeferringRecords]],
+    store: Store,
+    group_id: int,
+    applied_index: int,
+    is_deferrable: Callable[[int, bytes], bool],
+) -> None:
+    """Find the rows in the log that were deferred when the process ended; `is_deferrable` gets version and payload."""
+    after = min([stream.stored_index for streams in by_table.values() for stream in streams], default=applied_index)
+    for index, payload in stored_payloads(store, group_id, after + 1, applied_index):
+        entry = log_pb2.LogEntry.FromString(payload)
+        if is_deferrable(entry.version, payload):
+            for table_id in sorted({mutation.table_id for mutation in entry.mutations}):
+                for stream in by_table.get(table_id, []):
+                    if index > stream.stored_index:
+                        stream.defer(entry.hybrid_time, index, payload)

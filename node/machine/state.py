@@ -14,6 +14,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from dynamo.indexes import IndexDefinition
+from node.machine.deferred_rows import defer_again
 from node.machine.history import BY_CLIENT, BY_EXPIRY, BY_LOAD, BY_OTHERS, History
 from node.machine.indexes import SEQUENCE_PLACE_BITS, IndexRecords, Waiting, change_in, waiting_in
 from node.machine.installer import Installer
@@ -21,7 +22,6 @@ from node.machine.requests import REQUEST_ID_BYTES, Remembered, RequestMemory, r
 from node.machine.transactions import TransactionRecords
 from node.storage import keyspace
 from replication.ports import Family, Store
-from replication.records import stored_payloads
 from runtime.clock import HybridClock
 from wire import data_pb2, log_pb2
 
@@ -103,7 +103,7 @@ class PartitionState:
         self.transactions = TransactionRecords(store, group_id)
         self.history = History(store, self._prefix)
         self.history.batch_written(self._hybrid_time)
-        self._defer_again()
+        defer_again(self.history.deferring, store, group_id, self._index, _is_deferrable)
         hybrid_clock.observe(self._hybrid_time)
         self._drop_leftovers()
         start, end = keyspace.table_range(0)
@@ -112,18 +112,6 @@ class PartitionState:
         self._index_records.load_outbox([waiting_in(key, value) for key, value in self._scan_beside(keyspace.OUTBOX)])
         self._requests.load([remembered_in(key, value) for key, value in self._scan_beside(keyspace.REQUESTS)])
         self.transactions.load(self._scan_beside(keyspace.TRANSACTIONS))
-
-    def _defer_again(self) -> None:
-        """Find the rows in the log that were deferred when the process ended."""
-        deferring = self.history.deferring
-        after = min([stream.stored_index for streams in deferring.values() for stream in streams], default=self._index)
-        for index, payload in stored_payloads(self._store, self._group_id, after + 1, self._index):
-            entry = log_pb2.LogEntry.FromString(payload)
-            if _is_deferrable(entry.version, payload):
-                for table_id in sorted({mutation.table_id for mutation in entry.mutations}):
-                    for stream in deferring.get(table_id, []):
-                        if index > stream.stored_index:
-                            stream.defer(entry.hybrid_time, index, payload)
 
     def _scan_beside(self, table: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Records of a table that lies in OUTBOX, by logical key."""
