@@ -18,10 +18,10 @@ from inspection.replicas import Entry, read_applied, read_log
 from inspection.transactions import read_transactions
 from node.storage import keyspace
 from replication.ports import Family
+from replication.records import REGULAR
 from wire import data_pb2, log_pb2
 
 DIFFERENCES_MAX = 1000
-_PAYLOAD = b"\x00"
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +160,7 @@ def _written_between(store: Salvage, other: Salvage, partition: int, applied: in
         if not isinstance(one, Entry) or one.index != expected:
             return None
         expected += 1
-        if one.command[:1] == _PAYLOAD:
+        if one.command[:1] == REGULAR:
             try:
                 written.add(log_pb2.LogEntry.FromString(one.command[1:]))
             except DecodeError:

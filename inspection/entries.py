@@ -19,10 +19,9 @@ from inspection.names import Names
 from inspection.transactions import actions_of_record
 from replication.journal import MEMBERSHIP
 from replication.membership import from_entry
+from replication.records import REGULAR
 from wire import catalog_pb2, log_pb2
 
-# The engine's type byte of an entry with a payload of ours.
-_PAYLOAD = 0
 # What a catalog command is told by, beside its name; the rest is in the JSON.
 _TOLD = ("region", "partition", "target_replicas", "replicas", "index_delay_ms", "tunable", "value", "state")
 
@@ -34,7 +33,7 @@ def actions_of(command: bytes, index: int, names: Names) -> tuple[int, list[Acti
             members = from_entry(command[1:], index)
             text = f"members: {', '.join(members.voters)}" + "".join(f", learner {one}" for one in members.learners)
             return 0, [Action(text, {"do": "members", "voters": members.voters, "learners": members.learners})]
-        if command[:1] != bytes((_PAYLOAD,)):
+        if command[:1] != REGULAR:
             return 0, [Action("a leader's term begins", {"do": "begin term"})]
         entry = log_pb2.LogEntry.FromString(command[1:])
     except DecodeError as error:
