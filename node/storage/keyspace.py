@@ -12,7 +12,7 @@ and changes (wire.changes); bytes are those of all its rows up to this one. Vers
 changes (node.machine.deferred_rows). Under stream 0, by id, the shards of each.
 The versions of a global table's items lie in DATA, under the id of its outbox, which is a stream.
 
-Law: logical keys are equal on all replicas; physical prefixes need not be.
+Law: logical keys are equal on all replicas, but for rows that may be deferred; physical prefixes need not be.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ STREAM_ROW_HEAD: Final = struct.Struct(">BHQ")
 STREAM_ROW_VERSION: Final = 1
 # What a row counts with beside its changes: its key and that head.
 STREAM_ROW_OVERHEAD_BYTES: Final[int] = PREFIX_BYTES + _STREAM_ROW.size + STREAM_ROW_HEAD.size
-# The same and the index of the row's log entry.
+# STREAM_ROW_HEAD and the index of the row's log entry.
 INDEXED_ROW_HEAD: Final = struct.Struct(">BHQQ")
 INDEXED_ROW_VERSION: Final = 2
 

@@ -36,6 +36,7 @@ class StateSums:
     """For each prefix of keys a sum over all its pairs in some families, kept up to date by every write.
 
     Two states are equal if and only if (but for a chance in 2^64) their sums are; keys count without their prefix.
+    Rows that may be deferred do not count: replicas store them at different times.
     """
 
     def __init__(self, families: tuple[Family, ...], prefix_bytes: int, sums: dict[bytes, int] | None = None) -> None:
