@@ -182,6 +182,9 @@ _SLOW_PACE = 6.0
 # Streams come on top of these, and take their share of the same rate of requests.
 _DRAWN_LOADS = [load for load in Load if load not in (Load.STREAMS, Load.BACKUPS)]
 _STREAMS_PROBABILITY = 0.2
+# Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
+# in the smallest chunks leaves a follower with one snapshot after the other (replication.truncation).
+_BACKUPS_LOG_BYTES_MIN = 20_000
 
 
 def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs:
@@ -259,7 +262,15 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
     )
     faults = (*drawn.faults, *randomness.choice(((), (Fault.TORN,), (Fault.CLOCK_JUMP,))))
     object_bytes = randomness.choice((0, 500 + drawn.padding_bytes))
-    return replace(drawn, loads=(Load.BACKUPS,), faults=faults, archive=archive, object_bytes=object_bytes)
+    log_bytes_kept = max(drawn.replication.log_bytes_kept, _BACKUPS_LOG_BYTES_MIN)
+    return replace(
+        drawn,
+        replication=replace(drawn.replication, log_bytes_kept=log_bytes_kept),
+        loads=(Load.BACKUPS,),
+        faults=faults,
+        archive=archive,
+        object_bytes=object_bytes,
+    )
 
 
 def _with_machines(drawn: Knobs, randomness: random.Random) -> Knobs:
