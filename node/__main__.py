@@ -151,7 +151,7 @@ def replication_settings(settings: ClusterSettings, memory: MemoryPlan) -> Repli
         snapshot_chunk_bytes=replication.snapshot_chunk_bytes,
         read_lease=replication.read_lease is True,
         short_lease=replication.read_lease == "auto" and settings.has_one_clock,
-        shares_cores=settings.partitions.leaders == "one_az",
+        shares_cores=settings.partitions.shares_cores,
     )
 
 

@@ -133,6 +133,11 @@ class PartitionSettings(Section):
     # resolved is spread.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
 
+    @property
+    def shares_cores(self) -> bool:
+        """Whether nodes take turns on few cores, so that fewer and fuller messages beat work side by side."""
+        return self.leaders == "one_az"
+
 
 def _truth_or_auto(given: object) -> object:
     """One complaint about a wrong value, where pydantic has one for each member of the union."""

@@ -1,25 +1,34 @@
 """The shell around router.routing.batching: wakes the writers of all streams when a batch leaves.
 
-Owned by router.routing.dispatcher, called by every NodeLink. Law: what waits leaves, by a batch or by the timer.
+Owned by router.routing.dispatcher, called by every NodeLink. Law: what waits leaves, by a batch, by the timer, or
+when turns of the event loop bring nothing more.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import Final
 
 from router.routing.batching import Batching, Stream
+
+# After so many turns of the event loop without an operation all is read: one turn reads a socket, the next one begins
+# its request, and the third takes in a client that has just got its answer.
+QUIET_TURNS: Final = 3
 
 
 class BatchSender:
     """One for all streams of a router. Must be made on the running loop."""
 
-    def __init__(self, now_s: Callable[[], float]) -> None:
+    def __init__(self, now_s: Callable[[], float], *, shares_cores: bool = False) -> None:
         self._now_s = now_s
         self._loop = asyncio.get_running_loop()
-        self._batching = Batching()
+        self._batching = Batching(shares_cores=shares_cores)
         self._wake_writers: list[Callable[[], None]] = []
         self._timer: asyncio.TimerHandle | None = None
+        # Until gathered writes leave; 0: none are gathered.
+        self._turns_left = 0
+        self._counts_turns = False
         self._is_closed = False
 
     def add_stream(self, wake: Callable[[], None]) -> Stream:
@@ -27,9 +36,9 @@ class BatchSender:
         self._wake_writers.append(wake)
         return self._batching.new_stream()
 
-    def queued(self, size: int, *, is_eventual_read: bool = False) -> None:
+    def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
         """One more operation of `size` bytes waits. Hot path."""
-        self._batching.queued(size, is_eventual_read=is_eventual_read)
+        self._batching.queued(size, is_eventual_read=is_eventual_read, is_write=is_write)
         self._look()
 
     def dequeued(self, count: int, size: int) -> None:
@@ -53,10 +62,28 @@ class BatchSender:
             self._look()
 
     def _look(self) -> None:
-        if self._batching.may_leave:
+        batching = self._batching
+        if not batching.may_leave:
+            self._turns_left = 0
+            if self._timer is None and not self._is_closed:
+                self._timer = self._loop.call_later(batching.hold_s, self._held_long)
+        elif batching.is_gathering:
+            self._stop_timer()
+            self._turns_left = QUIET_TURNS
+            if not self._counts_turns:
+                self._counts_turns = True
+                self._loop.call_soon(self._turn_passed)
+        else:
             self._leave()
-        elif self._timer is None and not self._is_closed:
-            self._timer = self._loop.call_later(self._batching.hold_s, self._held_long)
+
+    def _turn_passed(self) -> None:
+        if self._turns_left > 1:
+            self._turns_left -= 1
+            self._loop.call_soon(self._turn_passed)
+            return
+        self._counts_turns = False
+        if self._turns_left:
+            self._leave()
 
     def _held_long(self) -> None:
         self._timer = None
@@ -66,6 +93,7 @@ class BatchSender:
 
     def _leave(self) -> None:
         self._stop_timer()
+        self._turns_left = 0
         for wake in self._wake_writers:
             wake()
 

@@ -3,11 +3,12 @@
 Owned by router.routing.batch_sender, one for all streams of a router. A frame costs a node as much as ten operations,
 and each one that arrives apart begins a turn, an append to both followers and a sync of its own. Clients that wait for
 an answer before they ask again therefore do best when they are served together: what arrives while more are under way
-waits until half of all are answered, and leaves to all nodes at the same moment.
+waits until half of all are answered, and leaves to all nodes at the same moment. Where nodes share few cores, writes
+also wait until the router has read what has arrived: two batches cannot be worked on side by side there.
 
-Law: with few operations under way none waits, so a lone client never does; and none waits longer than answers lately
-took, nor than HOLD_S_MAX. A stream that has gone silent holds nobody up, nor do pages of Query and Scan, which take
-their own time.
+Law: with few operations under way none waits for an answer, so a lone client never does; and none waits for one longer
+than answers lately took, nor than HOLD_S_MAX. A stream that has gone silent holds nobody up, nor do pages of Query and
+Scan, which take their own time.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ FEW_UNDER_WAY: Final = 4
 # So much fills a frame: it gains nothing by waiting, and nodes would have nothing to do meanwhile.
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 256 * 1024
+# So many writes pay for a batch of their own: the router reads the next ones while nodes wait for the sync of these.
+GATHERED_MAX: Final = 64
 HOLD_S_MAX: Final = 0.020
 # A stream that has brought nothing for so long is not waited for, until it speaks again.
 SILENCE_S_MAX: Final = 0.050
@@ -45,19 +48,22 @@ class Batching:
         "_awaited",
         "_began_at",
         "_reads_in_a_row",
+        "_shares_cores",
         "_streams",
         "_turnaround_s",
+        "_writes_in_a_row",
         "under_way",
         "waiting",
         "waiting_bytes",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, *, shares_cores: bool = False) -> None:
+        self._shares_cores = shares_cores
         self.waiting = 0
         self.waiting_bytes = 0
         # On streams that are not silent.
         self.under_way = 0
-        self._reads_in_a_row = 0
+        self._reads_in_a_row = self._writes_in_a_row = 0
         self._streams: list[Stream] = []
         # How long it takes until as many results have come as operations are under way.
         self._turnaround_s = 0.0
@@ -70,9 +76,10 @@ class Batching:
         self._streams.append(stream := Stream())
         return stream
 
-    def queued(self, size: int, *, is_eventual_read: bool = False) -> None:
+    def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
         """One more operation of `size` bytes waits."""
         self._reads_in_a_row = self._reads_in_a_row + 1 if is_eventual_read else 0
+        self._writes_in_a_row = self._writes_in_a_row + 1 if is_write else 0
         self.waiting += 1
         self.waiting_bytes += size
 
@@ -124,7 +131,7 @@ class Batching:
 
     @property
     def may_leave(self) -> bool:
-        """Whether what waits should leave now."""
+        """Whether what waits need not wait for answers."""
         return (
             self.waiting >= self.under_way
             or self.under_way <= FEW_UNDER_WAY
@@ -132,6 +139,19 @@ class Batching:
             # Eventual reads among themselves share no sync and no round.
             or self._reads_in_a_row >= self.waiting + self.under_way
             or self.waiting_bytes >= WAITING_BYTES_MAX
+        )
+
+    @property
+    def is_gathering(self) -> bool:
+        """Whether what may leave should first be joined by what the router has yet to read.
+
+        Only writes among themselves: reads share no sync, and gain more when a node begins with the first of them.
+        """
+        return (
+            self._shares_cores
+            and self._writes_in_a_row >= self.waiting + self.under_way
+            and self.waiting < GATHERED_MAX
+            and self.waiting_bytes < WAITING_BYTES_MAX
         )
 
     @property

@@ -59,7 +59,7 @@ class Dispatcher:
         self._hello = data_pb2.RouterHello(
             router_id=router_id, cluster_id=cluster_id, az=own.az, process_id=rng.randbytes(8), level=LEVEL
         )
-        self._batch_sender = BatchSender(clock.monotonic)
+        self._batch_sender = BatchSender(clock.monotonic, shares_cores=settings.partitions.shares_cores)
         self._links: dict[str, NodeLink] = {}
         self._queues: dict[str, LinkQueue] = {}
         self._addresses = {node.id: node.address for node in settings.nodes}

@@ -40,7 +40,7 @@ class LinkQueue:
             return False
         self._queued_bytes += size
         self._queue.append(pending)
-        self._batch_sender.queued(size, is_eventual_read=pending.is_eventual)
+        self._batch_sender.queued(size, is_eventual_read=pending.is_eventual, is_write=not pending.is_read)
         return True
 
     def _leave(self) -> None:

@@ -6,9 +6,10 @@ import asyncio
 
 import pytest
 
-from router.routing.batch_sender import BatchSender
+from router.routing.batch_sender import QUIET_TURNS, BatchSender
 from router.routing.batching import (
     FEW_UNDER_WAY,
+    GATHERED_MAX,
     HOLD_S_MAX,
     SILENCE_S_MAX,
     WAITING_BYTES_MAX,
@@ -183,3 +184,59 @@ def test_eventual_reads_wait_only_beside_other_operations() -> None:
     batching.queued(100)
     batching.queued(100, is_eventual_read=True)
     assert not batching.may_leave
+
+
+def test_only_writes_among_themselves_are_gathered_and_only_where_cores_are_shared() -> None:
+    apart, shared = Batching(), Batching(shares_cores=True)
+    for batching in (apart, shared):
+        batching.queued(100, is_write=True)
+    assert shared.is_gathering
+    assert not apart.is_gathering
+    shared.queued(100)
+    shared.queued(100, is_write=True)
+    assert not shared.is_gathering, "a read waits"
+    shared.dequeued(3, 300)
+    stream = shared.new_stream()
+    shared.left(stream, 3, 1.0)
+    shared.queued(100, is_write=True)
+    assert not shared.is_gathering, "a read is under way"
+    shared.answered(stream, 3, 1.001)
+    assert shared.is_gathering
+
+
+def test_large_writes_are_not_gathered() -> None:
+    batching = Batching(shares_cores=True)
+    batching.queued(WAITING_BYTES_MAX, is_write=True)
+    assert not batching.is_gathering
+
+
+@pytest.mark.parametrize(
+    ("writes_by_turn", "batches"),
+    [
+        ([1], [1]),
+        ([16, 16, 0, 5], [37]),
+        ([16, *[0] * QUIET_TURNS, 5], [16, 5]),
+        ([1] * (GATHERED_MAX + 2), [GATHERED_MAX, 2]),
+    ],
+)
+def test_gathered_writes_leave_when_turns_bring_no_more(writes_by_turn: list[int], batches: list[int]) -> None:
+    async def scenario() -> list[int]:
+        left: list[int] = []
+        waiting = 0
+
+        def leave() -> None:
+            nonlocal waiting
+            left.append(waiting)
+            batch_sender.dequeued(waiting, 100 * waiting)
+            waiting = 0
+
+        batch_sender = BatchSender(SystemClock.monotonic, shares_cores=True)
+        batch_sender.add_stream(leave)
+        for writes in (*writes_by_turn, *[0] * QUIET_TURNS):
+            for _ in range(writes):
+                waiting += 1
+                batch_sender.queued(100, is_write=True)
+            await asyncio.sleep(0)
+        return left
+
+    assert asyncio.run(scenario()) == batches
