@@ -1,7 +1,7 @@
 """`make bench-backups`: what backups and recovery cost writers, and their time, memory and bytes.
 
-Laws: every part and every size has a fresh cluster; ratios are medians over pairs of runs on one table, in alternating
-order; items are random text, for what compresses to nothing would flatter the archive.
+Laws: every part and every size has a fresh cluster; ratios are medians over runs of two clusters in time slices,
+which bear the burden in turn; items are random text, for what compresses to nothing would flatter the archive.
 """
 
 from __future__ import annotations
@@ -14,23 +14,27 @@ import tempfile
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from pathlib import Path
 
-from bench_cluster import TABLE_TIMEOUT_S, Client, Target, file_system_of, own_cluster, pause
-from bench_generators import CpuMeter, Generator, Load, OwnGenerator, WrkGenerator
+from bench_cluster import CONFIG, TABLE_TIMEOUT_S, Client, Target, file_system_of, own_cluster, pause
+from bench_generators import Generator, Load, OwnGenerator, WrkGenerator
 from bench_memory import peak_memory
 from bench_program import machine, run_program, say, say_about
 from bench_requests import CHANGE_PLAIN, ITEMS_OF_A_BATCH, REGION
+from bench_time_slices import rates_in_time_slices
 from streams import WARM_UP_S, now_s, ratio_line
 
 from services.backups.command.admin import BackupOperator
 from tools.backup_lines import troubles
 from tools.console_api import Json
 from tools.errors import CommandError
+from tools.folder import read_settings
 from tools.signals import StopRequests
+from topology.archive_settings import ArchiveSettings
 
 TABLE = CHANGE_PLAIN.table
 # As base64 and with key, version and names, an item has 1,000 bytes.
@@ -111,53 +115,70 @@ class Bench:
         yield self.wait("recoveries", lambda one: one["done"] >= 1)
         switch(PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": False})
 
-    def paired(self, title: str, burden: Callable[[], AbstractContextManager[object]]) -> None:
-        """Say the rate of puts under a burden as a part of that without."""
-        rates: dict[bool, list[float]] = {False: [], True: []}
-        for number in range(self._options.rounds):
-            for is_burdened in reversed(rates) if number % 2 else rates:
-                with burden() if is_burdened else nullcontext():
-                    # Also takes the clearing up after a burden, which would else slow the run without.
-                    self._puts_per_s(WARM_UP_S)
-                    rates[is_burdened].append(self._puts_per_s(self._options.seconds))
-        say(ratio_line(f"PutItem x{self._options.connections} {title}", rates[False], rates[True]))
-
-    def _puts_per_s(self, seconds: int) -> float:
-        load = Load(self.target.host, self.target.port, CHANGE_PLAIN, self._options.connections, KEYS_PUT, seconds)
-        run = GENERATOR.run(load, CpuMeter({}), self._stops)
-        if run.errors or not run.operations:
-            raise CommandError(f"PutItem: {run.errors} errors: {run.first_error}")
-        return run.operations_per_s
-
-
-Fresh = Callable[[], AbstractContextManager[Bench]]
-
-
-def with_recovery(fresh: Fresh, options: argparse.Namespace) -> None:
-    with fresh() as bench:
-        bench.paired("with recovery", bench.recovery)
-
-
-def during_backup(fresh: Fresh, options: argparse.Namespace) -> None:
     @contextmanager
-    def running() -> Iterator[None]:
-        arn = bench.begin_backup()
-        bench.wait("backups", lambda one: one["done"] > 0)
+    def running_backup(self) -> Iterator[None]:
+        """A backup has begun to copy."""
+        arn = self.begin_backup()
+        self.wait("backups", lambda one: one["done"] > 0)
         yield
-        if bench.rows("backups")[0]["status"] != "CREATING":
+        if self.rows("backups")[0]["status"] != "CREATING":
             say("warning: the backup ended before the run, which flatters it: raise --backup-items")
-        bench.finished_backup()
-        bench.call("DeleteBackup", BackupArn=arn)
+        self.finished_backup()
+        self.call("DeleteBackup", BackupArn=arn)
 
-    with fresh() as bench:
-        bench.load(items(options.backup_items))
-        bench.paired("during a backup", running)
+    def puts(self, seconds: int) -> tuple[Target, Load]:
+        target = self.target
+        return target, Load(target.host, target.port, CHANGE_PLAIN, self._options.connections, KEYS_PUT, seconds)
 
 
-def sizes(fresh: Fresh, options: argparse.Namespace) -> None:
+@dataclass(frozen=True, slots=True)
+class Clusters:
+    """Makes fresh ones."""
+
+    options: argparse.Namespace
+    archive: ArchiveSettings
+    stops: StopRequests
+
+    @contextmanager
+    def fresh(self, *, slowdown: int = 1) -> Iterator[Bench]:
+        """With `slowdown` its archive works that much slower by the clock."""
+        archive = {
+            "ship_interval_ms": self.archive.ship_interval_ms * slowdown,
+            "copy_bytes_per_s": self.archive.copy_bytes_per_s // slowdown,
+        }
+        with own_cluster(self.options.folder, "sync", self.stops, lambda _: None, archive=archive) as target:
+            yield Bench(target, self.options, self.stops)
+
+    def paired(self, title: str, burden: Callable[[Bench], AbstractContextManager[object]], item_count: int) -> None:
+        """Say the rate of puts under a burden as a part of that without."""
+        plain, burdened = [], []
+        # Each runs half of the time: an operation is to pay for as much copying and shipping as on its own machine.
+        with self.fresh(slowdown=2) as one, self.fresh(slowdown=2) as other:
+            for bench in (one, other):
+                bench.load(items(item_count))
+            for number in range(self.options.rounds):
+                pair = (other, one) if number % 2 else (one, other)
+                with burden(pair[1]):
+                    # The first also takes the clearing up after a burden, which would else slow the run without.
+                    for seconds in (WARM_UP_S, self.options.seconds):
+                        rates = rates_in_time_slices(GENERATOR, [bench.puts(seconds) for bench in pair], self.stops)
+                plain.append(rates[0])
+                burdened.append(rates[1])
+        say(ratio_line(f"PutItem x{self.options.connections} {title}", plain, burdened))
+
+
+def with_recovery(clusters: Clusters, _options: argparse.Namespace) -> None:
+    clusters.paired("with recovery", Bench.recovery, 0)
+
+
+def during_backup(clusters: Clusters, options: argparse.Namespace) -> None:
+    clusters.paired("during a backup", Bench.running_backup, options.backup_items)
+
+
+def sizes(clusters: Clusters, options: argparse.Namespace) -> None:
     found = []
     for count in (max(1, options.items // 10), options.items):
-        with fresh() as bench:
+        with clusters.fresh() as bench:
             found.append(_there_and_back(bench, count))
     small, large = found
     for step, figures in large.items():
@@ -196,7 +217,7 @@ def _there_and_back(bench: Bench, count: int) -> dict[str, dict[str, float]]:
     return found
 
 
-def stored_bytes(fresh: Fresh, options: argparse.Namespace) -> None:
+def stored_bytes(clusters: Clusters, options: argparse.Namespace) -> None:
     count, hot = options.changes, min(options.changes, 4 * ITEMS_OF_A_BATCH)
     versions = range(1, 1 + count // hot)
     cases = (
@@ -207,7 +228,7 @@ def stored_bytes(fresh: Fresh, options: argparse.Namespace) -> None:
             (one for at in versions for one in items(hot, version=at)),
         ),
     )
-    with fresh() as bench:
+    with clusters.fresh() as bench:
         bench.load(items(count))
         with bench.recovery() as before:
             say(f"stored for each item of recovery's copy: {before['stored_bytes'] / count:.0f} bytes")
@@ -231,10 +252,10 @@ def main(arguments: list[str]) -> int:
     """Entry point; the exit status."""
     parser = argparse.ArgumentParser(prog="make bench-backups", description=__doc__.splitlines()[0])
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--rounds", type=int, default=6, help="recovery, running: pairs of runs")
-    parser.add_argument("--seconds", type=int, default=5, help="recovery, running: of each run")
+    parser.add_argument("--rounds", type=int, default=12, help="recovery, running: pairs of runs")
+    parser.add_argument("--seconds", type=int, default=15, help="recovery, running: of each run")
     parser.add_argument("--connections", type=int, default=64, help="recovery, running")
-    parser.add_argument("--backup-items", type=int, default=150_000, help="running: enough to outlast a run")
+    parser.add_argument("--backup-items", type=int, default=50_000, help="running: enough to outlast a run")
     parser.add_argument("--items", type=int, default=1_000_000, help="sizes: so many, and a tenth of it")
     parser.add_argument("--changes", type=int, default=20_000, help="bytes: of each kind")
     parser.add_argument("--ship-interval-ms", type=int, default=2000, help="below a run, so that runs pay for shipping")
@@ -246,16 +267,12 @@ def main(arguments: list[str]) -> int:
     archive = {name: value for name in ("ship_interval_ms", "copy_bytes_per_s") if (value := getattr(options, name))}
 
     def program(stops: StopRequests) -> int:
-        @contextmanager
-        def fresh() -> Iterator[Bench]:
-            with own_cluster(options.folder, "sync", stops, lambda _: None, archive=archive) as target:
-                yield Bench(target, options, stops)
-
+        clusters = Clusters(options, read_settings(CONFIG).archive.model_copy(update=archive), stops)
         say_about(
             machine(GENERATOR) | archive | {"file_system": file_system_of(options.folder), "rounds": options.rounds}
         )
         for part in options.parts:
-            PARTS[part](fresh, options)
+            PARTS[part](clusters, options)
         return 0
 
     return run_program(program)

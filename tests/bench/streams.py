@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import math
 import shutil
 import statistics
 import sys
@@ -36,10 +37,15 @@ now_s = SystemClock.monotonic
 
 
 def ratio_line(title: str, plain: Sequence[float], burdened: Sequence[float]) -> str:
-    """Rates with a stream, or another burden, as parts of those without, round by round."""
-    ratios = [one / other for one, other in zip(burdened, plain, strict=True)]
+    """Rates with a stream, or another burden, as parts of those without, round by round.
+
+    The range is the median's 95 % confidence interval by ranks: with up to eight rounds, all of them.
+    """
+    ratios = sorted(one / other for one, other in zip(burdened, plain, strict=True))
+    outside = max(0, math.floor((len(ratios) - 1.96 * math.sqrt(len(ratios)) + 1) / 2) - 1)
     return (
-        f"{title}: {statistics.median(ratios):.2f} of without ({min(ratios):.2f} to {max(ratios):.2f}),"
+        f"{title}: {statistics.median(ratios):.2f} of without"
+        f" ({ratios[outside]:.2f} to {ratios[-1 - outside]:.2f}),"
         f" {statistics.median(burdened):,.0f}/s beside {statistics.median(plain):,.0f}/s"
     )
 
