@@ -90,7 +90,7 @@ class Pending:
         self.is_eventual = kind in EVENTUAL_READS
         # An eventual read that is to go to the leader while there is one, and not to the nearest replica.
         self.prefers_leader = False
-        # Or to a follower: it is large, and no client waits for it.
+        # Or to the follower that commits need least: it is large, and no client waits for it.
         self.avoids_leader = False
         self.done = False
         # A write that was sent, and what became of that is not known: it may only be repeated or end as UNKNOWN.

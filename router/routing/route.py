@@ -35,7 +35,12 @@ class Route:
 
     def reads_of(self, pending: Pending, *, avoids_leader: bool) -> tuple[str, ...]:
         """Replicas in the order in which an eventual read is to ask them. Hot path."""
-        if (avoids_leader or pending.avoids_leader) and self.leader in self.reads:
+        if pending.avoids_leader and self.leader in self.reads:
+            # Commits wait for the leader's successor in the ring of node ids (replication.leading): it is asked late.
+            ring = sorted(self.reads)
+            place = ring.index(self.leader)
+            return tuple(reversed(ring[place:] + ring[:place]))
+        if avoids_leader and self.leader in self.reads:
             return (*[node_id for node_id in self.reads if node_id != self.leader], self.leader)
         if pending.prefers_leader and self.leader in self.reads:
             return (self.leader, *self.reads)
