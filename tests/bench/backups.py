@@ -140,10 +140,10 @@ class Clusters:
     stops: StopRequests
 
     @contextmanager
-    def fresh(self, *, slowdown: int = 1) -> Iterator[Bench]:
+    def fresh(self, *, slowdown: int = 1, ship_interval_ms: int = 0) -> Iterator[Bench]:
         """With `slowdown` its archive works that much slower by the clock."""
         archive = {
-            "ship_interval_ms": self.archive.ship_interval_ms * slowdown,
+            "ship_interval_ms": ship_interval_ms or self.archive.ship_interval_ms * slowdown,
             "copy_bytes_per_s": self.archive.copy_bytes_per_s // slowdown,
         }
         with own_cluster(self.options.folder, "sync", self.stops, lambda _: None, archive=archive) as target:
@@ -228,7 +228,8 @@ def stored_bytes(clusters: Clusters, options: argparse.Namespace) -> None:
             (one for at in versions for one in items(hot, version=at)),
         ),
     )
-    with clusters.fresh() as bench:
+    # It waits for the last change to be shipped.
+    with clusters.fresh(ship_interval_ms=options.ship_interval_ms or 2000) as bench:
         bench.load(items(count))
         with bench.recovery() as before:
             say(f"stored for each item of recovery's copy: {before['stored_bytes'] / count:.0f} bytes")
@@ -252,13 +253,13 @@ def main(arguments: list[str]) -> int:
     """Entry point; the exit status."""
     parser = argparse.ArgumentParser(prog="make bench-backups", description=__doc__.splitlines()[0])
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--rounds", type=int, default=12, help="recovery, running: pairs of runs")
-    parser.add_argument("--seconds", type=int, default=15, help="recovery, running: of each run")
+    parser.add_argument("--rounds", type=int, default=14, help="recovery, running: pairs of runs")
+    parser.add_argument("--seconds", type=int, default=20, help="recovery, running: of each run")
     parser.add_argument("--connections", type=int, default=64, help="recovery, running")
-    parser.add_argument("--backup-items", type=int, default=50_000, help="running: enough to outlast a run")
+    parser.add_argument("--backup-items", type=int, default=40_000, help="running: enough to outlast a run")
     parser.add_argument("--items", type=int, default=1_000_000, help="sizes: so many, and a tenth of it")
     parser.add_argument("--changes", type=int, default=20_000, help="bytes: of each kind")
-    parser.add_argument("--ship-interval-ms", type=int, default=2000, help="below a run, so that runs pay for shipping")
+    parser.add_argument("--ship-interval-ms", type=int, help="in place of that setting of the archive")
     parser.add_argument("--copy-bytes-per-s", type=int, help="in place of that setting of the archive")
     parser.add_argument("--folder", type=Path, default=Path(tempfile.gettempdir()), help="where the data lies")
     options = parser.parse_args(arguments)
