@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from dynamo.errors import validation
 from router import limits
+from router.http.http2 import PREFACE
 from router.http.protocol import HttpConnection
 from runtime import compiled
 
@@ -467,7 +468,8 @@ def test_a_defect_in_the_handler_costs_one_request_and_nothing_else() -> None:
     assert not peer.connection.busy
 
 
-@given(st.binary(max_size=400), PIECES)
+# The preface of HTTP/2 is refused in that protocol, and Hypothesis draws it from the constants of loaded modules.
+@given(st.binary(max_size=400).filter(lambda data: not data.startswith(PREFACE)), PIECES)
 def test_any_bytes_end_in_an_answer_below_500_or_wait_for_more(data: bytes, pieces: list[int]) -> None:
     peer = Peer()
     peer.send(data, pieces)
