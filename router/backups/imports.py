@@ -18,7 +18,7 @@ from router.backups.listing import Claim, job_id_in, jobs_in, page_of
 from router.backups.loading import create_loading_table
 from router.jobs.client import Json
 from router.jobs.cluster import Cluster, Handler
-from router.jobs.table import Job, jobs_in_catalog
+from router.jobs.table import Job, begun_jobs
 from router.operations.call import Call
 from router.operations.tables import split_table_name
 
@@ -50,7 +50,7 @@ async def describe_import(cluster: Cluster, _call: Call, request: Json) -> Json:
     """DescribeImport."""
     arn = request["ImportArn"]
     import_id = job_id_in(arn)
-    job = _loading(cluster).get(import_id)
+    job = begun_jobs(cluster.copy, IMPORT).get(import_id)
     job = await cluster.jobs.get(IMPORT, import_id) or job
     if job is None or job.spec["asked"]["ImportArn"] != arn:
         raise DynamoError("ImportNotFoundException", f"Import not found: {arn}")
@@ -82,14 +82,10 @@ def check_room(others: list[Job], what: str) -> None:
         raise limit_exceeded(f"At most {RUNNING_MAX} {what} can be in progress at once")
 
 
-def _loading(cluster: Cluster) -> dict[str, Job]:
-    """An import is in the catalog before it is in the table of jobs."""
-    jobs = [Job.from_catalog(one) for one in jobs_in_catalog(cluster.copy).values()]
-    return {job.id: job for job in jobs if job.kind == IMPORT}
-
-
 async def _imports(cluster: Cluster) -> list[Job]:
-    return list((_loading(cluster) | {job.id: job for job in await cluster.jobs.all_of(IMPORT)}).values())
+    return list(
+        (begun_jobs(cluster.copy, IMPORT) | {job.id: job for job in await cluster.jobs.all_of(IMPORT)}).values()
+    )
 
 
 def _check_csv(request: Json) -> None:

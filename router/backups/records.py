@@ -17,7 +17,7 @@ from archive.stores import StoreUnavailable
 from dynamo.errors import DynamoError, validation
 from router.backups.kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
 from router.jobs.cluster import Cluster
-from router.jobs.table import Job, jobs_in_catalog
+from router.jobs.table import Job, begun_jobs, jobs_in_catalog
 from wire.levels import BACKUPS_LEVEL
 
 # So long a list waits for the archive; then it shows the backups that the cluster knows.
@@ -80,17 +80,11 @@ async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> list[Job]:
     return await add_records(cluster, manifests)
 
 
-def _taken_in_catalog(cluster: Cluster) -> list[Job]:
-    """Backups being taken. One whose item could not be written is known only here, until a worker writes it."""
-    jobs = map(Job.from_catalog, jobs_in_catalog(cluster.copy).values())
-    return [job for job in jobs if job.kind == TAKE_BACKUP]
-
-
 async def all_backups(cluster: Cluster, *, adopts: bool) -> list[Backup]:
     """Oldest first, without deleted ones."""
     # In this order: one that is finished meanwhile is in both, not in neither.
-    begun, taken = _taken_in_catalog(cluster), await cluster.jobs.all_of(TAKE_BACKUP)
-    jobs = {job.id: job for job in begun + await cluster.jobs.all_of(BACKUP) + taken}
+    begun, taken = begun_jobs(cluster.copy, TAKE_BACKUP), await cluster.jobs.all_of(TAKE_BACKUP)
+    jobs = begun | {job.id: job for job in await cluster.jobs.all_of(BACKUP) + taken}
     if adopts:
         with suppress(StoreUnavailable, TimeoutError):
             async with asyncio.timeout(LISTING_S_MAX):
@@ -112,9 +106,9 @@ async def find_backup(cluster: Cluster, arn: str) -> Backup:
     """Raises BackupNotFoundException."""
     backup_id, jobs = arn.rpartition("/")[2], cluster.jobs
     if BACKUP_ID.fullmatch(backup_id):
-        begun = [job for job in _taken_in_catalog(cluster) if job.id == backup_id]
-        job = await jobs.get(TAKE_BACKUP, backup_id) or await jobs.get(BACKUP, backup_id)
-        for backup in map(Backup.of, [job] if job else begun or await _adopt(cluster, [backup_id])):
+        begun = begun_jobs(cluster.copy, TAKE_BACKUP).get(backup_id)
+        job = await jobs.get(TAKE_BACKUP, backup_id) or await jobs.get(BACKUP, backup_id) or begun
+        for backup in map(Backup.of, [job] if job else await _adopt(cluster, [backup_id])):
             if backup.manifest.arn == arn and not backup.is_deleted(cluster.clock.wall_ms()):
                 return backup
     raise DynamoError("BackupNotFoundException", f"Backup not found: {arn}")

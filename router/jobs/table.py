@@ -64,6 +64,12 @@ def jobs_in_catalog(copy: CatalogCopy) -> dict[int, bytes]:
     return loads | {stream.stream_id: stream.job_json for stream in copy.recordings.values()}
 
 
+def begun_jobs(copy: CatalogCopy, kind: str) -> dict[str, Job]:
+    """Those of a kind among them, by their own ids. After a failed write the table lacks one until a worker adds it."""
+    jobs = map(Job.from_catalog, jobs_in_catalog(copy).values())
+    return {job.id: job for job in jobs if job.kind == kind}
+
+
 @contextmanager
 def ignoring(*codes: str) -> Iterator[None]:
     """Suppress the DynamoErrors with these codes."""
