@@ -12,7 +12,9 @@ from functools import partial
 from typing import Any, TypeVar
 
 from dynamo.errors import DynamoError
+from router.backups.recordings import OPENING_MS_MAX
 from router.core import build_core
+from router.jobs.table import ACTIVATION_S_MAX
 from router.operations.call import Call, ClientWrite
 from router.operations.registry import target_of
 from router.regions.calls import RegionCall, RegionUnreachable
@@ -191,6 +193,9 @@ class RouterMachine:
         timeouts = settings.timeouts
         # A read of the catalog and the operation itself, several times over, and the wait for a table.
         self.answer_bound_s = (5 * timeouts.operation_ms + timeouts.table_activation_ms) / 1000
+        if knobs.jobs_bound_s:
+            # Who begins a recording also waits for the table of jobs, and for all partitions to record.
+            self.answer_bound_s += ACTIVATION_S_MAX + OPENING_MS_MAX / 1000
         self._randomness = world.random_stream(router_id)
         self.clock = DriftingClock(world, self._randomness, knobs.clock_drift)
 
