@@ -31,6 +31,8 @@ class LogReplay:
         """Take the next entry of a partition."""
         entry = log_pb2.LogEntry.FromString(payload)
         for mutation in entry.mutations:
+            if mutation.is_verdict:
+                continue  # a refused write, which repeats the item: it would pass for a late copy of an earlier one
             if mutation.table_id:
                 self._write(mutation, entry.hybrid_time)
             elif mutation.vote.answer.vote == data_pb2.VOTE_APPLIED:

@@ -32,6 +32,12 @@ def test_a_transaction_counts_at_its_commit_time_and_a_cancelled_one_never() -> 
     assert replay.table_at(7, 20) == replay.table_at(7, 30) == {b"committed": b"record"}
 
 
+def test_a_refused_write_is_none() -> None:
+    replay, refused = LogReplay(), log_pb2.Mutation(table_id=7, key=b"key", item=b"as it was", is_verdict=True)
+    replay.applied(1, log_pb2.LogEntry(hybrid_time=1, mutations=[refused]).SerializeToString())
+    assert not replay.writes[7]
+
+
 def test_restored_tables_are_what_the_logs_say() -> None:
     report = run_seed(9, only="backups")
     assert not report.violation
