@@ -216,8 +216,14 @@ def flip(folder: Path, pattern: str) -> None:
 def flip_blocks(folder: Path) -> None:
     """A byte in several blocks of rows, so that each partition loses some.
 
-    Only in files large enough to have their rows there: without its index a small one hides all rows of its family.
+    Compacted first: where flushed files overlap, as timing has it, one block may span all rows of a partition, and
+    hides those of the other files. Only in files large enough to have their rows there: without its index a small one
+    hides all rows of its family.
     """
+    store = RocksStore(folder)
+    for family in Family:
+        store.compact(family, b"", b"\xff" * 8, rewrites_all=True)
+    store.close()
     large = [path for path in folder.glob("*.sst") if path.stat().st_size > 20_000]
     assert large
     for path in large:
