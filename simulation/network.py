@@ -114,6 +114,11 @@ class Network:
         stream = self._streams.get((source, target))
         return stream is not None and stream.is_up
 
+    def backlog_s(self, source: str, target: str) -> float:
+        """How long it is until all that `source` has sent to `target` is there."""
+        stream = self._streams.get((source, target))
+        return 0.0 if stream is None else max(0.0, stream.last_arrival - self._world.now)
+
     def _latency(self, source: str, target: str) -> float:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
         if self._randomness.random() < _LONG_LATENCY_PROBABILITY:

@@ -140,6 +140,9 @@ class TransactionChecks:
             transaction.open_s = 0.0
             transaction.reachable_by = names
             return
+        # A lost packet holds up its stream for up to half a second, and may do so in each of the round trips.
+        if any(network.backlog_s(one, other) > _LOOK_S * pace for one in names for other in names):
+            return
         transaction.open_s += _LOOK_S * pace
         if transaction.open_s > OPEN_S_MAX * pace:
             raise self._world.violation(

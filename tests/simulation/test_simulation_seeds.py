@@ -81,6 +81,13 @@ def test_a_seed_gives_the_same_run_in_every_process(seed: int) -> None:
     assert len(outputs) == 1
 
 
+def test_a_transaction_may_stay_open_while_lost_packets_hold_up_its_leaders() -> None:
+    # A question and its answer take a second between these two leaders.
+    report = run_seed(7875)
+    assert Fault.LOSSY_LINK.value in report.faults
+    assert not report.violation
+
+
 def test_no_two_workloads_write_the_same_value() -> None:
     # Or one's commit would hide what the other never committed and showed all the same.
     both = {Load.REGISTERS, Load.INDEXES}
