@@ -36,7 +36,8 @@ from replication.ports import Store
 from replication.raft import RaftReplica
 from replication.read_rounds import ReadRounds
 from replication.shared_appends import SharedAppends
-from runtime.clock import Clock, HybridClock
+from runtime.clock import Clock
+from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from wire import catalog_pb2, data_pb2
 from wire.data_pb2 import READ_COLOCATED

@@ -24,7 +24,7 @@ from node.range_slices import RangeSlices
 from node.sessions import RouterSession
 from node.transaction_statistics import TransactionStatistics
 from replication.raft import RaftReplica
-from runtime.clock import HybridClock
+from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
 from wire.operation_kinds import EVENTUAL_READS, JUDGED, READ_ROUNDS, STRONG_READS
 from wire.partition_messages import PartitionKind, PartitionMessage

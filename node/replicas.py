@@ -25,7 +25,8 @@ from replication.messages import Kind
 from replication.ports import Host, Store
 from replication.raft import RaftReplica
 from replication.retirement import retire, retired_groups, stored_groups
-from runtime.clock import Clock, HybridClock
+from runtime.clock import Clock
+from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2

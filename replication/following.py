@@ -154,7 +154,7 @@ class FollowingReplica(RevivingReplica):
         followed, and must be judged.
         """
         if (
-            (index, log_term) != self.journal.entries[-1][1:]
+            not self.journal.ends_with(index, log_term)
             or not self._follows(leader, term)
             or self.rebuild is not None
             or self._receiver.is_active
@@ -171,7 +171,7 @@ class FollowingReplica(RevivingReplica):
         """Whether an append of the leader that is followed begins where the log ends: nothing to judge or to cut."""
         return (
             bool(message.entries)
-            and (message.index, message.log_term) == self.journal.entries[-1][1:]
+            and self.journal.ends_with(message.index, message.log_term)
             and self._follows(node.id, message.term)
             and not self._receiver.is_active
         )

@@ -45,6 +45,8 @@ from replication.retirement import put_membership, read_floor, read_membership
 
 _TERM: Final = struct.Struct("<Q")
 _BASE: Final = struct.Struct("<QQ")
+_LOG: Final = Family.LOG
+_crc32: Final = zlib.crc32
 # The first byte of an entry's payload is the engine's command type; this one says who the members are.
 MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
@@ -70,6 +72,9 @@ class GroupJournal(Journal):
         self._cut_from = _NO_CUT
         self.entries: list[LogEntry] = []
         self.payload_bytes = 0
+        # Of the entry before the first one that can still be sent, and of the newest. Kept beside the list: each turn
+        # asks several times, and with many groups every step into the list is a miss of the processor's cache.
+        self.first_index = self.last_index = self.last_term = 0
         # Set while this replica is being rebuilt after a lost disk (replication.rebuild).
         self.rebuild_nonce = read_mark(store, group_id)
         self.is_cut = is_marked_cut(store, group_id)
@@ -83,7 +88,8 @@ class GroupJournal(Journal):
         # Since when writes may be missing, for good (replication.reviving); 0: none ever were.
         self.missing_since_ms = loss_in(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
-        self.durable_index = self.entries[-1][1]
+        self._note_ends()
+        self.durable_index = self.last_index
 
     def _load(self) -> None:
         store, group_id = self._store, self._group_id
@@ -105,20 +111,9 @@ class GroupJournal(Journal):
         key = base_key(self._group_id)
         self._store.put(Family.META, key, seal(key, _BASE.pack(index, term)))
 
-    @property
-    def first_index(self) -> int:
-        """Index of the entry before the first one that can still be sent."""
-        return self.entries[0][1]
-
-    @property
-    def last_index(self) -> int:
-        """Index of the newest entry."""
-        return self.entries[-1][1]
-
-    @property
-    def last_term(self) -> int:
-        """Term of the newest entry."""
-        return self.entries[-1][2]
+    def _note_ends(self) -> None:
+        self.first_index = self.entries[0][1]
+        _, self.last_index, self.last_term = self.entries[-1]
 
     @property
     def newest_position(self) -> tuple[int, int]:
@@ -130,9 +125,13 @@ class GroupJournal(Journal):
         """Whether the log is as new as that of a replica that left this node before this one came."""
         return (self.last_term, self.last_index) >= self._floor
 
+    def ends_with(self, index: int, term: int) -> bool:
+        """Whether this is the newest entry."""
+        return index == self.last_index and term == self.last_term
+
     def term_at(self, index: int) -> int:
         """Term of the entry at `index`, which must be kept here."""
-        return self.entries[index - self.entries[0][1]][2]
+        return self.last_term if index == self.last_index else self.entries[index - self.first_index][2]
 
     # ------------------------------------------------------------------ members
     @property
@@ -164,11 +163,11 @@ class GroupJournal(Journal):
     def sync_starts(self) -> int:
         """The index that the sync starting now will cover."""
         self._cut_from = _NO_CUT
-        return self.entries[-1][1]
+        return self.last_index
 
     def sync_ended(self, covered_index: int) -> None:
         """A sync ended that covers `covered_index` and what was before, but for what was cut meanwhile."""
-        self.durable_index = max(self.durable_index, min(covered_index, self._cut_from - 1, self.entries[-1][1]))
+        self.durable_index = max(self.durable_index, min(covered_index, self._cut_from - 1, self.last_index))
 
     def clear_rebuild_mark(self) -> None:
         """The rebuild is over: with the batch being collected this replica is one like any other."""
@@ -188,12 +187,13 @@ class GroupJournal(Journal):
     def add(self, command: bytes, idx: int, term: int) -> None:
         """Append one entry."""
         self.entries.append((command, idx, term))
+        self.last_index, self.last_term = idx, term
         self.payload_bytes += len(command)
         if command[0] == MEMBERSHIP:
             self._take_membership(command, idx)
         key = LOG_KEY.pack(self._group_id, idx)
-        checksum = zlib.crc32(command, zlib.crc32(_TERM.pack(term), zlib.crc32(key)))
-        self._store.put(Family.LOG, key, SEALED_TERM.pack(RECORD_VERSION, checksum, term) + command)
+        checksum = _crc32(command, _crc32(key + _TERM.pack(term)))
+        self._store.put(_LOG, key, SEALED_TERM.pack(RECORD_VERSION, checksum, term) + command)
         self._host.journal_changed(self._group_id)
 
     def clear(self) -> None:
@@ -206,13 +206,14 @@ class GroupJournal(Journal):
             return
         index = self.entries[entryFrom][1]
         self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[entryFrom:])
-        start, end = LOG_KEY.pack(self._group_id, index), LOG_KEY.pack(self._group_id, self.entries[-1][1] + 1)
+        start, end = LOG_KEY.pack(self._group_id, index), LOG_KEY.pack(self._group_id, self.last_index + 1)
         self._store.delete_range(Family.LOG, start, end)
         del self.entries[entryFrom:]
+        self._note_ends()
         while self._memberships[-1].index >= index:
             self._memberships.pop()
         # A sync under way covers the cut entries, not what takes their place.
-        self.durable_index = min(self.durable_index, self.entries[-1][1])
+        self.durable_index = min(self.durable_index, self.last_index)
         self._cut_from = min(self._cut_from, index)
         self._host.journal_changed(self._group_id)
 
@@ -227,16 +228,17 @@ class GroupJournal(Journal):
         self._fold_memberships(self.membership_at(index))
         self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[1 : entryTo + 1])
         self.entries[: entryTo + 1] = [(b"\x01", index, term)]
+        self._note_ends()
 
     def reset(self, index: int, term: int, membership: Membership) -> None:
         """Start after a snapshot of the state at (index, term), where `membership` counts; a matching tail is kept."""
-        first = self.entries[0][1]
-        position = index - first
+        position = index - self.first_index
         if 0 <= position < len(self.entries) and self.entries[position][2] == term:
             self.deleteEntriesTo(position)
         else:
             self.deleteEntriesFrom(1)
             self.entries[0] = (b"\x01", index, term)
+            self._note_ends()
             self.payload_bytes = 0
             self._put_base(index, term)
             self._fold_memberships(membership)

@@ -275,7 +275,7 @@ class LeadingReplica(FollowingReplica):
             return
         sent = False
         entries = self.journal.entries
-        last_index = entries[-1][1]
+        last_index = self.journal.last_index
         while next_index <= last_index or progress.probing:
             message = next_append(progress, entries, next_index, self.term, self.commit_index, now, self._settings)
             if message is None:

@@ -16,7 +16,7 @@ from typing import Final
 from replication.group import ReplicaParts
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.syncobj import EngineReplica, ReplicaNode
+from replication.syncobj import EngineReplica, ReplicaNode, node_of
 
 # What is said to somebody who asked as a leader or a candidate: it means something only among members.
 ANSWERS: Final = frozenset(
@@ -86,9 +86,7 @@ class MemberReplica(EngineReplica):
         membership = self.membership = self.journal.membership
         self.is_dismissed = False
         known = self._nodes
-        self._nodes = {
-            peer: known.get(peer) or ReplicaNode(peer) for peer in membership.members if peer != self.self_id
-        }
+        self._nodes = {peer: known.get(peer) or node_of(peer) for peer in membership.members if peer != self.self_id}
         self._non_members.clear()
         voters = frozenset(membership.voters)
         self.is_voter = self.self_id in voters
@@ -120,7 +118,7 @@ class MemberReplica(EngineReplica):
 
     def non_member(self, sender: str, message: Message) -> ReplicaNode | None:
         """Who says `message` and is no member, None when it is not to be heard."""
-        return None if message.kind in ANSWERS else self._non_members.setdefault(sender, ReplicaNode(sender))
+        return None if message.kind in ANSWERS else self._non_members.setdefault(sender, node_of(sender))
 
     def send(self, node: ReplicaNode, message: Message, *, durable: bool) -> None:
         """Hand one message to the host; with `durable` it leaves after a sync of everything journalled so far."""

@@ -12,6 +12,7 @@ import hashlib
 import inspect
 import zlib
 from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Final
 
@@ -92,6 +93,12 @@ class ReplicaNode(Node, int):
     id = ""
 
 
+@lru_cache(maxsize=1024)
+def node_of(node_id: str) -> ReplicaNode:
+    """One for all groups: that of a single group has left the processor's cache by its next turn."""
+    return ReplicaNode(node_id)
+
+
 class _EngineTransport(Transport):
     """Where the engine sends: everything goes to the guards."""
 
@@ -164,7 +171,7 @@ class EngineReplica(engine.SyncObj):
         journal, machine = self.journal, self.machine
         _TIME.now = parts.monotonic()
         super().__init__(
-            ReplicaNode(parts.self_id),
+            node_of(parts.self_id),
             [],
             _configuration(journal, parts.settings),
             nodeClass=ReplicaNode,
@@ -269,7 +276,7 @@ class EngineReplica(engine.SyncObj):
     def apply_committed(self) -> None:
         """Apply what is committed, in order, and tell those who wait."""
         entries, waiting = self.journal.entries, self.waiting_proposals
-        first = entries[0][1]
+        first = self.journal.first_index
         for position in range(self.applied_index + 1 - first, self.commit_index + 1 - first):
             command, index, term = entries[position]
             finished = waiting.pop(index, None)

@@ -88,32 +88,3 @@ class ManualClock:
         if seconds < 0:
             raise ValueError("time does not go back")
         self.now_s += seconds
-
-
-class HybridClock:
-    """Hybrid logical clock: wall milliseconds in the upper 48 bits, a counter in the lower 16.
-
-    Source: Kulkarni et al., "Logical Physical Clocks" (2014). Law: `next` is strictly increasing on one node and larger
-    than every value passed to `observe`, so that a new leader never stamps an entry earlier than its predecessor did.
-    """
-
-    __slots__ = ("_clock", "_last")
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._last = 0
-
-    def next(self) -> int:
-        """A timestamp later than all before."""
-        self._last = max(self._last + 1, self._clock.wall_ms() << 16)
-        return self._last
-
-    def reading(self) -> int:
-        """A timestamp that is earlier than every one that `next` will give, and not earlier than any before."""
-        self._last = max(self._last, self._clock.wall_ms() << 16)
-        return self._last
-
-    def observe(self, timestamp: int) -> None:
-        """Never stamp at or before `timestamp` again."""
-        if timestamp > self._last:
-            self._last = timestamp

@@ -26,7 +26,7 @@ from replication.raft import RaftReplica
 from router.routing.pending import Failure, Pending
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
-from runtime.clock import HybridClock
+from runtime.hybrid_clock import HybridClock
 from simulation.transactions import TransactionChecks
 from wire import data_pb2
 from wire.partition_messages import PartitionMessage

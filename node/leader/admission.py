@@ -106,6 +106,8 @@ class WriteQueue:
         self._small = _Lane(is_large=False)
         self._large = _Lane(is_large=True)
         self._urgent: list[Arrived] = []
+        # How many are in these three: every turn of every replica asks whether any is.
+        self._waiting = 0
         # Of writes that are not answered.
         self.operations = 0
         self.held_bytes = 0
@@ -117,14 +119,14 @@ class WriteQueue:
         self.entries_total = 0
 
     def __bool__(self) -> bool:
-        return bool(self._small or self._large or self._urgent)
+        return self._waiting > 0
 
     @property
     def may_go(self) -> bool:
         """Whether something waits for which the log has room."""
-        return (
-            bool(self._urgent)
-            or (bool(self._small) and self.has_room(is_large=False))
+        return self._waiting > 0 and (
+            (bool(self._small) and self.has_room(is_large=False))
+            or bool(self._urgent)
             or (bool(self._large) and self.has_room(is_large=True))
         )
 
@@ -146,26 +148,26 @@ class WriteQueue:
     def add(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Take a write; false: there is no room for it."""
         if operation.kind in URGENT:
-            self.operations += 1
-            self._urgent.append((session, operation, 0))
+            self._take(self._urgent, session, operation, 0)
             return True
         if self.operations >= self._operations_max or self.held_bytes >= HELD_BYTES_MAX:
             return False
         size = len(operation.item) + len(operation.expressions)
-        arrived = (session, operation, size)
         if size < LARGE_BYTES_MIN:
-            self.operations += 1
-            self.held_bytes += size
-            self._small.new.append(arrived)
+            self._take(self._small.new, session, operation, size)
             return True
         if not self._node.has_room(size):
             self._node.pushed_back += 1
             return False
-        self.operations += 1
-        self.held_bytes += size
-        self._large.new.append(arrived)
+        self._take(self._large.new, session, operation, size)
         self.count()
         return True
+
+    def _take(self, writes: list[Arrived], session: RouterSession, operation: data_pb2.Operation, size: int) -> None:
+        self._waiting += 1
+        self.operations += 1
+        self.held_bytes += size
+        writes.append((session, operation, size))
 
     def count(self) -> None:
         """Tell the node's budget what is held by now: for each entry and each large write, not for each small one."""
@@ -194,12 +196,17 @@ class WriteQueue:
 
     def next_batch(self) -> Batch | None:
         """The oldest writes whose time was noted and for which there is room, to be judged; None without any."""
+        if not self._waiting:
+            return None
         if self._urgent:
             urgent, self._urgent = self._urgent, []
+            self._waiting -= len(urgent)
             return Batch(0.0, urgent, is_large=False, is_urgent=True)
         for lane in (self._small, self._large):
             if lane.old and self.has_room(is_large=lane.is_large):
-                return lane.old.popleft()
+                batch = lane.old.popleft()
+                self._waiting -= len(batch.writes)
+                return batch
         return None
 
     def put_back(self, batch: Batch, position: int) -> None:
@@ -207,6 +214,7 @@ class WriteQueue:
         if position < len(batch.writes):
             lane = self._large if batch.is_large else self._small
             lane.old.appendleft(Batch(batch.since, batch.writes[position:], batch.is_large, batch.is_urgent))
+            self._waiting += len(batch.writes) - position
 
     def clear(self) -> list[Arrived]:
         """Everything that waits for a turn; it waits no more."""
@@ -216,6 +224,7 @@ class WriteQueue:
         return writes
 
     def _release(self, writes: list[Arrived]) -> None:
+        self._waiting -= len(writes)
         self.operations -= len(writes)
         self.held_bytes -= sum([size for _, _, size in writes])
         self.count()

@@ -34,7 +34,7 @@ from node.sessions import RouterSession
 from node.storage.errors import StoreError
 from node.transaction_statistics import TransactionStatistics
 from replication.raft import RaftReplica
-from runtime.clock import HybridClock
+from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from wire import data_pb2, log_pb2
 

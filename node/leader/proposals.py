@@ -29,6 +29,7 @@ class Proposal:
     __slots__ = (
         "_looked_at",
         "_places",
+        "_sealed",
         "catalog_waiters",
         "ended",
         "entry",
@@ -45,6 +46,7 @@ class Proposal:
         "size",
         "writers",
     )
+    __deletable__ = ("entry", "mutations")
 
     def __init__(self, hybrid_time: int) -> None:
         self.entry = log_pb2.LogEntry(version=LOG_ENTRY_VERSION, hybrid_time=hybrid_time)
@@ -71,6 +73,8 @@ class Proposal:
         # Request id -> place, as far as somebody asked.
         self._places: dict[bytes, int] = {}
         self._looked_at = 0
+        # The entry as it is in the log, until somebody asks for a place. None: it is still being filled.
+        self._sealed: bytes | None = None
 
     @property
     def is_empty(self) -> bool:
@@ -120,14 +124,30 @@ class Proposal:
         self.writers.append((session, operation_id, decision))
         return self.mutations.add()
 
+    def seal(self) -> bytes:
+        """The entry for the log. Nothing can be added from now on."""
+        entry = self.entry
+        entry.is_plain = not (self.holds_own or entry.answers)
+        payload = self._sealed = entry.SerializeToString()
+        # The next partition of this turn gets its memory, which is in the processor's cache.
+        del self.entry, self.mutations
+        return payload
+
     def place_of(self, request_id: bytes) -> int | None:
         """The place of the mutation with this request id; None: it is not in this entry."""
-        mutations = self.mutations
+        if self._sealed is None:
+            self._note_places(self.entry)
+        elif self._sealed:
+            self._note_places(log_pb2.LogEntry.FromString(self._sealed))
+            self._sealed = b""
+        return self._places.get(request_id)
+
+    def _note_places(self, entry: log_pb2.LogEntry) -> None:
+        mutations = entry.mutations
         # Each is looked at once for all repeats: after a lost stream there may be thousands.
         for place in range(self._looked_at, len(mutations)):
             self._places[mutations[place].request_id] = place
         self._looked_at = len(mutations)
-        return self._places.get(request_id)
 
     def answer_committed(self, result: object) -> None:
         """Tell everybody; `result` is what apply returned."""
@@ -195,10 +215,7 @@ class Proposals:
 
     def append(self, proposal: Proposal, now: float) -> None:
         """Append an entry to the log."""
-        proposal.entry.is_plain = not (proposal.holds_own or proposal.entry.answers)
-        index = self._group.propose(
-            proposal.entry.SerializeToString(), lambda outcome, result: self._ended(proposal, outcome, result)
-        )
+        index = self._group.propose(proposal.seal(), lambda outcome, result: self._ended(proposal, outcome, result))
         # The turn began with a leadership and nothing since can have ended it: receive() does not run inside a turn.
         assert index is not None
         proposal.index, proposal.proposed_at = index, now

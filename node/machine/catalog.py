@@ -11,7 +11,7 @@ from collections.abc import Callable
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from replication.ports import Family, Store
-from runtime.clock import HybridClock
+from runtime.hybrid_clock import HybridClock
 from topology.catalog import CatalogState
 from wire import catalog_pb2, log_pb2
 

@@ -22,7 +22,7 @@ from node.machine.requests import REQUEST_ID_BYTES, Remembered, RequestMemory, r
 from node.machine.transactions import TransactionRecords
 from node.storage import keyspace
 from replication.ports import Family, Store
-from runtime.clock import HybridClock
+from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
 
 # 3: a mutation may write several rows, which a program for less would take for none.

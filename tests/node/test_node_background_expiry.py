@@ -22,7 +22,8 @@ from node.background.expiry import (
 from node.machine.state import LOG_ENTRY_VERSION, PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
-from runtime.clock import Clock, HybridClock, ManualClock
+from runtime.clock import Clock, ManualClock
+from runtime.hybrid_clock import HybridClock
 from simulation.process import Process
 from simulation.quiet import QuietCluster
 from simulation.table import TABLE_KEY, simulated_catalog

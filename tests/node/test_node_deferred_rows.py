@@ -15,7 +15,8 @@ from node.stream_pages import read_page
 from replication.journal import GroupJournal
 from replication.ports import Family
 from replication.records import REGULAR
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

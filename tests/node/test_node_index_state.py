@@ -9,7 +9,8 @@ from dynamo.records import encode_record
 from node.machine.state import LOG_ENTRY_VERSION, PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from wire import catalog_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

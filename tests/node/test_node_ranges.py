@@ -25,7 +25,8 @@ from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from node.storage.rocks import RocksStore
 from replication.ports import Family, Store
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from simulation.quiet import QuietCluster
 from wire import data_pb2, log_pb2
 

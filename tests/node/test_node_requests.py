@@ -10,7 +10,8 @@ from node.machine.state import LOG_ENTRY_VERSION, UNREMEMBERED_VERSION, Partitio
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from topology.requests import REQUEST_MEMORY_MS
 from wire import data_pb2, log_pb2
 

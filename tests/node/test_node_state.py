@@ -8,7 +8,8 @@ from node.machine.state import LOG_ENTRY_VERSION, STATE_FAMILIES, PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from wire import log_pb2
 
 pytestmark = pytest.mark.unit

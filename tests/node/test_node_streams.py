@@ -15,7 +15,8 @@ from node.machine.state import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, Partitio
 from node.storage.memory import MemoryStore
 from node.stream_pages import read_page
 from replication.ports import Family
-from runtime.clock import HybridClock, ManualClock
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
 from simulation.quiet import QuietCluster
 from topology.settings import DAY_MS, StreamSettings
 from wire import catalog_pb2, data_pb2, log_pb2

@@ -369,6 +369,13 @@ class JournalMachine(RuleBasedStateMachine):
         assert indexes == list(range(indexes[0], indexes[0] + len(indexes)))
         assert self.journal.durable_index <= self.journal.last_index
 
+    @invariant()
+    def its_ends_are_those_of_its_entries(self) -> None:
+        journal = self.journal
+        assert journal.first_index == journal.entries[0][1]
+        assert journal.ends_with(*journal.entries[-1][1:])
+        assert all(journal.term_at(index) == term for _, index, term in journal.entries)
+
 
 TestJournalMachine = JournalMachine.TestCase
 TestJournalMachine.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
