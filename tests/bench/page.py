@@ -66,7 +66,9 @@ def tables(report: Mapping[str, Any]) -> str:
         f" {about['items']:,} items of {about['value_bytes']} bytes, medians of {about['rounds']} rounds of"
         f" {about['seconds']:g} s."
     )
-    return "\n".join([method, "", *_rates(report), "", *_goals(report), "", ""])
+    rounds = {one["peer"]: one["rounds"] for one in report["medians"] if one["rounds"] < about["rounds"]}
+    cut_short = [f"{peer} failed after {count} of them." for peer, count in rounds.items()]
+    return "\n".join([method, *cut_short, "", *_rates(report), "", *_goals(report), "", ""])
 
 
 def _columns(page: str) -> dict[str, list[str]]:

@@ -35,8 +35,8 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
             "moto": {"title": "moto server", "missing": "could not be installed"},
         },
         "medians": [
-            {"operation": operation, "peer": peer, "operations_per_s": rate}
-            for peer, rate in (("trizone", 4000.4), ("etcd", 2000.0))
+            {"operation": operation, "peer": peer, "operations_per_s": rate, "rounds": rounds}
+            for peer, rate, rounds in (("trizone", 4000.4, 3), ("etcd", 2000.0, 2))
             for operation in COMPARED
         ],
         "ratios": {"etcd": dict.fromkeys(COMPARED, 2.0002) | {"eventual": None}},
@@ -45,6 +45,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     text = tables(report)
     assert f"| {OPERATIONS['put'].title} | 4,000 | 2,000 | 2.0 |" in text
     assert "moto" not in text
+    assert "3 rounds of 5 s.\netcd failed after 2 of them.\n\n" in text
     assert "| BatchWriteItem of 25 | at least 40,000 items/s | 41,687 | reached |" in text
     page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
     assert [row.split(" | ")[1].partition(" (")[0] for row in repeated(page)] == [

@@ -73,7 +73,7 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
 def test_etcd_is_visited_beside_trizone_and_stopped(tmp_path: Path) -> None:
     said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd", "--apart")
     visits = {(visit["peer"], visit["operation"]): visit for visit in found["visits"]}
-    assert len(visits) == 2 * len(WITH_TRANSACTIONS)
+    assert len(visits) == 2 * len(WITH_TRANSACTIONS) - 1
     assert all(visit["errors"] == 0 and visit["operations"] > 0 for visit in visits.values())
     assert {"etcd1", "etcd2", "etcd3", "load", "others"} == visits["etcd", "put"]["cpu_percent"].keys()
     assert all(goal["figure"] > 0 for goal in found["goals"])

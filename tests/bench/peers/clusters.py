@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bench_cluster import Target, own_cluster
-from comparison import WITH_TRANSACTIONS
+from comparison import COMPARED, WITH_TRANSACTIONS
 from peers.grpc_load import GrpcGenerator
 from peers.install import Cache, run_to_end
 from peers.peer import HOST, DynamoDbPeer, EtcdPeer, Processes, free_ports
@@ -28,7 +28,9 @@ class Etcd(EtcdPeer):
     name = "etcd"
     title = "etcd, three nodes"
     keeps = "three copies, synced"
-    operations = WITH_TRANSACTIONS
+    # No transaction that only reads: this version panics when a client hangs up in one, as h2load does at its end
+    # (etcd-io/etcd#14110).
+    operations = (*COMPARED, "transact")
 
     def __init__(self, stops: StopRequests, say: Say) -> None:
         super().__init__(stops, say)
