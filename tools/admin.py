@@ -11,9 +11,11 @@ from typing import Any
 
 import grpc
 
+from runtime.clock import SystemClock
 from tools.errors import CommandError
 from tools.invocation import DEFAULT_COMMANDS, Commands
 from tools.probe import reachable_host
+from tools.processes import wait_for_end
 from topology.settings import NodeSettings, join_address
 from wire import catalog_pb2
 from wire import data_pb2 as pb
@@ -30,14 +32,21 @@ from wire.services import (
 # A sweep reads every row of its tables.
 SWEEP_TIMEOUT_S = 600.0
 COMMAND_TIMEOUT_S = 5.0
+# A healthy catalog has no leader during an election, and seems to have none when its leadership goes to a node that was
+# just asked. So all are asked again for some election time-outs.
+LEADER_WAIT_S = 3.0
+ROUND_PAUSE_S = 0.05
 
 
 class Operator:
     """Channels to all nodes of a cluster; close it."""
 
-    def __init__(self, nodes: Sequence[NodeSettings], commands: Commands = DEFAULT_COMMANDS) -> None:
+    def __init__(
+        self, nodes: Sequence[NodeSettings], commands: Commands = DEFAULT_COMMANDS, leader_wait_s: float = LEADER_WAIT_S
+    ) -> None:
         """`commands`: what a person types for this cluster (ClusterFolder.commands)."""
         self._commands = commands
+        self._leader_wait_s = leader_wait_s
         self._channels = {
             node.id: grpc.insecure_channel(
                 join_address(reachable_host(node.host), node.port), options=list(CHANNEL_OPTIONS)
@@ -118,24 +127,31 @@ class Operator:
 
     def _ask_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
         """The answer of the catalog's leader, whoever it is. Raises CommandError when there is none."""
-        refusals, silent = [], 0
-        for node, channel in self._channels.items():
-            call: Any = channel.unary_unary(
-                method,
-                request_serializer=type(request).SerializeToString,
-                response_deserializer=reply_type.FromString,
-            )
-            try:
-                reply = call(request, timeout=COMMAND_TIMEOUT_S)
-            except grpc.RpcError as error:
-                refusals.append(f"{node}: {_reason(error)}")
-                silent += 1
-                continue
-            if reply.accepted or getattr(reply, "reason", ""):
-                return reply
-            refusals.append(f"{node} does not lead the catalog")
-        hint = self._hint(silent, "the same again, once the catalog has a leader")
-        raise CommandError(f"{failure}: {', '.join(refusals)}", hint=hint)
+        deadline_s = None
+        while True:
+            refusals, silent, is_final = [], 0, False
+            for node, channel in self._channels.items():
+                call: Any = channel.unary_unary(
+                    method,
+                    request_serializer=type(request).SerializeToString,
+                    response_deserializer=reply_type.FromString,
+                )
+                try:
+                    reply = call(request, timeout=COMMAND_TIMEOUT_S)
+                except grpc.RpcError as error:
+                    refusals.append(f"{node}: {_reason(error)}")
+                    is_final |= error.code() == grpc.StatusCode.FAILED_PRECONDITION
+                    silent += 1
+                    continue
+                if reply.accepted or getattr(reply, "reason", ""):
+                    return reply
+                refusals.append(f"{node} does not lead the catalog")
+            now_s = SystemClock.monotonic()
+            deadline_s = deadline_s or now_s + self._leader_wait_s
+            if is_final or silent == len(self._channels) or now_s >= deadline_s:
+                hint = self._hint(silent, "the same again, once the catalog has a leader")
+                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=hint)
+            wait_for_end([], ROUND_PAUSE_S)
 
     def _hint(self, silent: int, otherwise: str) -> str:
         """What to do when so many nodes did not answer."""

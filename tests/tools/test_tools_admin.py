@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
+import grpc
 import pytest
 
 from tools.admin import Operator
 from tools.errors import CommandError
 from tools.invocation import Commands
 from topology.settings import NodeSettings
+from wire import data_pb2
+from wire.services import ADMIN_MOVE
 
 pytestmark = pytest.mark.unit
 
@@ -40,3 +45,47 @@ def test_a_delay_that_no_leader_took_is_an_error(operator: Operator) -> None:
         operator.set_index_delay(5)
     assert str(caught.value) == "the delay was not set: n1: unavailable, n2: unavailable"
     assert caught.value.hint == "start the cluster: trizone up --data there"
+
+
+@contextmanager
+def operator_of(answer: Callable[[grpc.ServicerContext], data_pb2.MoveReply], wait_s: float) -> Iterator[Operator]:
+    """Of two nodes that both answer a move so."""
+    service, _, method = ADMIN_MOVE[1:].partition("/")
+    handler = grpc.unary_unary_rpc_method_handler(lambda _, context: answer(context).SerializeToString())
+    with ThreadPoolExecutor(1) as threads:
+        server = grpc.server(threads, [grpc.method_handlers_generic_handler(service, {method: handler})])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        try:
+            nodes = [NodeSettings(id=name, az=name, port=port, metrics_port=port) for name in ("n1", "n2")]
+            with Operator(nodes, leader_wait_s=wait_s) as made:
+                yield made
+        finally:
+            server.stop(None).wait()
+
+
+def test_a_leadership_that_goes_to_a_node_that_was_just_asked_is_found() -> None:
+    leads = [False, False, True]
+    with operator_of(lambda _: data_pb2.MoveReply(accepted=leads.pop(0)), 60) as operator:
+        operator.move(1, ["n1"])
+    assert leads == []
+
+
+def test_a_catalog_that_stays_without_a_leader_is_an_error() -> None:
+    with operator_of(lambda _: data_pb2.MoveReply(), 0.1) as operator, pytest.raises(CommandError) as caught:
+        operator.move(1, ["n1"])
+    assert str(caught.value) == "partition 1 was not moved: n1 does not lead the catalog, n2 does not lead the catalog"
+
+
+def test_what_a_leader_refuses_is_not_asked_again() -> None:
+    asked = []
+
+    def answer(context: grpc.ServicerContext) -> data_pb2.MoveReply:
+        asked.append(context)
+        if len(asked) == 1:
+            context.abort(grpc.StatusCode.FAILED_PRECONDITION, "the upgrade is not finished")
+        return data_pb2.MoveReply()
+
+    with operator_of(answer, 60) as operator, pytest.raises(CommandError, match="n1: the upgrade is not finished"):
+        operator.move(1, ["n1"])
+    assert len(asked) == 2
