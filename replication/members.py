@@ -46,7 +46,6 @@ class MemberReplica(EngineReplica):
         self._settings = parts.settings
         # Nodes whose streams are up, members or not.
         self._connected_ids: set[str] = set()
-        self._non_members: dict[str, ReplicaNode] = {}
         # All other members by id, sorted, and those of them that vote.
         self._nodes: dict[str, ReplicaNode] = {}
         self._voters: list[ReplicaNode] = []
@@ -86,8 +85,7 @@ class MemberReplica(EngineReplica):
         membership = self.membership = self.journal.membership
         self.is_dismissed = False
         known = self._nodes
-        self._nodes = {peer: known.get(peer) or node_of(peer) for peer in membership.members if peer != self.self_id}
-        self._non_members.clear()
+        self._nodes = {peer: node_of(peer) for peer in membership.members if peer != self.self_id}
         voters = frozenset(membership.voters)
         self.is_voter = self.self_id in voters
         self._voters = [node for peer, node in self._nodes.items() if peer in voters]
@@ -118,7 +116,7 @@ class MemberReplica(EngineReplica):
 
     def non_member(self, sender: str, message: Message) -> ReplicaNode | None:
         """Who says `message` and is no member, None when it is not to be heard."""
-        return None if message.kind in ANSWERS else self._non_members.setdefault(sender, node_of(sender))
+        return None if message.kind in ANSWERS else node_of(sender)
 
     def send(self, node: ReplicaNode, message: Message, *, durable: bool) -> None:
         """Hand one message to the host; with `durable` it leaves after a sync of everything journalled so far."""
