@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import threading
+import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -94,6 +95,7 @@ class Prometheus:
 
     def __init__(self, folder: Path, cluster: LocalCluster) -> None:
         self._port = free_http_port(folder, 1)
+        self.started_s = time.time()
         settings = cluster.settings
         processes = {
             "nodes": [(node.id, node.az, node.metrics_port) for node in settings.nodes],
@@ -148,7 +150,7 @@ class Prometheus:
 def prometheus(
     make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Prometheus]:
-    """It has watched a cluster that served, refused, had a fault and lost a node."""
+    """It watches a cluster that has had a fault and lost a node, and that goes on serving and refusing."""
     if shutil.which("prometheus") is None:
         pytest.skip("needs Prometheus (Debian: apt-get install prometheus)")
     cluster = make_cluster(routers=2, overrides={"fault_injection": {"enabled": True}})
@@ -170,10 +172,10 @@ def prometheus(
             cluster.kill("n3")
             wait_until(lambda: up(made) == 4, timeout_s=10, what="the dead node is seen")
             wait_until(lambda: value_of(made, LED) == 7, timeout_s=20, what="every partition is led again")
+            yield made
         finally:
             stop.set()
             load.join()
-        yield made
     finally:
         made.close()
 
@@ -227,26 +229,34 @@ QUERIES = [
 
 @pytest.mark.parametrize(("query", "legend"), QUERIES)
 def test_a_panel_has_data(prometheus: Prometheus, query: str, legend: str) -> None:
-    series = seen(prometheus, query)
-    assert any(math.isfinite(float(value)) for one in series for _, value in one["values"]), series
+    series = seen(
+        prometheus, query, lambda found: any(math.isfinite(float(value)) for one in found for _, value in one["values"])
+    )
     for label in re.findall(r"{{(\w+)}}", legend):
         assert all(one["metric"].get(label) for one in series), f"{label} is not in every series"
 
 
-def seen(prometheus: Prometheus, query: str) -> Any:
-    """Every series that the query has had since the cluster started."""
-    end = value_of(prometheus, "vector(time())")
+def seen(prometheus: Prometheus, query: str, enough: Callable[[Any], bool]) -> Any:
+    """Every series that the query has had since Prometheus started, once they are enough.
+
+    A series exists from its first event on and has a rate two scrapes later, so what happened last is not there yet.
+    """
     text = query.replace("$__rate_interval", RATE_INTERVAL)
-    return prometheus.ask("query_range", query=text, start=str(end - 60), end=str(end), step="0.5")["result"]
+
+    def look() -> Any:
+        data = prometheus.ask(
+            "query_range", query=text, start=str(prometheus.started_s), end=str(time.time()), step="0.5"
+        )
+        return data and enough(data["result"]) and data["result"]
+
+    return wait_until(look, timeout_s=20, what=f"{text} has data")
 
 
 @pytest.mark.parametrize("annotation", yaml.safe_load(TABLES.read_text())["annotations"], ids=lambda one: one["name"])
 def test_a_fault_a_death_and_an_election_are_marked(prometheus: Prometheus, annotation: dict[str, str]) -> None:
-    series = seen(prometheus, annotation["query"])
-    assert series
+    wanted = {"Faults": {"n1"}, "Down": {"n3"}, "Elections": {"n1", "n2"}}[annotation["name"]]
+    series = seen(prometheus, annotation["query"], lambda found: {one["metric"]["process"] for one in found} >= wanted)
     assert {value for one in series for _, value in one["values"]} == {"1"}, "Grafana draws spans of ones"
-    marked = {one["metric"]["process"] for one in series}
-    assert marked >= {"Faults": {"n1"}, "Down": {"n3"}, "Elections": {"n1", "n2"}}[annotation["name"]]
 
 
 def test_no_query_names_a_metric_that_does_not_exist(prometheus: Prometheus) -> None:
