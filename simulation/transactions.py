@@ -140,7 +140,7 @@ class TransactionChecks:
             transaction.open_s = 0.0
             transaction.reachable_by = names
             return
-        # A lost packet holds up its stream for up to half a second, and may do so in each of the round trips.
+        # Each round trip waits for its stream's backlog: up to half a second behind a lost packet, more on a slow link.
         if any(network.backlog_s(one, other) > _LOOK_S * pace for one in names for other in names):
             return
         transaction.open_s += _LOOK_S * pace
