@@ -37,6 +37,9 @@ def _rates(report: Mapping[str, Any]) -> list[str]:
     rates = {(one["operation"], one["peer"]): one["operations_per_s"] for one in report["medians"]}
     # "etcd, three nodes", "dynalite on disk": how they run is said elsewhere.
     titles = [re.split(r",| on | server", report["peers"][name]["title"])[0] for name in names]
+    if "etcd" in names:
+        # The goals are about it, and its version is not pinned.
+        titles[names.index("etcd")] += f" {report['peers']['etcd']['version']}"
     text = [_row("Operations/s", *titles, "against etcd"), "|---" * (len(names) + 2) + "|"]
     for operation in WITH_TRANSACTIONS:
         if (operation, OURS) not in rates:

@@ -31,7 +31,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
         },
         "peers": {
             "trizone": {"title": "Trizone, three nodes", "missing": ""},
-            "etcd": {"title": "etcd, three nodes", "missing": "failed in its last visit"},
+            "etcd": {"title": "etcd, three nodes", "version": "3.5.16", "missing": "failed in its last visit"},
             "moto": {"title": "moto server", "missing": "could not be installed"},
         },
         "medians": [
@@ -44,6 +44,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     }
     text = tables(report)
     assert f"| {OPERATIONS['put'].title} | 4,000 | 2,000 | 2.0 |" in text
+    assert "| Trizone | etcd 3.5.16 | against etcd |" in text
     assert "moto" not in text
     assert "3 rounds of 5 s.\netcd failed after 2 of them.\n\n" in text
     assert "| BatchWriteItem of 25 | at least 40,000 items/s | 41,687 | reached |" in text

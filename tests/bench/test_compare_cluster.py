@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from comparison import WITH_TRANSACTIONS
 from leftovers import left_in
-from peers.install import run_to_end
+from peers.install import Cache, run_to_end
 from peers.peer import Processes
 
 from tools.errors import CommandError
@@ -73,12 +73,32 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
 def test_etcd_is_visited_beside_trizone_and_stopped(tmp_path: Path) -> None:
     said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd", "--apart")
     visits = {(visit["peer"], visit["operation"]): visit for visit in found["visits"]}
-    assert len(visits) == 2 * len(WITH_TRANSACTIONS) - 1
+    assert len(visits) == 2 * len(WITH_TRANSACTIONS)
     assert all(visit["errors"] == 0 and visit["operations"] > 0 for visit in visits.values())
     assert {"etcd1", "etcd2", "etcd3", "load", "others"} == visits["etcd", "put"]["cpu_percent"].keys()
     assert all(goal["figure"] > 0 for goal in found["goals"])
     assert all(times > 0 for times in found["ratios"]["etcd"].values())
     assert "etcd, three nodes" in said
+
+
+def cache_beside_etcd(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stops: StopRequests) -> Cache:
+    """On a machine whose only program is an etcd of this version."""
+    (tmp_path / "etcd").write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
+    (tmp_path / "etcd").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    return Cache(tmp_path / "cache", stops, lambda _: None)
+
+
+@pytest.mark.parametrize("version", ["3.5.7", "3.5.16", "3.6.0-rc.1"])
+def test_a_current_etcd_of_the_machine_is_taken(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with StopRequests() as stops:
+        assert cache_beside_etcd(version, tmp_path, monkeypatch, stops).etcd() == str(tmp_path / "etcd")
+
+
+@pytest.mark.parametrize("version", ["3.4.23", "3.5.6", "unknown"])
+def test_an_older_etcd_is_not_taken(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with StopRequests() as stops, pytest.raises(CommandError, match=r"no etcd 3\.5\.7 or newer .* no `apt-get`"):
+        cache_beside_etcd(version, tmp_path, monkeypatch, stops).etcd()
 
 
 def start_and_wait(processes: Processes, command: list[str], folder: Path) -> None:

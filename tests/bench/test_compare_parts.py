@@ -103,9 +103,10 @@ def test_etcd_is_asked_in_its_own_protocol_and_only_answers_with_content_count()
     assert message("eventual", "k", "v") == (RANGE, b"\0\0\0\0\5\x0a\1k\x38\1")
     put = b"\x12\x08\x12\6\x0a\1%b\x12\1v"
     assert message("transact", "k", "v", "l") == (TXN, b"\0\0\0\0\x14" + put % b"k" + put % b"l")
-    for operation in ("update", "transact-get"):
-        with pytest.raises(ValueError, match=operation):
-            message(operation, "k", "v")
+    read = b"\x12\5\x0a\3\x0a\1%b"
+    assert message("transact-get", "k", "v", "l") == (TXN, b"\0\0\0\0\x0e" + read % b"k" + read % b"l")
+    with pytest.raises(ValueError, match="update"):
+        message("update", "k", "v")
     log = "".join(f"1700000000000000\t200\t{number * 1000}\n" for number in range(1, 101))
     load = Load("h", 1, OPERATIONS["strong"], 64, 10, 2.0)
     found = read_h2load(H2LOAD, log, load, {})

@@ -10,9 +10,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bench_cluster import Target, own_cluster
-from comparison import COMPARED, WITH_TRANSACTIONS
+from comparison import WITH_TRANSACTIONS
 from peers.grpc_load import GrpcGenerator
-from peers.install import Cache, run_to_end
+from peers.install import Cache, etcd_version
 from peers.peer import HOST, DynamoDbPeer, EtcdPeer, Processes, free_ports
 
 from tools.errors import CommandError
@@ -28,9 +28,7 @@ class Etcd(EtcdPeer):
     name = "etcd"
     title = "etcd, three nodes"
     keeps = "three copies, synced"
-    # No transaction that only reads: this version panics when a client hangs up in one, as h2load does at its end
-    # (etcd-io/etcd#14110).
-    operations = (*COMPARED, "transact")
+    operations = WITH_TRANSACTIONS
 
     def __init__(self, stops: StopRequests, say: Say) -> None:
         super().__init__(stops, say)
@@ -41,7 +39,7 @@ class Etcd(EtcdPeer):
         """etcd, and what puts load on it."""
         self.generator = GrpcGenerator(cache.load_generator("h2load"))
         self._program = cache.etcd()
-        self.version = run_to_end([self._program, "--version"], self.stops).splitlines()[0].rpartition(" ")[2]
+        self.version = ".".join(map(str, etcd_version(self._program, self.stops)))
 
     def start(self, folder: Path) -> None:
         """Three processes, one leader."""

@@ -11,11 +11,11 @@ import math
 import os
 import re
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from bench_generators import SILENCE_S, CpuMeter, Load, Measured, started
-from bench_requests import VALUE_CHARACTERS, key_name, values
+from bench_requests import TRANSACTIONS, VALUE_CHARACTERS, key_name, values
 
 from tools.errors import CommandError
 from tools.signals import StopRequests
@@ -27,7 +27,7 @@ PREFIX_BYTES = 5
 ANSWER_BYTES_MIN = PREFIX_BYTES + 10
 _KEY, _VALUE, _SERIALIZABLE = 0x0A, 0x12, 0x38
 # Of a Txn without conditions, which always succeeds; and of each operation in it.
-_SUCCESS, _REQUEST_PUT = 0x12, 0x12
+_SUCCESS, _REQUEST_RANGE, _REQUEST_PUT = 0x12, 0x0A, 0x12
 
 
 def _field(tag: int, content: str | bytes) -> bytes:
@@ -36,14 +36,22 @@ def _field(tag: int, content: str | bytes) -> bytes:
     return bytes((tag, len(data))) + data
 
 
+def _transaction(operation: str, keys: Sequence[str], value: str) -> bytes:
+    """Puts or linearizable reads of these keys, all at once."""
+    if operation == "transact":
+        parts = [_field(_REQUEST_PUT, _field(_KEY, key) + _field(_VALUE, value)) for key in keys]
+    else:
+        parts = [_field(_REQUEST_RANGE, _field(_KEY, key)) for key in keys]
+    return b"".join(_field(_SUCCESS, part) for part in parts)
+
+
 def message(operation: str, key: str, value: str, other_key: str = "") -> tuple[str, bytes]:
     """Path and body of `put`, `strong` (linearizable) or `eventual` (serializable), as protobuf and gRPC write them.
 
-    `transact` puts two keys in one transaction.
+    `transact` and `transact-get` put and read two keys in one transaction.
     """
-    if operation == "transact":
-        puts = [_field(_REQUEST_PUT, _field(_KEY, one) + _field(_VALUE, value)) for one in (key, other_key)]
-        body = b"".join(_field(_SUCCESS, put) for put in puts)
+    if operation in TRANSACTIONS:
+        body = _transaction(operation, (key, other_key), value)
         return TXN, b"\0" + len(body).to_bytes(4, "big") + body
     paths = {"put": PUT, "strong": RANGE, "eventual": RANGE}
     if operation not in paths:
