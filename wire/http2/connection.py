@@ -31,6 +31,9 @@ UNFINISHED_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 CONNECTION_WINDOW_BYTES: Final = 4 * WINDOW_BYTES
 # A peer that said nothing for so long is asked, and has as long to answer.
 KEEPALIVE_S: Final = 2.0
+# Its time to answer while no call is open. grpcio then reads its socket every 5 s only: it would not notice the end of
+# the connection either, and its next call would fail.
+IDLE_ANSWER_S: Final = 20.0
 # What h2 has to answer to a peer that does not read.
 UNSENT_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
@@ -69,7 +72,8 @@ class Connection(asyncio.Protocol):
         self._credit_left, self._owed = CONNECTION_WINDOW_BYTES, 0
         self._unfinished_bytes = 0
         self._budget = frames.Budget()
-        self._is_silent = self._is_asked = False
+        # Checks of keepalive since the peer last said something.
+        self._silent_checks = 0
         self._timer: asyncio.TimerHandle | None = None
 
     # ------------------------------------------------------------------ the transport's callbacks
@@ -105,7 +109,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Take what came; what breaks the rules ends the connection. Hot path."""
-        self._is_silent = False
+        self._silent_checks = 0
         if self._pieces:
             self._pieces.append(data)
             self._have += len(data)
@@ -341,14 +345,15 @@ class Connection(asyncio.Protocol):
 
     def _keep_alive(self) -> None:
         """Ask a peer that has said nothing for a while; one that does not answer, or never spoke, is gone."""
-        if self._is_silent and (self._is_asked or self._preface_left):
+        asked_for_s = (self._silent_checks - 1) * KEEPALIVE_S
+        answer_s = 0.0 if self._preface_left else KEEPALIVE_S if self.streams else IDLE_ANSWER_S
+        if asked_for_s >= answer_s:
             self.transport.abort()
             return
-        self._is_asked = self._is_silent
-        if self._is_asked:
+        if self._silent_checks == 1:
             self.rules.ping(b"trizone.")
             self.flush()
-        self._is_silent = True
+        self._silent_checks += 1
         self._budget.renew()
         self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
