@@ -80,6 +80,16 @@ class FaultClient:
 
     def _call(self, path: str, request: Any) -> pb.FaultsReply:
         try:
+            return self._call_once(path, request)
+        except FaultError as error:
+            if error.code != grpc.StatusCode.UNAVAILABLE:
+                raise
+        # A connection to a node that was killed since the last call is found dead only by using it. Every call may be
+        # repeated: a rule replaces that of its id.
+        return self._call_once(path, request)
+
+    def _call_once(self, path: str, request: Any) -> pb.FaultsReply:
+        try:
             # A channel that has failed waits out a back-off: a node that was just started is worth the wait.
             reply: pb.FaultsReply = self._calls[path](
                 request, timeout=CALL_TIMEOUT_S, metadata=self._metadata, wait_for_ready=True

@@ -26,6 +26,7 @@ from runtime.fault_token import NoToken, read_token
 from runtime.pacing import Pacer
 from tools.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from wire import data_pb2, replication_pb2, services
+from wire.http2.server import PipeServer
 
 pytestmark = pytest.mark.integration
 
@@ -344,6 +345,33 @@ def test_rules_over_the_wire() -> None:
                     assert client.clear().faults == []
 
             await asyncio.to_thread(talk)
+
+    run(scenario)
+
+
+def test_a_client_that_was_kept_reaches_a_node_that_was_started_again() -> None:
+    async def start(address: str) -> tuple[PipeServer, str]:
+        server = PipeServer()
+        injector = FaultInjector("n1", MemoryStore(), random.Random(7))
+        server.add_generic_rpc_handlers(FaultService(injector, TOKEN).handlers())
+        port = server.add_insecure_port(address)
+        await server.start()
+        return server, f"127.0.0.1:{port}"
+
+    async def scenario() -> None:
+        server, address = await start("127.0.0.1:0")
+        with FaultClient(address, TOKEN) as client:
+            await asyncio.to_thread(client.describe)
+            # A process that is killed says no goodbye.
+            for connection in server._connections:
+                connection.transport.abort()
+            await server.stop(grace=None)
+            server, _ = await start(address)
+            try:
+                reply = await asyncio.to_thread(client.set, [link_rule(id="a", for_s=5, peer="n2", latency_ms=5)])
+            finally:
+                await server.stop(grace=None)
+        assert [active.rule.id for active in reply.faults] == ["a"]
 
     run(scenario)
 
