@@ -23,7 +23,7 @@ from typing import NoReturn
 import grpc
 import grpc.aio
 import uvloop
-from prometheus_client import CollectorRegistry, ProcessCollector, start_http_server
+from prometheus_client import CollectorRegistry, ProcessCollector, make_wsgi_app
 
 from node.background.compaction import keep_compacting
 from node.background.expiry import ExpirySweeper
@@ -69,6 +69,7 @@ from runtime.memory import process_memory_bytes
 from runtime.open_files import allow_open_files
 from runtime.pacing import Pacer
 from runtime.tasks import TaskOwner
+from runtime.wsgi import ThreadedServer
 from topology.catalog import bootstrap_catalog
 from topology.settings import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
 from wire import replication_pb2, services
@@ -317,15 +318,15 @@ class Node:
         servers = []
 
         def bind(host: str) -> None:
-            servers.append(start_http_server(port, host, self.registry))
+            server = ThreadedServer(host, port, make_wsgi_app(self.registry))
+            server.start()
+            servers.append(server)
 
         bind_each(self.start.node.bind_host, port, bind)
 
         def stop() -> None:
-            for server, thread in servers:
-                server.shutdown()
-                server.server_close()
-                thread.join()
+            for server in servers:
+                server.stop()
 
         return stop
 

@@ -9,21 +9,19 @@ from __future__ import annotations
 import socket
 import sys
 import threading
-from collections.abc import Callable, Iterable
 from contextlib import suppress
-from socketserver import ThreadingMixIn
 from typing import Any
-from wsgiref.simple_server import ServerHandler, WSGIRequestHandler, WSGIServer
+from wsgiref.simple_server import ServerHandler
 
 from router.admin import limits
 from router.admin.app import CONNECTION_ENDS
 from router.limits import LINGER_MS_MAX
 from runtime.clock import SystemClock
 from runtime.logs import get_logger
+from runtime.wsgi import Application, QuietHandler, ThreadedServer
 
 log = get_logger()
 
-Application = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 REQUEST_LINE_BYTES_MAX = 65536
 _DISCARDED_BYTES = 256 * 1024
 
@@ -38,7 +36,7 @@ class _Answer(ServerHandler):
             log.error("console_request_failed", exc_info=exc_info[1])
 
 
-class _Connection(WSGIRequestHandler):
+class _Connection(QuietHandler):
     timeout = limits.SOCKET_IDLE_S
 
     def handle(self) -> None:
@@ -73,34 +71,16 @@ class _Connection(WSGIRequestHandler):
         ends = self.client_address[:2], self.connection.getsockname()[:2]
         return {**super().get_environ(), CONNECTION_ENDS: ends}
 
-    def log_message(self, format: str, *args: Any) -> None:
-        """Nothing: a page asks several times a second."""
 
+class AdminServer(ThreadedServer):
+    """Refuses connections beyond the limit, and logs what fails."""
 
-class AdminServer(ThreadingMixIn, WSGIServer):
-    """Serves one WSGI application until `stop`."""
-
-    daemon_threads = True
     request_queue_size = limits.CONNECTIONS_MAX
 
     def __init__(self, host: str, port: int, application: Application) -> None:
         """Begins to listen. Raises OSError when the port is taken."""
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        self.address_family, *_, address = found[0]
         self._free = threading.BoundedSemaphore(limits.CONNECTIONS_MAX)
-        super().__init__(address[:2], _Connection)  # type: ignore[arg-type]
-        self.set_app(application)
-        self._thread = threading.Thread(target=self.serve_forever, name="admin", daemon=True)
-
-    def start(self) -> None:
-        """Answer from now on."""
-        self._thread.start()
-
-    def stop(self) -> None:
-        """Take no more connections; those that are open end with the process."""
-        self.shutdown()
-        self.server_close()
-        self._thread.join()
+        super().__init__(host, port, application, _Connection)
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """A thread for the connection, if there is one left."""
