@@ -14,8 +14,8 @@ from pathlib import Path
 
 import yaml
 
-from deploy.docker import EngineError, docker, has_image
-from deploy.image import PULL_TIMEOUT_S, Say, import_debian
+from deploy.docker import EngineError, has_image, pull
+from deploy.image import Say, import_debian
 from deploy.project import FILE
 
 OWN_IMAGE = "trizone-beside:bookworm"
@@ -68,7 +68,7 @@ def _reason_without(name: str) -> str:
     if has_image(name):
         return ""
     try:
-        docker("pull", "--quiet", name, timeout_s=PULL_TIMEOUT_S)
+        pull(name)
     except EngineError as error:
         return str(error).splitlines()[-1]
     return ""

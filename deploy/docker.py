@@ -13,6 +13,9 @@ from collections.abc import Callable, Mapping, Sequence
 
 CALL_TIMEOUT_S = 60.0
 PROBE_TIMEOUT_S = 15.0
+PULL_TIMEOUT_S = 300.0
+# 0: never contact an image registry. The container tests set it, unless they are asked to pull.
+PULL_VARIABLE = "TRIZONE_PULL"
 # Of a command's complaint, its last lines: docker says first what it did and last what went wrong.
 LINES_SHOWN = 15
 
@@ -80,6 +83,13 @@ def compose_command(which: Which = shutil.which) -> tuple[str, ...]:
             ) from error
         return ("docker-compose",)
     return ("docker", "compose")
+
+
+def pull(name: str) -> None:
+    """Fetch an image from its registry. Raises EngineError, also when the environment forbids it."""
+    if os.environ.get(PULL_VARIABLE) == "0":
+        raise EngineError(f"{name} was not pulled: set {PULL_VARIABLE}=1 to allow it")
+    docker("pull", "--quiet", name, timeout_s=PULL_TIMEOUT_S)
 
 
 def has_image(name: str) -> bool:

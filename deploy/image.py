@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
 
-from deploy.docker import EngineError, docker, has_image, run
+from deploy.docker import PULL_TIMEOUT_S, EngineError, docker, has_image, pull, run
 
 ROOT = Path(__file__).parents[1]
 REGISTRY_BASE = "python:3.11-slim-bookworm"
@@ -28,7 +28,6 @@ DEBIAN = "bookworm"
 DEBIAN_MIRROR = "http://deb.debian.org/debian"
 LABEL = "org.trizone.source"
 BUILD_TIMEOUT_S = 1800.0
-PULL_TIMEOUT_S = 300.0
 # On a busy machine with slow packages a quarter of an hour was not enough.
 DEBOOTSTRAP_TIMEOUT_S = 2400.0
 # Of Debian, what no container reads: it halves the image.
@@ -140,11 +139,11 @@ def ensure_base(say: Say, cache: Path) -> str:
             return known
     if not archive_of(OWN_BASE, cache).exists():
         try:
-            say(f"fetching {REGISTRY_BASE}")
-            docker("pull", "--quiet", REGISTRY_BASE, timeout_s=PULL_TIMEOUT_S)
+            say(f"looking for {REGISTRY_BASE}")
+            pull(REGISTRY_BASE)
             return REGISTRY_BASE
         except EngineError as error:
-            say(f"no image registry: {str(error).splitlines()[-1]}")
+            say(f"no image from a registry: {str(error).splitlines()[-1]}")
     import_debian(OWN_BASE, ("python3", "python3-venv"), say, cache)
     return OWN_BASE
 

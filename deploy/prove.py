@@ -1,8 +1,8 @@
 """`make test-compose`: the containers shown to work with a real engine, and nothing left behind.
 
-Run by hand and by CI, as root where no engine runs. Starts an engine where none answers and it can, builds the image,
-runs tests/compose and chaos scenarios against containers. Exit status: 0 all passed, 1 something failed, 3 this machine
-cannot run it, with the reason.
+Run by hand, as root where no engine runs. Starts an engine where none answers and it can, builds the image, runs
+tests/compose and chaos scenarios against containers. Pulls images only with TRIZONE_PULL=1. Exit status: 0 all passed,
+1 something failed, 3 this machine cannot run it, with the reason.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from deploy.docker import EngineError, compose_command, docker, reason_without_engine, run
+from deploy.beside import ensure_beside
+from deploy.docker import PULL_VARIABLE, EngineError, compose_command, docker, reason_without_engine, run
 from deploy.engine import PrivateEngine, reason_not_to_start
 from deploy.image import ROOT, cache_folder, ensure_image
 from deploy.project import PROJECT_LABEL
@@ -99,11 +100,15 @@ def _run(title: str, command: Sequence[str]) -> bool:
 
 def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
     """Everything; the exit status."""
+    # Tests and scenarios inherit it.
+    os.environ.setdefault(PULL_VARIABLE, "0")
     try:
         with engine(cache_folder()):
             say(f"docker {docker('version', '--format', '{{.Server.Version}}').strip()}, {_compose_version()}")
             before = left_behind()
+            # Whatever has to be downloaded is downloaded here, before the tests.
             ensure_image(say)
+            ensure_beside(say, cache_folder())
             passed = _run("a session of boto3, and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
             for name in scenarios:
                 command = [sys.executable, "-m", "chaos", "run", name, "--against", "compose", "--report"]

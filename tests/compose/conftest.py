@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from deploy.docker import PULL_VARIABLE
 from deploy.prove import SWITCH
 
 if TYPE_CHECKING:
@@ -15,6 +16,12 @@ if TYPE_CHECKING:
     from deploy.beside import Beside
 
 collect_ignore_glob = [] if os.environ.get(SWITCH) else ["test_*.py"]
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _pull_only_on_request() -> None:
+    """Also when pytest is called without deploy.prove."""
+    os.environ.setdefault(PULL_VARIABLE, "0")
 
 
 @pytest.fixture(scope="session")

@@ -61,9 +61,9 @@ def test_an_engine_is_started_by_root_only() -> None:
     assert reason_not_to_start(which(*PROGRAMS), user=0) == ""  # type: ignore[arg-type]
 
 
-def proved(tmp_path: Path, path: str, module: str = "deploy.prove") -> subprocess.CompletedProcess[str]:
+def proved(tmp_path: Path, path: str, module: str = "deploy.prove", **more: str) -> subprocess.CompletedProcess[str]:
     """The command on a machine whose programs are those on `path`."""
-    environment = {"PATH": path, "HOME": str(tmp_path), "TRIZONE_CACHE": str(tmp_path / "cache")}
+    environment = {"PATH": path, "HOME": str(tmp_path), "TRIZONE_CACHE": str(tmp_path / "cache"), **more}
     command = [sys.executable, "-m", module]
     return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False, timeout=60)
 
@@ -96,6 +96,18 @@ def test_what_neither_a_registry_nor_debian_gives_is_left_out_with_the_reason(
     assert found.missing.keys() == {"balancer", "prometheus", "grafana"}
     assert "no such host" in found.missing["grafana"]
     assert "debootstrap" in found.missing["balancer"]
+
+
+@pytest.mark.parametrize(("variable", "pulls"), [({}, 0), ({"TRIZONE_PULL": "1"}, 1)], ids=["by default", "on request"])
+def test_the_container_tests_pull_an_image_only_when_asked_to(
+    tmp_path: Path, variable: dict[str, str], pulls: int
+) -> None:
+    # An engine without images, which records what it is asked and finds no registry.
+    (tmp_path / "docker").write_text(f'#!/bin/sh\necho "$1" >> {tmp_path}/asked\n[ "$1" != pull ] || exit 1\necho\n')
+    (tmp_path / "docker").chmod(0o755)
+    done = proved(tmp_path, str(tmp_path), **variable)
+    assert (tmp_path / "asked").read_text().split().count("pull") == pulls
+    assert ("was not pulled: set TRIZONE_PULL=1" in done.stdout) == (pulls == 0)
 
 
 def test_a_dockerd_that_cannot_start_is_told_with_its_last_words(tmp_path: Path) -> None:
