@@ -14,9 +14,9 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import psutil
 import yaml
@@ -28,6 +28,7 @@ from runtime.clock import SystemClock
 from tools.folder import ClusterFolder, read_settings
 from tools.probe import NodeProbe
 from tools.processes import ProcessRecord, ProcessTable, identify, wait_for_end
+from tools.region_layout import ports_of
 from tools.signals import StopRequests
 from tools.starting import resolve_here
 from tools.status import ClusterStatus
@@ -43,6 +44,10 @@ COMMAND_TIMEOUT_S = 90.0
 
 class LocalCluster:
     """Three nodes or more in three AZs and some routers, as processes of this machine."""
+
+    # The settings of this process's open clusters, by data folder. Their ports stay theirs while nothing listens there:
+    # before the start, and while a node is dead.
+    _open: ClassVar[dict[Path, ClusterSettings]] = {}
 
     def __init__(
         self,
@@ -82,14 +87,15 @@ class LocalCluster:
         document = yaml.safe_load(self._config.read_bytes()) | dict(overrides)
         self._config.write_text(yaml.safe_dump(document, sort_keys=False), encoding="utf-8")
 
-    def resolve(self, taken: Collection[int] = ()) -> ClusterSettings:
-        """Write the settings that its processes will read, with ports that are free and not `taken`."""
+    def resolve(self) -> ClusterSettings:
+        """Write the settings that its processes will read, with free ports that no other open cluster has."""
+        taken = ports_of(settings for data, settings in self._open.items() if data != self.data)
         self._folder.create()
         previous = self._folder.previous()
         first = previous.settings.routers[0].http_port if previous else free_http_port(self.data, self._routers, taken)
         resolved = resolve_here(self._folder, read_settings(self._config), first, self._folder.commands, taken=taken)
         self._folder.remember(resolved)
-        self._settings = resolved.settings
+        self._settings = self._open[self.data] = resolved.settings
         return resolved.settings
 
     def stop(self) -> None:
@@ -107,6 +113,7 @@ class LocalCluster:
             process.kill()
         shutil.rmtree(self.data / "nodes", ignore_errors=True)
         os.close(self._stops.wake)
+        self._open.pop(self.data, None)
         if left:
             raise RuntimeError(f"left behind by the cluster in {self.data}: {left}")
 

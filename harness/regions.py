@@ -10,8 +10,7 @@ from typing import Any
 
 from harness.cluster import LocalCluster
 from harness.settings import Overrides
-from tools.region_layout import connected, ports_of
-from topology.settings import ClusterSettings
+from tools.region_layout import connected
 
 
 class LocalRegions:
@@ -22,9 +21,7 @@ class LocalRegions:
     ) -> None:
         """Nothing runs yet. `overrides` are for every region, and may have a section `regions`."""
         self.clusters = {name: LocalCluster(folder / name, routers=routers, overrides=overrides) for name in names}
-        resolved: dict[str, ClusterSettings] = {}
-        for name, cluster in self.clusters.items():
-            resolved[name] = cluster.resolve(taken=ports_of(resolved.values()))
+        resolved = {name: cluster.resolve() for name, cluster in self.clusters.items()}
         for name, settings in connected(resolved, secrets.token_hex(32)).items():
             self.clusters[name].override({"regions": settings.regions.model_dump(mode="json")})
 

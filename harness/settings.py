@@ -6,13 +6,11 @@ Called by harness.cluster. Law: no port is fixed: any number of test clusters ru
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from itertools import chain
 from pathlib import Path
 
 import yaml
 
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
-from tools.resolve import CHOSEN_PORT_MIN
+from tools.ports import is_free, spare_ports
 
 HOST = "127.0.0.1"
 ZONES = ("az-a", "az-b", "az-c")
@@ -27,12 +25,15 @@ def node_names(count: int) -> list[str]:
     return [f"n{number + 1}" for number in range(count)]
 
 
-def settings_text(*, nodes: int, routers: int, overrides: Overrides, data_folders: Mapping[str, Path]) -> str:
+def settings_text(
+    *, nodes: int, routers: int, overrides: Overrides, data_folders: Mapping[str, Path], first_port: int = _FILE_PORT
+) -> str:
     """A cluster.yaml of `nodes` nodes, one after the other in the three AZs, and `routers` routers.
 
-    `overrides` are further top-level sections, `data_folders` data folders by node id where not the usual one.
+    `overrides` are further top-level sections, `data_folders` data folders by node id where not the usual one. Ports
+    count up from `first_port`, two for each process.
     """
-    ports = iter(range(_FILE_PORT, _FILE_PORT + 100))
+    ports = iter(range(first_port, first_port + 100))
     document: dict[str, object] = {
         "nodes": [
             {
@@ -68,11 +69,11 @@ def with_leaders_spread(document: Mapping[str, object]) -> dict[str, object]:
 
 
 def free_http_port(folder: Path, count: int, taken: Collection[int] = ()) -> int:
-    """The first of `count` consecutive free ports below the kernel's own range. Raises RuntimeError without any."""
-    end = ephemeral_begin()
+    """The first of `count` consecutive free ports that a cluster may choose. Raises RuntimeError without any."""
     # Another place than tools.resolve looks for the other ports of this folder.
-    begin = first_chosen_port(folder / "http", end - count)
-    for port in chain(range(begin, end - count), range(CHOSEN_PORT_MIN, begin)):
-        if all(port + number not in taken and is_free(HOST, port + number) for number in range(count)):
+    ports = spare_ports(folder / "http")
+    usable = set(ports).difference(taken)
+    for port in ports:
+        if all(one in usable and is_free(HOST, one) for one in range(port, port + count)):
             return port
-    raise RuntimeError(f"no {count} free ports between {CHOSEN_PORT_MIN} and {end}")
+    raise RuntimeError(f"no {count} consecutive free ports between {min(ports)} and {max(ports)}")

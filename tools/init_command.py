@@ -14,7 +14,7 @@ import typer
 from tools.console import say
 from tools.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, SHIPPED_CONFIG, ClusterFolder, read_settings
 from tools.invocation import TRIZONE
-from tools.ports import ephemeral_begin, first_chosen_port
+from tools.ports import spare_ports
 from tools.processes import usable_cores
 from tools.resolve import resolve
 
@@ -56,7 +56,6 @@ def _prepare(config: Path, data: Path) -> None:
     folder = ClusterFolder(data)
     folder.create()
     with folder.lock():
-        end_port = ephemeral_begin()
         resolved = resolve(
             wanted,
             folder=folder.path,
@@ -65,8 +64,7 @@ def _prepare(config: Path, data: Path) -> None:
             running=frozenset(),
             # The processes run elsewhere: what is free on this machine says nothing about their ports.
             is_free=lambda _host, _port: True,
-            first_port=first_chosen_port(folder.path, end_port),
-            end_port=end_port,
+            spare_ports=spare_ports(folder.path),
             cores=usable_cores(),
         )
         folder.remember(resolved)

@@ -6,12 +6,22 @@ Law: a port is called free only after it was really bound.
 from __future__ import annotations
 
 import errno
+import os
+import re
 import socket
+from collections.abc import Mapping
 from hashlib import blake2b
 from pathlib import Path
 
-from tools.resolve import CHOSEN_PORT_MIN
+from tools.errors import EXIT_USAGE, CommandError
 
+# Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
+# that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
+# (TCP connects to itself), and the node could not start again.
+CHOSEN_PORT_MIN = 10_000
+# FIRST-LAST replaces that range. A port is probed some time before its process binds it, so clusters that start at the
+# same time need ranges that do not overlap.
+RANGE_VARIABLE = "TRIZONE_PORT_RANGE"
 EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 # Where the kernel does not say: the first port of Linux's default range.
 EPHEMERAL_MIN = 32_768
@@ -41,10 +51,28 @@ def is_free(host: str, port: int) -> bool:
 _BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
 
 
-def first_chosen_port(folder: Path, end_port: int) -> int:
-    """Where to look for free ports for a cluster: another place for each folder, the same at each call."""
+def spare_ports(folder: Path, environment: Mapping[str, str] = os.environ) -> list[int]:
+    """The ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
+
+    The order starts at another port for each folder, and is the same at each call.
+    """
+    ports = _chosen_range(environment.get(RANGE_VARIABLE, ""))
     digest = blake2b(str(folder).encode(), digest_size=8).digest()
-    return CHOSEN_PORT_MIN + int.from_bytes(digest, "big") % (end_port - CHOSEN_PORT_MIN)
+    start = int.from_bytes(digest, "big") % len(ports)
+    return [*ports[start:], *ports[:start]]
+
+
+def _chosen_range(text: str) -> range:
+    if not text:
+        return range(CHOSEN_PORT_MIN, ephemeral_begin())
+    found = re.fullmatch(r"([0-9]{1,5})-([0-9]{1,5})", text)
+    if found is None or not 1 <= int(found[1]) <= int(found[2]) <= 65535:
+        raise CommandError(
+            f"invalid {RANGE_VARIABLE} {text!r}: expected FIRST-LAST with ports from 1 to 65535",
+            hint=f"for example {RANGE_VARIABLE}=20000-20499",
+            exit_code=EXIT_USAGE,
+        )
+    return range(int(found[1]), int(found[2]) + 1)
 
 
 def ephemeral_begin() -> int:

@@ -25,11 +25,6 @@ ROUTER_PORTS = (HTTP_PORT, "grpc_port", "metrics_port")
 # From a router's HTTP port to that of its door for the SDK, where the file names none.
 SDK_PORT_DISTANCE = 100
 
-# Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
-# that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
-# (TCP connects to itself), and the node could not start again.
-CHOSEN_PORT_MIN = 10_000
-
 
 @dataclass(frozen=True, slots=True)
 class PortUse:
@@ -67,20 +62,17 @@ class _Chooser:
     """Finds free ports, none of them twice."""
 
     is_free: IsFree
-    next_port: int
-    end_port: int
+    spare_ports: Sequence[int]
     taken: set[tuple[str, int]]
 
     def choose(self, host: str) -> int:
-        span = self.end_port - CHOSEN_PORT_MIN
-        for step in range(span):
-            port = CHOSEN_PORT_MIN + (self.next_port - CHOSEN_PORT_MIN + step) % span
+        for port in self.spare_ports:
             if (host, port) not in self.taken and self.is_free(host, port):
                 self.taken.add((host, port))
-                self.next_port = port + 1
                 return port
         raise CommandError(
-            f"no free port on {host} between {CHOSEN_PORT_MIN} and {self.end_port}", hint="stop what uses them"
+            f"no free port on {host} between {min(self.spare_ports)} and {max(self.spare_ports)}",
+            hint="stop what uses them",
         )
 
 
@@ -129,23 +121,22 @@ def resolve(
     http_port: int | None,
     running: frozenset[str],
     is_free: IsFree,
-    first_port: int,
-    end_port: int,
+    spare_ports: Sequence[int],
     cores: int,
     commands: Commands = DEFAULT_COMMANDS,
     keeps_ports: bool = False,
 ) -> Resolved:
     """The settings to run `wanted` with in `folder` (absolute).
 
-    `http_port` is the first router's, the next ones count up. Members in `running` keep their ports. Chosen ports lie
-    from CHOSEN_PORT_MIN to `end_port`, beginning at `first_port`. `cores` are those that the cluster may use, when all
+    `http_port` is the first router's, the next ones count up. Members in `running` keep their ports. A port that
+    must be replaced becomes the first free one of `spare_ports`. `cores` are those that the cluster may use, when all
     of it is on this machine. `commands`: what a person types for this folder. Raises CommandError when the file does
     not fit the folder, or a port that cannot be replaced is in use. `keeps_ports`: others rely on those it had.
     """
     if previous is not None:
         _check_fit(previous.settings, wanted, folder)
     asked = list(_asked(wanted))
-    chooser = _Chooser(is_free, first_port, end_port, {(host, use.asked) for use, host in asked})
+    chooser = _Chooser(is_free, spare_ports, {(host, use.asked) for use, host in asked})
     ports: dict[str, PortUse] = {}
     hosts = _hosts(wanted)
     # By the host that others dial: members in containers all listen on 0.0.0.0.

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from tools.admin import Operator
 from tools.folder import ClusterFolder
 from tools.invocation import Commands
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
+from tools.ports import is_free, spare_ports
 from tools.processes import ProcessTable, usable_cores
 from tools.resolve import Resolved, resolve
 from tools.supervisor import Say, Supervisor
@@ -35,7 +35,6 @@ def resolve_here(
     keeps_ports: bool = False,
 ) -> Resolved:
     """tools.resolve for this machine. `taken` are ports of clusters that may not listen yet."""
-    end_port = ephemeral_begin()
     return resolve(
         wanted,
         folder=folder.path,
@@ -43,8 +42,7 @@ def resolve_here(
         http_port=http_port,
         running=running_in(folder, wanted),
         is_free=lambda host, port: port not in taken and is_free(host, port),
-        first_port=first_chosen_port(folder.path, end_port),
-        end_port=end_port,
+        spare_ports=spare_ports(folder.path),
         cores=usable_cores(),
         commands=commands,
         keeps_ports=keeps_ports,

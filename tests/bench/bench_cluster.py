@@ -21,13 +21,13 @@ from typing import Any
 import psutil
 from bench_requests import QUERY_TABLE, TABLE, headers
 
+from harness.settings import free_http_port
 from runtime.clock import SystemClock
 from tools.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from tools.folder import ClusterFolder, read_settings
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
-from tools.processes import ProcessRecord, ProcessTable, usable_cores, wait_for_end
-from tools.resolve import resolve
+from tools.processes import ProcessRecord, ProcessTable, wait_for_end
 from tools.signals import StopRequests
+from tools.starting import resolve_here
 from tools.supervisor import Say, Supervisor
 from topology.settings import ClusterSettings
 
@@ -99,26 +99,8 @@ def own_cluster(
 
 
 def _resolve(folder: ClusterFolder, wanted: ClusterSettings) -> ClusterSettings:
-    end_port = ephemeral_begin()
-    first_port = first_chosen_port(folder.path, end_port)
-    hosts = [router.http_host for router in wanted.routers]
     # One free port for each router, in a row, as `--http-port` gives them.
-    http_port = next(
-        port
-        for port in range(first_port, end_port)
-        if all(is_free(host, port + number) for number, host in enumerate(hosts))
-    )
-    resolved = resolve(
-        wanted,
-        folder=folder.path,
-        previous=None,
-        http_port=http_port,
-        running=frozenset(),
-        is_free=is_free,
-        first_port=first_port,
-        end_port=end_port,
-        cores=usable_cores(),
-    )
+    resolved = resolve_here(folder, wanted, free_http_port(folder.path, len(wanted.routers)), folder.commands)
     folder.remember(resolved)
     return resolved.settings
 

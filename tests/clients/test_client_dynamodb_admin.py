@@ -19,8 +19,8 @@ from typing import Any
 import pytest
 
 from harness.clients import client_of
+from harness.settings import free_http_port
 from harness.waiting import wait_until
-from tools.ports import first_chosen_port, is_free
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
@@ -58,8 +58,7 @@ class Admin:
 def admin(
     npm_packages: Callable[[Path], Path], endpoint: str, client_environment: dict[str, str], tmp_path: Path
 ) -> Iterator[Admin]:
-    begin = first_chosen_port(tmp_path, 30_000)
-    port = next(port for port in range(begin, 30_000) if is_free(HOST, port))
+    port = free_http_port(tmp_path, 1)
     program = npm_packages(SOURCE) / "node_modules" / "dynamodb-admin" / "dist" / "dynamodb-admin.js"
     log = tmp_path / "dynamodb-admin.log"
     with log.open("wb") as output:

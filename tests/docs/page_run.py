@@ -28,10 +28,10 @@ from page_steps import (
     steps_of,
 )
 from page_terminal import COLUMNS, ROWS, Terminal, TerminalTimeout
+from suite_ports import reserved_ports
 
 from harness.cluster import processes_below
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
-from tools.resolve import CHOSEN_PORT_MIN
+from tools.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, is_free, spare_ports
 
 ROOT = Path(__file__).parents[2]
 COMMAND_TIMEOUT_S = 90.0
@@ -56,7 +56,7 @@ class Ports:
     _lock: ClassVar[threading.Lock] = threading.Lock()
 
     def __init__(self, folder: Path) -> None:
-        first = first_chosen_port(folder, ephemeral_begin()) % len(DISTANCES)
+        first = spare_ports(folder)[0] % len(DISTANCES)
         with self._lock:
             for distance in (*DISTANCES[first:], *DISTANCES[:first]):
                 if distance not in self._taken and all(is_free("127.0.0.1", port + distance) for port in PORTS):
@@ -82,8 +82,8 @@ class Ports:
 class Reader:
     """Somebody who does what a page says, in a new clone in `folder`."""
 
-    def __init__(self, folder: Path, is_over: threading.Event) -> None:
-        """Once `is_over`, the reader stops before the next step."""
+    def __init__(self, folder: Path, is_over: threading.Event, port_range: str) -> None:
+        """Once `is_over`, the reader stops before the next step. Its clusters choose their ports from `port_range`."""
         self._folder = folder / "trizone"
         self._is_over = is_over
         self._ports = Ports(folder)
@@ -99,6 +99,7 @@ class Reader:
             "COLUMNS": str(COLUMNS),
             "LINES": str(ROWS),
             "VIRTUAL_ENV_DISABLE_PROMPT": "1",
+            RANGE_VARIABLE: port_range,
         }
         self._clone()
 
@@ -229,11 +230,12 @@ def _described(process: psutil.Process) -> str:
 @contextmanager
 def a_reader(folder: Path, is_over: threading.Event | None = None) -> Iterator[Reader]:
     """A reader who leaves at the end. Raises PageFault when pages that were followed leave something running."""
-    reader = Reader(folder, is_over or threading.Event())
-    try:
-        yield reader
-    except BaseException:
-        reader.leave()
-        raise
-    if left := reader.leave():
-        raise PageFault("left running:\n" + "\n".join(left))
+    with reserved_ports() as port_range:
+        reader = Reader(folder, is_over or threading.Event(), port_range)
+        try:
+            yield reader
+        except BaseException:
+            reader.leave()
+            raise
+        if left := reader.leave():
+            raise PageFault("left running:\n" + "\n".join(left))

@@ -104,8 +104,7 @@ def made(path: Path) -> ClusterFolder:
             http_port=9000,
             running=frozenset(),
             is_free=lambda host, port: True,
-            first_port=20_000,
-            end_port=30_000,
+            spare_ports=range(20_000, 30_000),
             cores=4,
         )
     )

@@ -14,7 +14,7 @@ import pytest
 from tools.folder import ClusterFolder, read_settings
 from tools.resolve import resolve
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = pytest.mark.integration
 
 ROOT = Path(__file__).parents[2]
 
@@ -67,8 +67,7 @@ def silent_cluster(tmp_path: Path) -> Iterator[tuple[Path, socket.socket]]:
                 http_port=server.getsockname()[1],
                 running=frozenset(),
                 is_free=lambda host, port: True,
-                first_port=20_000,
-                end_port=30_000,
+                spare_ports=range(20_000, 30_000),
                 cores=4,
             )
         )

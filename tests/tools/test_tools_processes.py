@@ -17,7 +17,7 @@ import pytest
 
 from runtime.clock import SystemClock
 from tools.errors import CommandError
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
+from tools.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
 from tools.probe import NodeProbe, ask_routers, reachable_host
 from tools.processes import (
     LOG_BYTES_MAX,
@@ -30,7 +30,6 @@ from tools.processes import (
     start,
     wait_for_end,
 )
-from tools.resolve import CHOSEN_PORT_MIN
 from tools.signals import StopRequests
 from topology.settings import NodeSettings, RouterSettings, is_loopback
 
@@ -265,15 +264,25 @@ def test_a_port_somebody_listens_on_is_not_free() -> None:
         port = server.getsockname()[1]
         assert not is_free("127.0.0.1", port)
     assert is_free("127.0.0.1", port)
-    assert is_free("host.invalid", port)
+    # The resolver refuses a name with spaces without asking a name server.
+    assert is_free("no such host", port)
 
 
 def test_chosen_ports_stay_out_of_the_range_of_outgoing_connections() -> None:
-    end = ephemeral_begin()
-    first = [first_chosen_port(Path(f"/data/{number}"), end) for number in range(200)]
-    assert CHOSEN_PORT_MIN <= min(first) <= max(first) < end
-    assert len(set(first)) > 150
-    assert first[0] == first_chosen_port(Path("/data/0"), end)
+    ports = spare_ports(Path("/data/0"), {})
+    assert sorted(ports) == list(range(CHOSEN_PORT_MIN, ephemeral_begin()))
+    assert ports == spare_ports(Path("/data/0"), {})
+    assert len({spare_ports(Path(f"/data/{number}"), {})[0] for number in range(200)}) > 150
+
+
+def test_the_environment_sets_the_range_of_chosen_ports() -> None:
+    assert sorted(spare_ports(Path("/data"), {RANGE_VARIABLE: "20000-20002"})) == [20000, 20001, 20002]
+
+
+@pytest.mark.parametrize("text", ["20000", "20001-20000", "0-10", "65000-65536", "a-b", "20000-20100 "])
+def test_an_invalid_port_range_is_refused(text: str) -> None:
+    with pytest.raises(CommandError, match=f"invalid TRIZONE_PORT_RANGE '{text}': expected FIRST-LAST"):
+        spare_ports(Path("/data"), {RANGE_VARIABLE: text})
 
 
 @pytest.fixture

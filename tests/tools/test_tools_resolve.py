@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +10,7 @@ import pytest
 
 from tools.errors import CommandError
 from tools.invocation import DEFAULT_COMMANDS, Commands
-from tools.resolve import CHOSEN_PORT_MIN, Previous, Resolved, resolve
+from tools.resolve import Previous, Resolved, resolve
 from topology.settings import ClusterSettings, load_settings
 
 pytestmark = pytest.mark.unit
@@ -43,7 +43,7 @@ def run(
     http_port: int | None = None,
     running: Iterable[str] = (),
     busy: Iterable[int] = (),
-    first_port: int = FIRST,
+    spare_ports: Sequence[int] = range(FIRST, END),
     cores: int = 4,
     commands: Commands = DEFAULT_COMMANDS,
 ) -> Resolved:
@@ -55,8 +55,7 @@ def run(
         http_port=http_port,
         running=frozenset(running),
         is_free=lambda host, port: port not in busy_ports,
-        first_port=first_port,
-        end_port=END,
+        spare_ports=spare_ports,
         cores=cores,
         commands=commands,
     )
@@ -134,18 +133,18 @@ def test_a_chosen_port_is_never_one_the_file_asks_for() -> None:
 
 
 def test_choosing_goes_round_when_the_end_is_reached() -> None:
-    assert ports(run(busy=[7101, END - 1], first_port=END - 1))["n1.port"] == CHOSEN_PORT_MIN
+    assert ports(run(busy=[7101, END - 1], spare_ports=[END - 1, FIRST]))["n1.port"] == FIRST
 
 
 def test_no_free_port_is_said() -> None:
     with pytest.raises(CommandError, match="no free port"):
-        run(busy=[7101, *range(CHOSEN_PORT_MIN, END)])
+        run(busy=[7101, *range(FIRST, END)])
 
 
 def test_a_folder_keeps_its_ports_from_one_up_to_the_next() -> None:
     first = run(http_port=9000, busy=[7101])
     assert ports(run(previous=first)) == ports(first)
-    assert ports(run(previous=run(previous=first), first_port=FIRST + 50)) == ports(first)
+    assert ports(run(previous=run(previous=first), spare_ports=range(FIRST + 50, END))) == ports(first)
 
 
 def test_members_that_run_keep_ports_that_look_busy() -> None:

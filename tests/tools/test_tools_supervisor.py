@@ -35,8 +35,7 @@ def supervisor(tmp_path: Path) -> Iterator[Supervisor]:
         http_port=9000,
         running=frozenset(),
         is_free=lambda host, port: True,
-        first_port=20_000,
-        end_port=30_000,
+        spare_ports=range(20_000, 30_000),
         cores=4,
     )
     folder.remember(resolved)

@@ -15,6 +15,7 @@ from upgrade_folders import HERE, trizone
 
 from harness.clients import client_of, make_table
 from harness.settings import free_http_port, settings_text
+from tools.folder import read_settings
 from wire.levels import LEVEL, storage_format
 
 ROOT = HERE.parents[1]
@@ -33,6 +34,8 @@ def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         pytest.skip(f"this checkout has no commit {request.param}")
     folder = tmp_path_factory.mktemp("before")
     subprocess.run(["tar", "-x", "-C", folder], input=packed.stdout, check=True)
+    # Those versions ask a name server for the name of each address that they listen on.
+    (folder / "sitecustomize.py").write_text("import socket\nsocket.getfqdn = str\n")
     return folder
 
 
@@ -81,9 +84,12 @@ class Load(threading.Thread):
 
 def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, tmp_path: Path) -> None:
     data, config = tmp_path / "data", tmp_path / "cluster.yaml"
-    config.write_text(settings_text(nodes=3, routers=1, overrides={}, data_folders={}))
-    port = free_http_port(data, 1)
-    earlier_trizone(earlier, data, "up", "--detach", "--config", str(config), "--http-port", str(port))
+    # The file names the ports: those versions would choose them outside this worker's range.
+    config.write_text(
+        settings_text(nodes=3, routers=1, overrides={}, data_folders={}, first_port=free_http_port(data, 8))
+    )
+    port = read_settings(config).routers[0].http_port
+    earlier_trizone(earlier, data, "up", "--detach", "--config", str(config))
     load = None
     try:
         client = client_of(f"http://127.0.0.1:{port}", retries=True)

@@ -15,6 +15,7 @@ import shutil
 import signal
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -28,7 +29,7 @@ from peers.install import Cache
 
 from runtime.clock import SystemClock
 from tools.errors import CommandError
-from tools.ports import ephemeral_begin, first_chosen_port, is_free
+from tools.ports import is_free, spare_ports
 from tools.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
 from tools.signals import StopRequests
 from tools.supervisor import Say
@@ -47,14 +48,10 @@ PROBE_KEY = "bench-probe"
 
 def free_ports(folder: Path, count: int) -> list[int]:
     """Ports that nothing on this machine uses now, the same ones for a folder while that is so."""
-    found: list[int] = []
-    end = ephemeral_begin()
-    for port in range(first_chosen_port(folder, end), end):
-        if is_free(HOST, port):
-            found.append(port)
-            if len(found) == count:
-                return found
-    raise CommandError(f"no {count} free ports below {end}")
+    found = list(islice((port for port in spare_ports(folder) if is_free(HOST, port)), count))
+    if len(found) < count:
+        raise CommandError(f"{count} free ports are needed, and there are {len(found)}")
+    return found
 
 
 class Peer(ABC):
