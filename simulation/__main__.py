@@ -1,7 +1,7 @@
 """Run seeds on all cores: `python -m simulation --seeds 100 --first 1`, or one again with its story: `--seed 17`.
 
-Called by `make sim`. Exit status: 0 every seed is good, 1 a violation, a history that could not be decided or no seed
-at all, 2 wrong arguments, 130 stopped by Ctrl-C; a failure prints the command that repeats it.
+Called by `make sim`. Exit status: 0 every seed is good, 1 a violation, a history that could not be decided or too few
+seeds, 2 wrong arguments, 130 stopped by Ctrl-C; a failure prints the command that repeats it.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections import Counter
 
 from rich.console import Console
 
 from runtime import compiled, logs
 from runtime.clock import SystemClock
+from simulation.kinds import MIXED, ORDINARY, ROTATION, SPECIAL, kind_of
 from simulation.outcome import Totals, describe, outcome_of
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines, Shown
@@ -23,12 +25,6 @@ from simulation.story import Story
 
 EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130
-_KINDS = {
-    "transactions": "shorter runs with nothing but transactions",
-    "streams": "runs with nothing but streams",
-    "backups": "runs with nothing but backups",
-    "regions": "three clusters with a global table",
-}
 
 
 def _repeat_with(seed: int, only: str) -> str:
@@ -80,9 +76,13 @@ def run_many(options: argparse.Namespace) -> int:
             last = outcome.seed
             if not outcome.is_good:
                 why = outcome.violation or "a history grew too large to be judged"
-                shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, options.only)}")
+                kind = kind_of(outcome.seed, options.only)
+                shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind)}")
             shown.advance(totals.seeds, totals.violations, monotonic() - started_at)
     elapsed_s = monotonic() - started_at
+    if options.only == MIXED:
+        kinds = Counter(kind_of(seed, MIXED) for seed in range(first, first + totals.seeds))
+        write("seeds by kind: " + ", ".join(f"{kinds[kind]} {kind or 'ordinary'}" for kind in (ORDINARY, *SPECIAL)))
     left_out = f" of {count} (the time was up)" if seconds and options.seeds and totals.seeds < count else ""
     write(
         f"{totals.seeds} seeds{left_out} ({first} to {last}), {totals.violations} violations, {elapsed_s:.1f} s on "
@@ -90,6 +90,9 @@ def run_many(options: argparse.Namespace) -> int:
         f"{compiled.form_of_children()}, digest {totals.digest}"
     )
     # What proves nothing must not look like a proof.
+    if options.only == MIXED and totals.seeds < len(ROTATION):
+        write(f"too few seeds: it takes {len(ROTATION)} to cover every kind of run")
+        return EXIT_FAILURE
     return 0 if totals.seeds and totals.good == totals.seeds else EXIT_FAILURE
 
 
@@ -103,7 +106,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, help="the first of them")
     parser.add_argument("--seconds", type=float, help="begin no seed after this time")
     only = parser.add_mutually_exclusive_group()
-    for name, about in _KINDS.items():
+    for name, about in (SPECIAL | {MIXED: "ordinary runs and all of the kinds above, in turn"}).items():
         only.add_argument(f"--{name}", dest="only", action="store_const", const=name, default="", help=about)
     parser.add_argument("--processes", type=int, default=len(os.sched_getaffinity(0)), help="one a core by default")
     options = parser.parse_args(arguments)
@@ -123,7 +126,7 @@ def main(arguments: list[str]) -> int:
     options = parse(arguments)
     try:
         if options.seed is not None:
-            return replay(options.seed, options.group, options.key, options.only)
+            return replay(options.seed, options.group, options.key, kind_of(options.seed, options.only))
         return run_many(options)
     except KeyboardInterrupt:
         write("stopped")

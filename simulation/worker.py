@@ -12,6 +12,7 @@ import sys
 import traceback
 
 from runtime import logs
+from simulation.kinds import kind_of
 from simulation.outcome import Outcome, outcome_of
 from simulation.run import run_seed
 
@@ -34,7 +35,8 @@ def main() -> None:
     gc.freeze()
     gc.disable()
     for line in sys.stdin:
-        outcome = run(int(line), only="".join(sys.argv[1:]).removeprefix("--"))
+        seed = int(line)
+        outcome = run(seed, only=kind_of(seed, "".join(sys.argv[1:]).removeprefix("--")))
         sys.stdout.buffer.write(outcome.line())
         sys.stdout.buffer.flush()
         gc.collect()

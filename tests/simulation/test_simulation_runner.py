@@ -110,6 +110,22 @@ def test_a_seed_that_could_not_be_judged_is_no_success(
     assert "2 seeds (1 to 2), 0 violations" in output
 
 
+def test_a_mixed_batch_names_the_kind_of_a_failed_seed(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
+    assert __main__.main(["--mixed", "--first", "804", "--seeds", "2"]) == 1
+    repeats = [line for line in capsys.readouterr().out.splitlines() if line.startswith("repeat with")]
+    assert repeats == ["repeat with: make sim SEED=804", "repeat with: make sim SEED=805 BACKUPS=1"]
+
+
+def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
+    assert __main__.main(["--mixed", "--seeds", "1"]) == 1
+    output = capsys.readouterr().out
+    assert "0 violations" in output
+    assert "too few seeds: it takes 8 to cover every kind of run" in output
+
+
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--seconds", "0.000001"]) == 1
     assert capsys.readouterr().out.startswith("0 seeds")
