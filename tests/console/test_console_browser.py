@@ -46,7 +46,8 @@ def beside(packages: Path, session: str) -> str:
 
 def play(session: str, browser: str, cluster: LocalCluster, folder: Path, *arguments: str) -> None:
     """A session that needs nothing done for it on its way."""
-    url = f"http://localhost:{cluster.settings.routers[0].metrics_port}/"
+    # Not localhost: for its own requests, Playwright would ask a name server for the IPv6 address.
+    url = f"http://127.0.0.1:{cluster.settings.routers[0].metrics_port}/"
     person = subprocess.run(
         ["node", session, browser, url, os.environ.get(PICTURES) or folder, *arguments],
         capture_output=True,

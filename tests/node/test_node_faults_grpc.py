@@ -209,10 +209,11 @@ def test_a_cut_is_silence_then_both_ends_learn_of_it_and_nobody_connects_until_i
 def test_a_cut_that_expires_in_time_delivers_everything_late() -> None:
     async def scenario() -> None:
         async with pair() as nodes:
+            began_at = time.monotonic()
             nodes.n1.set([link_rule(for_s=0.5, peer="n2", cut=True)], keep=False)
             nodes.send(5)
-            await asyncio.sleep(0.3)
-            assert nodes.heard_by_n2.indexes == []
+            await nodes.heard_by_n2.until(lambda: bool(nodes.heard_by_n2.indexes))
+            assert time.monotonic() - began_at > 0.49
             await nodes.heard_by_n2.until(lambda: nodes.heard_by_n2.indexes == [1, 2, 3, 4, 5])
             assert nodes.n1.describe().faults == []
             assert nodes.heard_by_n1.told == ["connected n2"]

@@ -74,11 +74,11 @@ def test_what_comes_out_of_a_body_has_the_limit_of_a_body(size: int) -> None:
         ("gzip", b'{"TableName":"t"}', 400),
         ("deflate", b'{"TableName":"t"}', 400),
         ("gzip", b"", 400),
-        ("gzip", gzip.compress(b"cut off")[:-1], 400),
-        ("gzip", gzip.compress(b"with something") + b"behind it", 400),
-        ("gzip", gzip.compress(random.Random(1).randbytes(LARGE))[:-1], 400),
+        ("gzip", gzip.compress(b"cut off", mtime=0)[:-1], 400),
+        ("gzip", gzip.compress(b"with something", mtime=0) + b"behind it", 400),
+        ("gzip", gzip.compress(random.Random(1).randbytes(LARGE), mtime=0)[:-1], 400),
         ("br", b"{}", 415),
-        ("gzip, gzip", gzip.compress(gzip.compress(b"{}")), 415),
+        ("gzip, gzip", gzip.compress(gzip.compress(b"{}", mtime=0), mtime=0), 415),
     ],
 )
 def test_a_body_that_is_not_packed_as_it_says_is_refused_and_nothing_is_done(

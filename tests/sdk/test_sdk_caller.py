@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 from collections.abc import Callable
 from typing import Any
 
 import pytest
+from jumping_clock import run_jumping
 from trizone import errors
 from trizone.batches import in_parallel
 from trizone.caller import IN_FLIGHT_MAX, Caller, Kind
@@ -76,7 +76,7 @@ def run(*routers: Router, kind: Kind = Kind.WRITE, hedges: bool = False, timeout
         caller = Caller(Routers(*routers), random.Random(1), hedges=hedges)
         return await caller.call("PutItem", b"{}", kind, timeout_s)
 
-    return asyncio.run(call())
+    return run_jumping(call())
 
 
 @pytest.mark.parametrize("end", [LOST, UNKNOWN], ids=["a lost stream", "a 500"])
@@ -155,10 +155,13 @@ def test_a_transaction_is_sent_again_through_any_router(end: Any) -> None:
 def test_a_cancellation_counts_when_no_router_can_be_at_it_any_more() -> None:
     router = Router(LOST, *[CANCELED] * 99)
     router.try_s = 0.2
-    began_at = time.monotonic()
-    with pytest.raises(errors.TransactionCanceledException):
-        run(router, kind=Kind.TRANSACTION)
-    assert time.monotonic() - began_at >= 0.2
+
+    async def seconds_until_cancelled() -> float:
+        with pytest.raises(errors.TransactionCanceledException):
+            await Caller(Routers(router), random.Random(1), hedges=False).call("PutItem", b"{}", Kind.TRANSACTION, 5.0)
+        return asyncio.get_running_loop().time()
+
+    assert run_jumping(seconds_until_cancelled()) >= 0.2
     assert len(router.asked) > 2
 
     at_once = Router(CANCELED)
@@ -212,7 +215,7 @@ def test_a_slow_eventual_read_is_asked_elsewhere_too() -> None:
 def test_nothing_else_is_asked_twice_at_once(kind: Kind) -> None:
     silent, other = Router(SILENCE), Router()
     with pytest.raises(TimeoutError):
-        asyncio.run(_impatient(lambda: Caller(Routers(silent, other), random.Random(1), hedges=True), kind))
+        run_jumping(_impatient(lambda: Caller(Routers(silent, other), random.Random(1), hedges=True), kind))
     assert other.asked == []
 
 
@@ -232,7 +235,7 @@ def test_when_all_reads_are_slow_few_are_asked_twice() -> None:
             call.cancel()
         await asyncio.gather(*calls, return_exceptions=True)
 
-    asyncio.run(ask())
+    run_jumping(ask())
     assert 15 <= len(other.asked) <= 25
 
 
@@ -252,7 +255,7 @@ def test_the_wait_for_a_free_place_ends_in_time() -> None:
             call.cancel()
         await asyncio.gather(*under_way, return_exceptions=True)
 
-    asyncio.run(ask())
+    run_jumping(ask())
     assert len(router.asked) == IN_FLIGHT_MAX + 1
 
 
@@ -274,7 +277,7 @@ def test_a_request_that_the_router_would_not_take_is_not_sent() -> None:
                 await Caller(Only(), random.Random(1), hedges=True).call("PutItem", b"x" * 11, kind, 5.0)
             assert refused.value.status == 413
 
-    asyncio.run(ask())
+    run_jumping(ask())
 
 
 def test_when_the_next_of_many_cannot_be_made_the_others_end_first() -> None:
@@ -290,5 +293,5 @@ def test_when_the_next_of_many_cannot_be_made_the_others_end_first() -> None:
         raise ValueError("no item")
 
     with pytest.raises(ValueError, match="no item"):
-        asyncio.run(in_parallel(writes()))
+        run_jumping(in_parallel(writes()))
     assert ended == [1, 2]

@@ -25,6 +25,8 @@ routers:
   - {id: r1, az: az-a, http_host: r1, listen_host: 0.0.0.0, http_port: 8000, metrics_port: 7201}
 partitions: {count: 6, replicas: 3}
 """
+# For tests that connect: looking up the names would contact a name server. Nothing listens on these addresses.
+UNREACHABLE = SETTINGS.replace("host: n", "host: 127.0.9.").replace("http_host: r1", "http_host: 127.0.9.9")
 
 
 @pytest.fixture
@@ -109,9 +111,8 @@ class Healthy(BaseHTTPRequestHandler):
 def test_health_dials_where_the_process_is_bound_not_its_name(tmp_path: Path, config: Path) -> None:
     with HTTPServer(("127.0.0.1", 0), Healthy) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        # The name cannot be resolved, as in a container whose networks are cut off.
-        text = SETTINGS.replace("http_host: r1", "http_host: r1.invalid")
-        config.write_text(text.replace("http_port: 8000", f"http_port: {server.server_port}"))
+        # The router's host is unreachable, as in a container whose networks are cut off.
+        config.write_text(UNREACHABLE.replace("http_port: 8000", f"http_port: {server.server_port}"))
         cli.init(config=config, data=tmp_path / "shared")
         assert not ask_routers(ClusterFolder(tmp_path / "shared").settings().routers)[0].ready
         cli.health("r1", data=tmp_path / "shared")
@@ -124,7 +125,7 @@ def test_health_fails_where_nothing_serves(tmp_path: Path, config: Path, name: s
     for _ in range(2):
         with socket.create_server(("127.0.0.1", 0)) as probe:
             free.append(probe.getsockname()[1])
-    text = SETTINGS.replace("http_port: 8000", f"http_port: {free[0]}")
+    text = UNREACHABLE.replace("http_port: 8000", f"http_port: {free[0]}")
     config.write_text(text.replace("port: 7101", f"port: {free[1]}"))
     cli.init(config=config, data=tmp_path / "shared")
     with pytest.raises(CommandError, match=f"{name} does not serve: no connection"):

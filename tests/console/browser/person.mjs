@@ -8,8 +8,10 @@ const [executablePath, url, folder] = process.argv.slice(2);
 // Waits for effects, not for time: how long they took is printed.
 const EFFECT_MS = 15_000;
 const QUIET = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
+// Despite those, Chromium looks up its vendor's hosts at every start.
+const LOCAL_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1";
 
-const browser = await chromium.launch({ executablePath, args: QUIET });
+const browser = await chromium.launch({ executablePath, args: [...QUIET, LOCAL_ONLY] });
 const page = await browser.newPage({ viewport: { width: 1280, height: 840 } });
 page.setDefaultTimeout(EFFECT_MS);
 const problems = [];
