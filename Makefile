@@ -11,7 +11,7 @@ TESTS := $(VENV)/.installed-tests
 BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P tools/setup_packages.py --use-pep517 --constraint requirements.lock
 
-.PHONY: up down status test test-unit test-compose check format stubs sim bench bench-sdk bench-reads bench-peers bench-goals setup clean
+.PHONY: up down status test test-slow npm-packages test-unit test-python test-compose check format stubs sim bench bench-sdk bench-reads bench-peers bench-goals setup clean
 
 setup: $(STAMP)
 
@@ -55,18 +55,39 @@ down: $(STAMP)
 status: $(STAMP)
 	@$(BIN)/trizone status $(ARGS)
 
+# Tests start hundreds of processes. Where the environment forbids cached bytecode, each would compile our sources again.
+CACHING := PYTHONDONTWRITEBYTECODE=
+PYTEST := $(CACHING) $(BIN)/python -m pytest
+# ARGS="-n 0" runs without workers.
+PARALLEL := $(PYTEST) -n auto
+
+# Two tiers that together are the whole suite (tests/support/suite_tiers.py).
 test: $(TESTS)
-	$(BIN)/python -m pytest $(ARGS)
+	$(PARALLEL) -m "not slow" $(ARGS)
+
+test-slow: npm-packages
+	$(PARALLEL) -m slow $(ARGS)
+
+# For the tests of JavaScript clients and of the console. Tests themselves download nothing.
+npm-packages: $(TESTS)
+	@$(BIN)/python -m harness.npm tests/clients/dynamodb_admin tests/clients/javascript tests/console/browser
 
 test-unit: $(TESTS)
-	$(BIN)/python -m pytest -m unit $(ARGS)
+	$(PARALLEL) -m unit $(ARGS)
 
 # Both forms behave alike: the tests of the hot modules against their extensions, and equal digests of simulated runs.
+HOT_TESTS := tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire
 test-compiled: $(TESTS) compile
-	TRIZONE_COMPILED=1 $(BIN)/python -m pytest -m "not interpreted and not cluster" $(ARGS) \
-		tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire
+	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
-# Real containers, apart from `make test`: it needs a docker engine, or root and Debian's docker.io to start one.
+# For a second version of Python: every unit test once (compiled where possible), the wheel, and killed nodes.
+test-python: test-compiled
+	$(PARALLEL) -m "unit and interpreted" $(HOT_TESTS)
+	$(PARALLEL) -m unit $(addprefix --ignore=,$(HOT_TESTS))
+	$(PARALLEL) tests/tools/test_tools_installed.py tests/cluster/test_cluster_kills.py
+
+# Real containers, apart from both tiers: it needs a docker engine, or root and Debian's docker.io to start one.
+# TRIZONE_PULL=1 lets it pull images.
 test-compose: $(TESTS)
 	$(BIN)/python -m deploy.prove
 
@@ -86,7 +107,7 @@ check: $(TESTS)
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python tools/generate_stubs.py --check
-	$(BIN)/python -m pytest -q tests/tidy
+	$(PYTEST) -q tests/tidy
 
 format: $(TESTS)
 	$(BIN)/ruff format .
@@ -108,8 +129,9 @@ settings: $(TESTS)
 # SEEDS=N runs N seeds from FIRST on, on all cores; SECONDS=S begins none after S seconds. SEED=K runs one again and tells
 # its story, KEY=... or GROUP=... only that of one key or partition (GROUP on the command line: some shells set it).
 # TRANSACTIONS=1: shorter runs with nothing but transactions; STREAMS=1, BACKUPS=1, REGIONS=1: with nothing but those.
+# MIXED=1: all these kinds and ordinary runs, in turn.
 sim: $(TESTS)
-	@$(BIN)/python -m simulation $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)

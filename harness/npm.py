@@ -1,6 +1,7 @@
 """npm packages that tests run: installed once, into a folder of the user's cache that is named after their lock file.
 
-Used by the fixture `npm_packages` of tests/conftest.py. Law: what is in the cache is whole, also when two runs install
+`make test-slow` installs them before it starts the tests (`python -m harness.npm FOLDER...`); the fixture
+`npm_packages` of tests/conftest.py only looks them up. Law: what is in the cache is whole, also when two runs install
 at once; nothing is put into the tree.
 """
 
@@ -10,6 +11,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -23,7 +25,15 @@ class NoPackages(Exception):
 
 
 def installed_packages(source: Path) -> Path:
-    """The folder with the node_modules of the lock file in `source`. Raises NoPackages and RuntimeError."""
+    """The folder with the node_modules of the lock file in `source`. Raises NoPackages."""
+    folder = _cache_folder(source)
+    if shutil.which("node") is None or not folder.exists():
+        raise NoPackages(f"needs node and the npm packages of {source.name}, which `make test-slow` installs")
+    return folder
+
+
+def install_packages(source: Path) -> None:
+    """Install the packages of the lock file in `source` unless they are cached. Raises NoPackages and RuntimeError."""
     if shutil.which("node") is None or shutil.which("npm") is None:
         raise NoPackages("node and npm are needed")
     folder = _cache_folder(source)
@@ -35,7 +45,6 @@ def installed_packages(source: Path) -> Path:
             if not folder.exists():
                 shutil.copytree(made, folder.with_suffix(".new"), symlinks=True, dirs_exist_ok=True)
                 folder.with_suffix(".new").rename(folder)
-    return folder
 
 
 def _cache_folder(source: Path) -> Path:
@@ -59,3 +68,11 @@ def _install(source: Path, folder: Path) -> None:
         raise NoPackages(f"no npm registry answers: {done.stderr.strip().splitlines()[0]}")
     if done.returncode:
         raise RuntimeError(f"npm ci in {source}: {done.stderr}")
+
+
+if __name__ == "__main__":
+    for argument in sys.argv[1:]:
+        try:
+            install_packages(Path(argument))
+        except NoPackages as reason:
+            sys.stderr.write(f"the tests that need the packages of {argument} will be skipped: {reason}\n")

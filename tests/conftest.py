@@ -37,7 +37,6 @@ settings.load_profile("trizone")
 settings.register_profile("explore", derandomize=False)
 
 LOG_LINES_SHOWN = 12
-_MEASURED = pytest.StashKey[list[str]]()
 _table_numbers = count(1)
 
 
@@ -69,22 +68,6 @@ def pytest_collection_finish() -> None:
     """Spare the garbage collector what stays: it took a fifth of the unit tier's time to go through it all."""
     gc.collect()
     gc.freeze()
-
-
-@pytest.fixture(scope="session")
-def measured(request: pytest.FixtureRequest) -> Callable[[str], None]:
-    """Takes a line about something measured, shown at the end of the run whether tests passed or not."""
-    lines: list[str] = request.config.stash.setdefault(_MEASURED, [])
-    return lines.append
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Print what was measured."""
-    lines = config.stash.get(_MEASURED, [])
-    if lines:
-        terminalreporter.section("measured")
-        for line in lines:
-            terminalreporter.write_line(line)
 
 
 @pytest.fixture(scope="module")
@@ -119,7 +102,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
 
 @pytest.fixture(scope="session")
 def npm_packages() -> Callable[[Path], Path]:
-    """Gives the folder with the installed packages of a folder's lock file; skips the test where they cannot be had."""
+    """Gives the folder with the installed packages of a folder's lock file; skips the test without them."""
     from harness.npm import NoPackages, installed_packages
 
     def find(source: Path) -> Path:

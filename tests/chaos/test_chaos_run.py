@@ -55,6 +55,7 @@ def play(tmp_path: Path, text: str, seed: int = 7) -> tuple[RunResult, Path]:
     return run.run(), folder
 
 
+@pytest.mark.fast
 def test_a_scenario_runs_from_the_empty_cluster_to_the_saved_result(tmp_path: Path) -> None:
     found, folder = play(tmp_path, SCENARIO % 8000)
     assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)

@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 from harness.cluster import LocalCluster
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 
 def refusal(call: Callable[..., Any], **members: Any) -> tuple[str, str]:

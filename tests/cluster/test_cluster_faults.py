@@ -73,6 +73,7 @@ def majority_status(cluster: LocalCluster, router: int) -> int:
         return http.read_answer().status
 
 
+@pytest.mark.fast
 def test_an_az_that_is_cut_off_loses_its_leaders_and_no_eventual_read(
     cluster: LocalCluster, clients: dict[str, FaultClient]
 ) -> None:

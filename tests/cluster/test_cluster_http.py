@@ -21,7 +21,7 @@ from harness.cluster import LocalCluster
 from harness.http import ConnectionLost, HttpConnection, request_bytes
 from router.operations.registry import OPERATIONS
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 BODY_BYTES_MAX = 16 * 1024 * 1024
 KEY = {"pk": {"S": "a"}}

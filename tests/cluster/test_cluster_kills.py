@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 TABLE = "registers"
 PARTITIONS = 6
 KEYS_EACH = 2
-# The issue asks for 1.5 s. CI shares two cores among five processes and the clients; the real figure is printed.
+# The goal is 1.5 s. Tests share their cores with each other; the real figure is printed.
 GAP_S_MAX = 3.0
 RECOVERY_TIMEOUT_S = 20.0
 
@@ -71,7 +71,7 @@ def longest_gaps_s(load: Load, partitions: Iterable[int], since_s: float) -> tup
     )
 
 
-@pytest.mark.parametrize("victim", ["n1", "n2", "n3"])
+@pytest.mark.parametrize("victim", [pytest.param("n1", marks=pytest.mark.fast), "n2", "n3"])
 def test_a_killed_node_costs_an_election_and_no_write(
     cluster: LocalCluster, measured: Callable[[str], None], victim: str
 ) -> None:
@@ -127,6 +127,7 @@ def test_the_node_that_leads_everything_is_killed_and_leads_everything_again(
     assert max(lost_gap_s, return_gap_s) < GAP_S_MAX
 
 
+@pytest.mark.fast
 def test_a_killed_router_loses_nothing(cluster: LocalCluster, measured: Callable[[str], None]) -> None:
     with full_load(cluster, "kill-r1") as load:
         cluster.kill("r1")
@@ -200,6 +201,7 @@ def test_a_router_that_is_stopped_answers_what_it_has_received(cluster: LocalClu
             assert "Item" in http.call("GetItem", {"TableName": TABLE, "Key": key, "ConsistentRead": True}).json
 
 
+@pytest.mark.fast
 def test_all_processes_killed_at_once_come_back_with_every_write(
     cluster: LocalCluster, measured: Callable[[str], None]
 ) -> None:

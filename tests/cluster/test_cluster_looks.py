@@ -27,6 +27,7 @@ KEY = {"pk": {"S": "a"}}
 # --- trizone status -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.fast
 def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalCluster) -> None:
     shared_cluster.wait_spread()
     shown = shared_cluster.command("status", "--json")
@@ -54,6 +55,7 @@ def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalC
     assert led == [2, 2, 2]
 
 
+@pytest.mark.fast
 def test_status_as_a_table_shows_the_same(shared_cluster: LocalCluster) -> None:
     shown = shared_cluster.command("status")
     assert shown.returncode == 0, shown.stderr
@@ -62,6 +64,7 @@ def test_status_as_a_table_shows_the_same(shared_cluster: LocalCluster) -> None:
     assert shared_cluster.endpoint() in shown.stdout
 
 
+@pytest.mark.fast
 def test_transactions_are_shown_by_the_command_and_the_console(
     shared_cluster: LocalCluster, dynamodb: Any, new_table: Callable[..., str]
 ) -> None:
@@ -99,6 +102,7 @@ def samples(host: str, port: int) -> dict[str, float]:
     return found
 
 
+@pytest.mark.fast
 def test_every_process_counts_what_it_does(
     shared_cluster: LocalCluster, dynamodb: Any, new_table: Callable[..., str]
 ) -> None:
@@ -137,6 +141,7 @@ def test_every_process_counts_what_it_does(
 
 
 @pytest.mark.parametrize("name", ["n1", "n2", "n3", "r1", "r2"])
+@pytest.mark.fast
 def test_every_log_line_is_an_event_with_its_process_and_time(shared_cluster: LocalCluster, name: str) -> None:
     events = shared_cluster.log_events(name)
     assert events

@@ -148,6 +148,7 @@ def check_gone(cluster: LocalCluster, node: str, partition: int) -> None:
     cluster.start_process(node)
 
 
+@pytest.mark.fast
 def test_a_follower_moves_under_writes(cluster: LocalCluster, writer: Writer) -> None:
     partition, source, target = movable(cluster, leads=False)
     wait_moved(cluster, partition, start_move(cluster, partition, source, target))

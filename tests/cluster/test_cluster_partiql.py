@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 _numbers = count()
 

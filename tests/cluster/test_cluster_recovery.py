@@ -246,7 +246,7 @@ def test_a_node_whose_disk_is_full_stops_and_catches_up_when_there_is_room(
         assert http.call("GetItem", key("after-n3")).json["Item"]["v"] == {"S": "the others go on"}
 
 
-@pytest.mark.parametrize("damage", ["gone", "damaged"])
+@pytest.mark.parametrize("damage", [pytest.param("gone", marks=pytest.mark.fast), "damaged"])
 def test_a_node_whose_disk_is_lost_is_rebuilt_with_one_command(cluster: LocalCluster, damage: str) -> None:
     names = list(keys_for_partitions(6, 3, prefix=f"lost-{damage}"))
     put(cluster, names, "kept by the others")

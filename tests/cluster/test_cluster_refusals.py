@@ -13,7 +13,7 @@ import pytest
 from harness.cluster import LocalCluster
 from harness.http import HttpConnection
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 VALIDATION = "ValidationException"
 INVALID = "One or more parameter values were invalid: "

@@ -52,6 +52,7 @@ def put(client: Any, name: str) -> float:
     return began_at
 
 
+@pytest.mark.fast
 def test_plain_reads_are_stale_for_as_long_as_was_asked_and_strong_ones_never(
     shared_cluster: LocalCluster, client: Any
 ) -> None:

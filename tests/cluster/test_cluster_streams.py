@@ -71,6 +71,7 @@ def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
 
 
 @pytest.mark.parametrize("view", ["KEYS_ONLY", "NEW_IMAGE", "OLD_IMAGE", "NEW_AND_OLD_IMAGES"])
+@pytest.mark.fast
 def test_each_change_has_one_record_with_the_images_of_its_view(cluster: LocalCluster, view: str) -> None:
     table, key = Table(cluster, view), {"pk": {"S": "a"}}
     table.db.delete_item(TableName=table.name, Key=key)
@@ -87,6 +88,7 @@ def test_each_change_has_one_record_with_the_images_of_its_view(cluster: LocalCl
     assert table.stream.everything() == records
 
 
+@pytest.mark.fast
 def test_batches_transactions_and_expiry_have_their_records(cluster: LocalCluster) -> None:
     table = Table(cluster)
     table.db.batch_write_item(RequestItems={table.name: [{"PutRequest": {"Item": item(n, str(n))}} for n in range(25)]})

@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 from harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 KEY = {"pk": {"S": "a"}}
 

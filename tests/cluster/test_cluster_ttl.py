@@ -83,6 +83,7 @@ def metric(cluster: LocalCluster, name: str) -> float:
     return total
 
 
+@pytest.mark.fast
 def test_expired_items_are_there_until_they_are_swept(cluster: LocalCluster, client: Any) -> None:
     table = expiring_table(client)
     now_s = int(time.time())

@@ -1,4 +1,4 @@
-"""Compiled modules and their sources behave alike. Run by `make test-compiled`."""
+"""Compiled modules and their sources behave alike."""
 
 from __future__ import annotations
 
@@ -15,18 +15,19 @@ from dynamo.values import canonical_item
 from runtime import compiled
 from tools.compile import hot_modules
 
-pytestmark = [
-    pytest.mark.simulation,
-    pytest.mark.skipif(compiled.form() != compiled.COMPILED, reason="run by make test-compiled"),
-]
+pytestmark = pytest.mark.simulation
+
+runs_compiled = pytest.mark.skipif(compiled.form() != compiled.COMPILED, reason="run by make test-compiled")
 
 
+@runs_compiled
 def test_every_hot_module_is_an_extension() -> None:
     files = [importlib.import_module(name).__file__ for name in hot_modules()]
     assert [file for file in files if not file.endswith(EXTENSION_SUFFIXES[0])] == []
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.skipif(compiled.form_of_children() != compiled.COMPILED, reason="needs make compile")
 def test_seeds_have_the_same_digests_in_both_forms() -> None:
     def last_words(wanted: str) -> list[str]:
         command = [sys.executable, "-m", "simulation", "--seeds", "20"]
@@ -37,6 +38,7 @@ def test_seeds_have_the_same_digests_in_both_forms() -> None:
     assert (fast, slow, digest) == (compiled.COMPILED, compiled.INTERPRETED, expected)
 
 
+@runs_compiled
 def test_other_threads_run_while_a_large_item_is_read() -> None:
     """Compiled code never gives the interpreter lock away: the event loop would stand still for seconds."""
     numbers = [{"N": "1.50"} for _ in range(300_000)]

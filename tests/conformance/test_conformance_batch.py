@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from conformance_support import INVALID, NOT_FOUND, VALIDATION, Index, Tables, item, plain, refusal
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 MISMATCH = "The provided key element does not match the schema"
 DUPLICATES = "Provided list of item keys contains duplicates"

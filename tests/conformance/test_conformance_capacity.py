@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from conformance_support import Index, Tables, item, item_size, settled, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 KB = 1024
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from conformance_support import VALIDATION, Tables, client_for, item, refusal, settled, table_request, wait_active
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 
 def arn_of(client: Any, table: str) -> str:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from conformance_support import INVALID, VALIDATION, Tables, item, refusal, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 LEVELS_MAX = 32
 ITEM_BYTES_MAX = 400 * 1024

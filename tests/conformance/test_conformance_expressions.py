@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from conformance_support import CONDITION_FAILED, INVALID, VALIDATION, Tables, item, refusal, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from conformance_support import INVALID, VALIDATION, Index, Tables, item, items_of, plain, refusal, settled, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 INDEXES = [
     Index("all", "team:S score:N"),

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from conformance_support import CONDITION_FAILED, INVALID, VALIDATION, Tables, item, plain, refusal, value, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 PEOPLE = [
     item(pk="a", sk=1, name="ann", age=30, tags={"x", "y"}, flag=True),

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from conformance_support import Index, Tables, item, items_of, pages, plain, settled, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 ITEMS = 10
 PAGE_BYTES = 1 << 20

@@ -21,7 +21,7 @@ from conformance_support import (
     value,
 )
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 NOT_WELL_FORMED = "Statement wasn't well formed, can't be processed: "
 ROWS = [

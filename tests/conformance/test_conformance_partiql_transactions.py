@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 from conformance_support import INVALID, VALIDATION, Index, Tables, item, refusal, value
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 NONE = {"Code": "None"}
 FAILED = {"Code": "ConditionalCheckFailed", "Message": "The conditional request failed"}

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from conformance_support import INVALID, NOT_FOUND, VALIDATION, Index, Tables, item, items_of, plain, refusal, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 KEYS = "pk:S sk:N"
 EMPTY_KEY = (

@@ -23,7 +23,7 @@ from conformance_support import (
     values,
 )
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 COUNT = 60
 STARTING_KEY = "The provided starting key is invalid"
@@ -186,9 +186,11 @@ FILTERS = [
     ("txt = :v OR num > size(txt) AND flag = :v", "hello", True),
     ("NOT (num = :v AND txt = :v)", 5, True),
 ]
+# A set's order differs between processes, and every worker must collect the same ids.
+FILTER_IDS = [f"{text} for {sorted(value) if isinstance(value, set) else value!r}" for text, value, _ in FILTERS]
 
 
-@pytest.mark.parametrize(("text", "placeholder", "matches"), FILTERS, ids=[f"{f} for {v!r}" for f, v, _ in FILTERS])
+@pytest.mark.parametrize(("text", "placeholder", "matches"), FILTERS, ids=FILTER_IDS)
 def test_a_filter_decides(client: Any, row_table: str, text: str, placeholder: Any, matches: bool) -> None:
     request = {"FilterExpression": text, "ExpressionAttributeValues": values(v=placeholder)}
     answer = client.scan(TableName=row_table, ConsistentRead=True, **request)

@@ -14,7 +14,7 @@ import pytest
 from botocore.exceptions import ClientError
 from conformance_support import INVALID, NOT_FOUND, VALIDATION, Index, Tables, item, refusal, value, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 Make = Callable[[str], dict[str, Any]]
 NONE = {"Code": "None"}

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from conformance_support import NOT_FOUND, VALIDATION, Tables, item, refusal, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 PATTERN = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+"
 CAPACITY = "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"

@@ -18,7 +18,7 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from conformance_support import INVALID, VALIDATION, Tables, item, put_all, refusal, settled, table_request, values
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 
 @pytest.fixture(autouse=True)

@@ -29,7 +29,7 @@ from model import (
     order_of,
 )
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.fast, pytest.mark.timeout(300)]
 
 EXAMPLES = 60
 STEPS_MAX = 30

@@ -17,7 +17,7 @@ from router.operations.backups import BACKUP_CHANGES, REGION_CHANGES
 from tools.api_remarks import REMARKS, all_operations
 from tools.generate_api_support import state_of
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 TABLE = "api-support"
 ARN = f"arn:aws:dynamodb:us-east-1:000000000000:table/{TABLE}"

@@ -25,7 +25,7 @@ def command(cluster: LocalCluster, folder: Path, *arguments: str) -> list[str]:
 @pytest.mark.parametrize(
     "how",
     [
-        ("--via", "http", "--rate", "150"),
+        pytest.param(("--via", "http", "--rate", "150"), marks=pytest.mark.fast),
         pytest.param(
             ("--via", "sdk"),
             marks=pytest.mark.skipif(importlib.util.find_spec("trizone") is None, reason="the SDK is not installed"),

@@ -15,7 +15,7 @@ from simulation.quiet import QuietCluster
 from simulation.table import GROUPS
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 LOSSES = 120
 STEP_S = 0.01

@@ -17,7 +17,7 @@ from simulation.quiet import QuietCluster
 from simulation.table import GROUPS, NODES
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 TABLE = 1
 GROUP = 1

@@ -14,7 +14,7 @@ from replication.shared_appends import SharedAppends
 from replication.syncobj import ReplicaNode
 from simulation.lone import SETTINGS, Lone
 
-pytestmark = [pytest.mark.simulation, pytest.mark.interpreted]
+pytestmark = [pytest.mark.simulation, pytest.mark.fast, pytest.mark.interpreted]
 
 SEEDS = 150
 STEPS = 120

@@ -80,6 +80,7 @@ def table(cluster: LocalCluster) -> Iterator[Table]:
         yield Table(cluster, db)
 
 
+@pytest.mark.fast
 def test_a_checkpoint_goes_on_behind_any_change_through_generations_of_shards(table: Table) -> None:
     for _ in range(3):
         table.write(rolls_over=True)

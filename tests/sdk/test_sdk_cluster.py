@@ -108,6 +108,7 @@ async def test_transactions(shared_cluster: LocalCluster, new_table: Callable[..
         assert await db.get_item(table, {"pk": "a"}, consistent=True) == {"pk": "a", "n": 9}
 
 
+@pytest.mark.fast
 def test_transactions_of_statements_without_async(shared_cluster: LocalCluster, new_table: Callable[..., str]) -> None:
     table = new_table()
     with trizone.Client(doors(shared_cluster)) as db:
@@ -122,6 +123,7 @@ def test_transactions_of_statements_without_async(shared_cluster: LocalCluster, 
         assert db.transact_get([(table, {"pk": "a"})]) == [None]
 
 
+@pytest.mark.fast
 def test_the_programs_of_the_readme_run(shared_cluster: LocalCluster, capsys: pytest.CaptureFixture[str]) -> None:
     text = (Path(__file__).parents[2] / "client" / "README.md").read_text(encoding="utf-8")
     first, second, third, fourth = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
@@ -151,6 +153,7 @@ async def test_pages_go_on_where_the_last_one_ended(
         assert [item["sk"] for item in await rest.all()] == [2, 3, 4]
 
 
+@pytest.mark.fast
 def test_threads_share_a_client_without_async(shared_cluster: LocalCluster, new_table: Callable[..., str]) -> None:
     table = new_table()
     with trizone.Client(doors(shared_cluster)[0]) as db:

@@ -9,7 +9,7 @@ import pytest
 
 from harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 PROGRAM = """
 import multiprocessing

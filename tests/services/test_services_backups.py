@@ -132,6 +132,7 @@ def next_second() -> int:
     return second
 
 
+@pytest.mark.fast
 def test_a_backup_is_of_the_moment_of_its_request_however_long_it_takes(user: User) -> None:
     make_table(user.db, "moment")
     rng = random.Random(1)
@@ -212,6 +213,7 @@ def test_what_there_is_not_is_not_found(user: User, kind: str) -> None:
     assert refusal(describe, **{f"{kind}Arn": arn}) == f"{kind}NotFoundException: {kind} not found: {arn}"
 
 
+@pytest.mark.fast
 def test_every_second_comes_back_and_a_deleted_table_leaves_its_backup(user: User) -> None:
     make_table(user.db, "orders")
     user.put("orders", old="1")

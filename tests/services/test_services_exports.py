@@ -126,6 +126,7 @@ def table(cluster: LocalCluster) -> Table:
     return made
 
 
+@pytest.mark.fast
 def test_a_full_export_is_the_table_at_its_time(table: Table) -> None:
     empty, early = (table.begin(ExportTime=second, S3Prefix="a/ü") for second in table.seconds[:2])
     wanted = {"FilterExpression": "pk <> :k", "ExpressionAttributeValues": {":k": {"S": "added"}}}
@@ -138,6 +139,7 @@ def test_a_full_export_is_the_table_at_its_time(table: Table) -> None:
     assert table.ended(latest)["FilterSpecification"] == wanted
 
 
+@pytest.mark.fast
 def test_an_incremental_export_has_each_written_item_once(table: Table) -> None:
     _, since, to = table.seconds
     both = table.begin(**period(ExportFromTime=since, ExportToTime=to))

@@ -134,6 +134,7 @@ def index(name: str, *keys: str, **members: Any) -> Json:
     return {"IndexName": name, "KeySchema": schema, "Projection": {"ProjectionType": "ALL"}, **members}
 
 
+@pytest.mark.fast
 def test_a_replica_comes_hands_over_its_last_writes_and_comes_again(cluster: LocalCluster, regions: Regions) -> None:
     a, b, _ = regions
     a.make("old")

@@ -92,6 +92,7 @@ def dbs(cluster: LocalCluster) -> list[Any]:
     return clients
 
 
+@pytest.mark.fast
 def test_every_kind_of_strong_read_shows_what_another_region_has_just_written(dbs: list[Any]) -> None:
     strongly = {"ConsistentRead": True}
     picked = {"TableName": TABLE, "ExpressionAttributeValues": {":k": {"S": "read"}}, **strongly}

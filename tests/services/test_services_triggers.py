@@ -149,6 +149,7 @@ def user(cluster: LocalCluster, mock: Mock) -> Iterator[User]:
         user.functions.delete_event_source_mapping(UUID=mapping["UUID"])
 
 
+@pytest.mark.fast
 def test_the_life_of_a_mapping(user: User, mock: Mock) -> None:
     client = user.functions
     user.put(0)
@@ -310,6 +311,7 @@ def test_lanes_keep_the_order_of_items_through_generations_of_shards_to_the_end(
     assert sorted(seen, key=lambda one: one % 12) == sorted(range(96), key=lambda one: one % 12)
 
 
+@pytest.mark.fast
 def test_the_example_keeps_totals_though_every_record_comes_twice(user: User) -> None:
     make_table(user.db, "Totals")
     for order, customer, amount in ("1a5", "2a7", "3b1", "1a6", "2b7"):
@@ -361,6 +363,7 @@ def test_a_refused_trigger_leaves_no_function_that_clients_could_map(user: User,
     assert code_of(user.map, FunctionName="refused") == INVALID
 
 
+@pytest.mark.fast
 def test_a_kinesis_destination(user: User, mock: Mock) -> None:
     db, named = user.db, {"TableName": user.table, "StreamArn": KINESIS_ARN}
 

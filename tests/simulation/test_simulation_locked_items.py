@@ -19,7 +19,7 @@ from simulation.quiet import quiet_knobs
 from simulation.workloads.base import table_shape
 from simulation.world import World
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 BOUND_S = 20.0
 CONFLICT = "TransactionConflictException"

@@ -1,8 +1,7 @@
-"""Transactions in any order of events: hundreds of runs without a violation, and each broken promise is noticed."""
+"""Transactions in any order of events: many runs without a violation, and each broken promise is noticed."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 
 import pytest
@@ -13,7 +12,6 @@ from simulation.world import Violation
 
 pytestmark = pytest.mark.simulation
 
-FIRST_SEED = int(os.environ.get("TRIZONE_SIM_FIRST", "1"))
 SEEDS = 150
 # A defect that so many orders of events do not notice is one that is not found.
 SEEDS_MAX = 1500
@@ -24,9 +22,10 @@ DEFECTS = [
 ]
 
 
+@pytest.mark.fast
 def test_no_order_of_events_breaks_a_promise() -> None:
     calls = []
-    for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
+    for seed in range(1, SEEDS + 1):
         run = Run(seed)
         run.execute()
         calls += run.calls

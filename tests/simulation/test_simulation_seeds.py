@@ -4,52 +4,53 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 
 import pytest
 
-from simulation.__main__ import explain
+from simulation.__main__ import explain, main
 from simulation.knobs import Fault, Load, draw_knobs
 from simulation.limited import limited
-from simulation.run import Report, Run, run_seed
+from simulation.pool import Pool
+from simulation.run import Run, run_seed
 from simulation.story import Story
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
 pytestmark = pytest.mark.simulation
 
-# A sample: `make sim` runs thousands. As many seeds as fit; a slow machine runs fewer, never none.
-BUDGET_S = 20.0
-SEEDS_MIN = 30
-SEEDS_MAX = 200
-# TRIZONE_SIM_FIRST moves the window, so that a nightly run sees other seeds than a commit does.
-FIRST_SEED = int(os.environ.get("TRIZONE_SIM_FIRST", "1"))
+# Enough to see every kind of fault. CI runs further seeds, different ones for each commit.
+SEEDS = 30
 
 
-def run_batch() -> list[Report]:
-    """Run seeds until the budget is used; fails at the first violation."""
-    reports: list[Report] = []
-    end = time.perf_counter() + BUDGET_S
-    for seed in range(FIRST_SEED, FIRST_SEED + SEEDS_MAX):
-        report = run_seed(seed)
-        assert not report.violation, explain(run_seed(seed, Story()))
-        reports.append(report)
-        if time.perf_counter() > end and len(reports) >= SEEDS_MIN:
-            break
-    return reports
+@pytest.mark.fast
+@pytest.mark.timeout(300)
+def test_a_mixed_batch_has_every_kind_of_run(
+    capsys: pytest.CaptureFixture[str], measured: Callable[[str], None]
+) -> None:
+    status = main(["--mixed", "--seeds", "8", "--processes", "1"])
+    output = capsys.readouterr().out
+    assert status == 0, output
+    *_, kinds, totals = output.splitlines()
+    measured(f"simulation: {kinds}")
+    assert kinds == "seeds by kind: 4 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions"
+    for count in ("crashes", "records", "restores", "added"):
+        assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
 
 
 @pytest.mark.timeout(300)
 def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Callable[[str], None]) -> None:
-    reports = run_batch()
+    with Pool(2) as workers:
+        reports = list(workers.run(iter(range(1, SEEDS + 1)), lambda: True))
+    assert not [f"make sim SEED={report.seed}: {report.violation}" for report in reports if report.violation]
     totals = {
-        name: sum(getattr(report, name) for report in reports)
+        name: sum(report.counts[name] for report in reports)
         for name in ("events", "answered", "unknown", "elections", "crashes", "snapshots", "undecided")
     }
-    measured(f"simulation: {len(reports)} seeds from {FIRST_SEED}, {totals}")
+    measured(f"simulation: {len(reports)} ordinary seeds, {totals}")
     # A simulation in which nothing happens proves nothing.
     assert totals["answered"] > 100 * len(reports)
     assert totals["elections"] > 2 * len(reports)
@@ -91,11 +92,7 @@ def test_a_transaction_may_stay_open_while_lost_packets_hold_up_its_leaders() ->
 def test_no_two_workloads_write_the_same_value() -> None:
     # Or one's commit would hide what the other never committed and showed all the same.
     both = {Load.REGISTERS, Load.INDEXES}
-    seed = next(
-        seed
-        for seed in range(FIRST_SEED, FIRST_SEED + 1000)
-        if both <= set(draw_knobs(World(seed).random_stream("knobs")).loads)
-    )
+    seed = next(seed for seed in range(1, 1000) if both <= set(draw_knobs(World(seed).random_stream("knobs")).loads))
     print("seed", seed)
     run = Run(seed)
     try:

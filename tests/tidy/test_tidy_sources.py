@@ -288,12 +288,3 @@ def test_tests_have_unique_names_and_no_packages() -> None:
     assert not [name for name in tests if name.endswith("__init__.py")]
     names = [Path(name).name for name in tests if not name.endswith("conftest.py")]
     assert sorted(names) == sorted(set(names))
-
-
-def test_every_test_module_says_what_it_needs() -> None:
-    unmarked = [
-        module.path
-        for module in modules("tests")
-        if Path(module.path).name.startswith("test_") and not re.search(r"^pytestmark = ", module.text, re.MULTILINE)
-    ]
-    assert not unmarked, "set pytestmark to unit, integration, cluster or simulation"

@@ -65,6 +65,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     assert left == []
 
 
+@pytest.mark.fast
 def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
     up = subprocess.run(cluster.up("--detach"), capture_output=True, text=True, check=False, timeout=120)
     assert up.returncode == 0, up.stdout + up.stderr

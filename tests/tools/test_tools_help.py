@@ -21,8 +21,6 @@ from harness.cluster import LocalCluster
 from harness.command import EXAMPLE, Leaf, groups, leaves, run_trizone, tree
 from tools import cli
 
-pytestmark = pytest.mark.unit
-
 ROOT = Path(__file__).parents[2]
 LINE_COLUMNS_MAX = 78
 # Commands that do something and say so in a line or two; every other one shows something, and needs --json.
@@ -38,6 +36,7 @@ JSON_BY_ITSELF = {"logs"}
 HARMLESS = {"status", "health", "start", "ttl sweep", "index lag", "version", "doctor", "inspect nodes"}
 
 
+@pytest.mark.unit
 def test_every_package_adds_its_commands() -> None:
     names = {leaf.path.split()[0] for leaf in leaves(tree())}
     assert {entry.name for entry in entry_points(group=cli.COMMANDS)} <= names
@@ -72,12 +71,14 @@ def help_faults(leaf: Leaf) -> Iterator[str]:
         )
 
 
+@pytest.mark.unit
 @pytest.mark.parametrize("faults_of", [example_faults, help_faults])
 def test_every_command_can_be_learnt_from_its_help(faults_of: Callable[[Leaf], Iterator[str]]) -> None:
     found = [f"`trizone {leaf.path}`: {fault}" for leaf in leaves(tree()) for fault in faults_of(leaf)]
     assert not found, "\n" + "\n".join(found)
 
 
+@pytest.mark.unit
 def test_groups_say_what_they_are_for() -> None:
     found = [
         f"`trizone {path}`: give its typer.Typer a help text and no_args_is_help=True"
@@ -88,6 +89,7 @@ def test_groups_say_what_they_are_for() -> None:
     assert not found, "\n".join(found)
 
 
+@pytest.mark.unit
 def test_every_refusal_says_what_to_do_next() -> None:
     found = []
     listed = subprocess.run(["git", "ls-files", "*.py"], cwd=ROOT, capture_output=True, text=True, check=False).stdout
@@ -129,6 +131,7 @@ def test_a_shell_completes_commands_and_values(tmp_path: Path) -> None:
 
 
 @pytest.mark.cluster
+@pytest.mark.fast
 def test_examples_work_on_a_running_cluster(shared_cluster: LocalCluster) -> None:
     done = set()
     for leaf in leaves(tree()):

@@ -17,7 +17,12 @@ pytestmark = [
 ]
 
 
-@pytest.mark.parametrize("packed", [pytest.param(path, id=path.name) for path in FOLDERS])
+def case_of(path: Path) -> object:
+    """`make test` opens the oldest released format, which is upgraded the furthest."""
+    return pytest.param(path, id=path.name, marks=[pytest.mark.fast] if path.name == "data-5.tar.xz" else [])
+
+
+@pytest.mark.parametrize("packed", [case_of(path) for path in FOLDERS])
 def test_a_folder_of_an_earlier_version_answers_as_it_did(packed: Path, tmp_path: Path) -> None:
     data = tmp_path / "data"
     expected = unpack(packed, data)
