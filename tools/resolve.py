@@ -63,12 +63,13 @@ class _Chooser:
 
     is_free: IsFree
     spare_ports: Sequence[int]
-    taken: set[tuple[str, int]]
+    # Whatever the host: different names can mean the same address.
+    taken: set[int]
 
     def choose(self, host: str) -> int:
         for port in self.spare_ports:
-            if (host, port) not in self.taken and self.is_free(host, port):
-                self.taken.add((host, port))
+            if port not in self.taken and self.is_free(host, port):
+                self.taken.add(port)
                 return port
         raise CommandError(
             f"no free port on {host} between {min(self.spare_ports)} and {max(self.spare_ports)}",
@@ -136,7 +137,7 @@ def resolve(
     if previous is not None:
         _check_fit(previous.settings, wanted, folder)
     asked = list(_asked(wanted))
-    chooser = _Chooser(is_free, spare_ports, {(host, use.asked) for use, host in asked})
+    chooser = _Chooser(is_free, spare_ports, {use.asked for use, _ in asked})
     ports: dict[str, PortUse] = {}
     hosts = _hosts(wanted)
     # By the host that others dial: members in containers all listen on 0.0.0.0.
@@ -162,7 +163,7 @@ def resolve(
                 port for port in candidates if (hosts[use.member], port) not in given_before and is_free(host, port)
             )
             given = next(free, 0) or chooser.choose(host)
-        chooser.taken.add((host, given))
+        chooser.taken.add(given)
         given_before.add((hosts[use.member], given))
         ports[use.name] = PortUse(use.member, use.key, use.asked, given)
     _check_unique(wanted, ports)

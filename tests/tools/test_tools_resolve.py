@@ -136,6 +136,12 @@ def test_choosing_goes_round_when_the_end_is_reached() -> None:
     assert ports(run(busy=[7101, END - 1], spare_ports=[END - 1, FIRST]))["n1.port"] == FIRST
 
 
+@pytest.mark.parametrize("host", ["listen_host: 0.0.0.0", "http_host: localhost"])
+def test_no_port_is_chosen_twice_whatever_the_hosts_are(host: str) -> None:
+    chosen = list(ports(run(wanted(("id: r1,", f"id: r1, {host},")), http_port=9000)).values())
+    assert len(set(chosen)) == len(chosen)
+
+
 def test_no_free_port_is_said() -> None:
     with pytest.raises(CommandError, match="no free port"):
         run(busy=[7101, *range(FIRST, END)])
