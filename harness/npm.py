@@ -76,3 +76,5 @@ if __name__ == "__main__":
             install_packages(Path(argument))
         except NoPackages as reason:
             sys.stderr.write(f"the tests that need the packages of {argument} will be skipped: {reason}\n")
+        except (RuntimeError, subprocess.TimeoutExpired) as error:
+            sys.exit(f"cannot install the packages of {argument}: {error}")

@@ -7,7 +7,6 @@ seeds, 2 wrong arguments, 130 stopped by Ctrl-C; a failure prints the command th
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 from collections import Counter
 
@@ -22,6 +21,7 @@ from simulation.progress import Bar, Lines, Shown
 from simulation.report import Report
 from simulation.run import run_seed
 from simulation.story import Story
+from tools.processes import usable_cores
 
 EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130
@@ -108,7 +108,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     only = parser.add_mutually_exclusive_group()
     for name, about in (SPECIAL | {MIXED: "ordinary runs and all of the kinds above, in turn"}).items():
         only.add_argument(f"--{name}", dest="only", action="store_const", const=name, default="", help=about)
-    parser.add_argument("--processes", type=int, default=len(os.sched_getaffinity(0)), help="one a core by default")
+    parser.add_argument("--processes", type=int, default=usable_cores(), help="one a core by default")
     options = parser.parse_args(arguments)
     if options.seed is None and (options.key is not None or options.group is not None):
         parser.error("--key and --group narrow the story of --seed")

@@ -19,6 +19,7 @@ from simulation.outcome import Outcome, Totals, parse_outcome
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines
 from simulation.run import run_seed
+from tools.processes import usable_cores
 
 pytestmark = pytest.mark.simulation
 
@@ -146,7 +147,7 @@ def test_ctrl_c_leaves_no_process_behind() -> None:
     )
     process = psutil.Process(started.pid)
     end = time.monotonic() + 20
-    while len(process.children()) < len(os.sched_getaffinity(0)):
+    while len(process.children()) < usable_cores():
         assert time.monotonic() < end, "the workers do not start"
         time.sleep(0.05)
     children = process.children()

@@ -74,6 +74,7 @@ def wait_for_items(client: Any, count: int) -> None:
     wait_until(are_there, timeout_s=PATIENCE_S, what=f"the replica has {count} items")
 
 
+@pytest.mark.fast
 def test_two_regions_lose_one_stop_and_start_again_with_their_data(tmp_path: Path) -> None:
     data, port = tmp_path / "world", free_http_port(tmp_path, 3)
     east_url, west_url = (f"http://127.0.0.1:{port + number}" for number in range(2))

@@ -45,6 +45,7 @@ def stream(cluster: LocalCluster, db: trizone.Client) -> Callable[..., Ended]:
     return lambda *words: run_trizone("stream", *words, "--data", cluster.data)
 
 
+@pytest.mark.fast
 def test_tail_prints_records_as_text_and_as_the_api_gives_them(
     stream: Callable[..., Ended], db: trizone.Client
 ) -> None:
