@@ -120,12 +120,12 @@ format: $(TESTS)
 stubs: $(TESTS)
 	$(BIN)/python tools/generate_stubs.py
 
-# docs/api_support.md, from what the router serves.
+# docs/reference/api_support.md, from what the router serves.
 .PHONY: api-support
 api-support: $(TESTS)
 	$(BIN)/python -m tools.generate_api_support
 
-# docs/settings.md, the reference of cluster.yaml, from its schema.
+# docs/reference/settings.md, the reference of cluster.yaml, from its schema.
 .PHONY: settings
 settings: $(TESTS)
 	$(BIN)/python -m tools.generate_settings
@@ -187,8 +187,8 @@ bench-page: $(TESTS)
 bench-goals: $(TESTS)
 	$(BIN)/python tests/bench/compare.py --peers etcd $(ARGS)
 
-# Runs scenarios and writes what clients saw into docs/operating_under_fault.md, with the README's picture.
-SCENARIOS ?= $(shell sed -n 's/^| `\([a-z0-9-]*\)` |.*/\1/p' docs/operating_under_fault.md)
+# Runs scenarios and writes what clients saw into docs/reference/operating_under_fault.md, with the README's picture.
+SCENARIOS ?= $(shell sed -n 's/^| `\([a-z0-9-]*\)` |.*/\1/p' docs/reference/operating_under_fault.md)
 .PHONY: chaos-page
 chaos-page: $(TESTS)
 	for name in $(SCENARIOS); do \

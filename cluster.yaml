@@ -75,7 +75,7 @@ streams:
   # node_bytes_max: 8589934592      # records on one node, before compression
   # when_full: throttle             # writes to tables with a stream are refused; trim: the oldest records go instead
 
-# What the names in event source mappings mean (docs/functions.md). `trizone trigger add` needs no entry here.
+# What the names in event source mappings mean (docs/guides/functions.md). `trizone trigger add` needs no entry here.
 functions:
   # - {name: totals, target: "totals.py:handler", timeout_ms: 30000}
   # - {name: orders, target: app.orders.handler, python: .venv/bin/python, env: {STAGE: dev}}
@@ -108,7 +108,7 @@ s3:
   # credential_chain: false         # true: credentials from the environment, ~/.aws or a role, instead of these keys
   # import_encoding: cp1252         # the encoding of imported files that are not Unicode; without it, they are errors
 
-# Regions that are other clusters, for global tables (docs/regions.md). `trizone up --regions` needs no entry here.
+# Regions that are other clusters, for global tables (docs/guides/regions.md). `trizone up --regions` needs no entry here.
 regions:
   # own: us-east-1
   # token: ""                       # the same secret in all regions, as of `openssl rand -hex 32`
@@ -119,7 +119,7 @@ regions:
   # source_protection_ms: 0         # a table cannot be deleted for so long after a replica was made from it
 
 fault_injection:
-  enabled: false # true lets `trizone fault` and chaos runs break nodes (docs/breaking.md); never where data matters
+  enabled: false # true lets `trizone fault` and chaos runs break nodes (docs/guides/breaking.md); never where data matters
 
 logging:
   level: info # debug, info, warning, error

@@ -1,8 +1,8 @@
 """How long a node that was away takes to catch up: `python -m chaos.catch_up --writes 10000`.
 
-Run by hand for docs/operating_under_fault.md. A cluster of its own; one node is killed, so many items are written
-without it, it is started again, and the time is taken until every replica of it lags by nothing. Law: what is reported
-was seen on every replica, not assumed from the last one.
+Run by hand for docs/reference/operating_under_fault.md. A cluster of its own; one node is killed, so many items are
+written without it, it is started again, and the time is taken until every replica of it lags by nothing. Law: what is
+reported was seen on every replica, not assumed from the last one.
 """
 
 from __future__ import annotations

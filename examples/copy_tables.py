@@ -1,7 +1,7 @@
 """Copies all tables with their items from one cluster into another, reading what any live replica has.
 
-Run by people: to save what is left when most replicas are lost (docs/operating.md), or to move to a new cluster. Law:
-reads are eventual, so one live node of three is enough; what it had not heard of is not in the copy.
+Run by people: to save what is left when most replicas are lost (docs/guides/operating.md), or to move to a new cluster.
+Law: reads are eventual, so one live node of three is enough; what it had not heard of is not in the copy.
 
     .venv/bin/python examples/copy_tables.py http://127.0.0.1:8000 http://127.0.0.1:8001
 """

@@ -1,7 +1,7 @@
 """Counts through a router in each AZ and prints every second what the clients saw: to be run while things are broken.
 
-Run by people, against a running cluster (docs/lose_an_az.md). Laws: uses nothing of this repository, so it shows what
-any program with an AWS SDK sees; no request is ever repeated by the client, so what counts twice was repeated
+Run by people, against a running cluster (docs/guides/lose_an_az.md). Laws: uses nothing of this repository, so it shows
+what any program with an AWS SDK sees; no request is ever repeated by the client, so what counts twice was repeated
 wrongly by the cluster.
 
     .venv/bin/python examples/watch_clients.py az-a=http://127.0.0.1:8000 az-b=http://127.0.0.1:8001

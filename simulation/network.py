@@ -1,4 +1,4 @@
-"""Streams between simulated nodes, with the promises of law 3 (docs/architecture.md) and no others.
+"""Streams between simulated nodes, with the promises of law 3 (docs/internals/architecture.md) and no others.
 
 Used by simulation.process; behaves like replication.transport.grpc over TCP: first-in-first-out within a connection,
 fenced by epochs between them, both ends learn of a break but not at the same time, and what was under way then arrives

@@ -1,7 +1,7 @@
 """What the table of API support says of single operations: kept by hand, checked with real requests.
 
-Read by tools.generate_api_support and by the test of docs/api_support.md. Law: an operation without a remark does all
-that its request can ask for.
+Read by tools.generate_api_support and by the test of docs/reference/api_support.md. Law: an operation without a remark
+does all that its request can ask for.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Write docs/api_support.md from the registry of operations, the service model and tools.api_remarks.
+"""Write docs/reference/api_support.md from the registry of operations, the service model and tools.api_remarks.
 
 Run by `make api-support`. Law: what the page calls supported is what a router dispatches; a test compares the page with
 `page()` and each state with the answer to a real request.
@@ -13,7 +13,7 @@ from typing import Literal
 from router.operations.registry import OPERATIONS
 from tools.api_remarks import GROUPS, REMARKS, all_operations
 
-PAGE = Path(__file__).resolve().parent.parent / "docs" / "api_support.md"
+PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "api_support.md"
 State = Literal["yes", "partly", "not yet"]
 
 _HEAD = """\

@@ -1,4 +1,4 @@
-"""Write docs/settings.md, the reference of cluster.yaml, from topology.settings and tools.setting_remarks.
+"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings and tools.setting_remarks.
 
 Run by `make settings`. Law: ranges and defaults are read from the schema, and every refusal on the page is what the
 loader says to such a file; a test compares the page with `page()`.
@@ -18,7 +18,7 @@ from pydantic.fields import FieldInfo
 from tools.setting_remarks import REMARKS, TOGETHER
 from topology.settings import LISTS, ClusterSettings, SettingsError, load_settings
 
-PAGE = Path(__file__).resolve().parent.parent / "docs" / "settings.md"
+PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "settings.md"
 # The last part of a key's name, and what it counts.
 UNITS = MappingProxyType({"ms": "milliseconds", "us": "microseconds", "bytes": "bytes", "entries": "entries"})
 HOST_LENGTH = "253"
@@ -35,7 +35,7 @@ Every key of `cluster.yaml`. `make settings` writes this page. `trizone init` wr
 - Nodes, AZs, hosts, gRPC ports, `partitions.count` and `partitions.leaders` are fixed when the data folder is made.
 - A file with a mistake starts nothing: each is named with its line, as in `cluster.yaml:12: nodes[0].port: ...`. An
   unknown key gets the nearest known one.
-- What to turn for speed: [performance.md](performance.md#what-to-turn).
+- What to turn for speed: [performance.md](../performance.md#what-to-turn).
 """
 
 

@@ -74,7 +74,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "limits.tables_max": "tables in each region",
         "limits.function_processes_max": "Python function processes for each router; further calls wait for one",
         "background.ttl_sweep_interval_ms": "how often expired items are looked for; until then they are visible",
-        "functions.name": "what event source mappings call it ([functions.md](functions.md))",
+        "functions.name": "what event source mappings call it ([functions.md](../guides/functions.md))",
         "functions.target": "`file.py:handler`, relative to this file; `module.handler`, as in Lambda; or a URL that "
         "accepts Lambda's Invoke request",
         "functions.timeout_ms": "a call that takes longer has failed, and its process is killed",
@@ -106,8 +106,8 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "s3.credential_chain": "find credentials as AWS's tools do: in the environment, in `~/.aws`, or from a "
         "container or instance role",
         "s3.import_encoding": "the encoding of files that are not Unicode, for ImportTable and bulk puts, such as "
-        "`cp1252` ([import.md](import.md#files)). Empty: their non-ASCII records are errors",
-        "regions.own": "the region by which other clusters know this one ([regions.md](regions.md))",
+        "`cp1252` ([import.md](../guides/import.md#files)). Empty: their non-ASCII records are errors",
+        "regions.own": "the region by which other clusters know this one ([regions.md](../guides/regions.md))",
         "regions.token": "a secret that all regions share. Empty: no other cluster's calls are taken",
         "regions.others": "the regions that are other clusters; every other name is served here",
         "regions.clock_ahead_max_ms": "writes of another region wait while their time is further ahead of this clock",

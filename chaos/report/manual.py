@@ -1,4 +1,4 @@
-"""What the manual shows of chaos runs: the README's picture, and the table of docs/operating_under_fault.md.
+"""What the manual shows of chaos runs: the README's picture, and the table of docs/reference/operating_under_fault.md.
 
 Run by people, by `make chaos-page`, with the folders of the runs. Laws: everything shown is taken from result.json; a
 run that is not given keeps its row.
@@ -19,7 +19,7 @@ from chaos.result import FaultSpan, RunResult, load
 from histories.percentiles import percentile
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE, PICTURE = ROOT / "docs" / "operating_under_fault.md", ROOT / "docs" / "images" / "az-lost.svg"
+PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"
 README = ROOT / "README.md"
 # How the row of README.md begins that repeats figures of the page, and whose.
 REPEATED = "| longest time without writes when an AZ is killed, or falls silent, 50 times each |"
@@ -61,7 +61,7 @@ def repeated(page: str) -> str:
     """The row of README.md, from the page's text."""
     rows = {cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > LONGEST}
     longest = ", ".join(f"{rows[name][LONGEST].strip()} ms" for name in MEASURED)
-    return f"{REPEATED} {longest} ([how](docs/operating_under_fault.md)) |"
+    return f"{REPEATED} {longest} ([how](docs/reference/operating_under_fault.md)) |"
 
 
 def picture(result: RunResult) -> str:

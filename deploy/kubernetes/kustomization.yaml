@@ -1,6 +1,6 @@
 # Trizone in Kubernetes: a storage node and a router in each of three availability zones (AZs).
 #   kubectl apply --kustomize deploy/kubernetes
-# First put in your image (below) and the names of your zones (az-*/kustomization.yaml). docs/containers.md has the rest.
+# First put in your image (below) and the names of your zones (az-*/kustomization.yaml). docs/guides/containers.md has the rest.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: trizone

@@ -10,7 +10,7 @@ argument), no random, no socket. Laws:
 - A write in doubt ends with a verdict or as UNKNOWN, never as if nothing had happened.
 - Every operation ends at its deadline at the latest; what waits is bounded.
 
-docs/decisions/0018-request-ids.md has the proof.
+docs/decisions/0018_request_ids.md has the proof.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
 
 
 def test_the_example_of_a_scenario_loads() -> None:
-    text = (ROOT / "docs" / "breaking.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "guides" / "breaking.md").read_text(encoding="utf-8")
     example = re.search(r"```yaml\n(name: my-own.*?)```", text, re.DOTALL)
     assert example is not None
     assert scenario.load(example[1], "breaking.md").name == "my-own"

@@ -1,4 +1,4 @@
-"""grpcurl, without a proto file, runs the commands of docs/grpc.md."""
+"""grpcurl, without a proto file, runs the commands of docs/reference/grpc.md."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 pytestmark = pytest.mark.cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "grpc.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "grpc.md"
 SESSION = "trizone.api.v1.Database/Session"
 
 

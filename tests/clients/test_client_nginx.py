@@ -1,4 +1,4 @@
-"""The SDK and boto3 behind nginx, with the configuration of docs/security.md."""
+"""The SDK and boto3 behind nginx, with the configuration of docs/reference/security.md."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from wire import api_pb2, services
 
 pytestmark = pytest.mark.cluster
 
-PAGE = Path(__file__).parents[2] / "docs" / "security.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "security.md"
 # The timeouts stand in for nginx's defaults of 60 s, and the last server shows what they do to a session.
 MAIN = """
 daemon off;

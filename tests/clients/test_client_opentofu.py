@@ -1,4 +1,4 @@
-"""OpenTofu with the AWS provider applies docs/terraform.md, finds nothing to change, and destroys it."""
+"""OpenTofu with the AWS provider applies docs/guides/terraform.md, finds nothing to change, and destroys it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
-PAGE = Path(__file__).parents[2] / "docs" / "terraform.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "terraform.md"
 # A local folder as the only installation method: OpenTofu never asks a registry.
 CLI_CONFIG = 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\n'
 

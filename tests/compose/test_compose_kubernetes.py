@@ -147,7 +147,7 @@ def test_pods_find_each_other_serve_and_hand_over(pods: dict[str, Pod]) -> None:
     assert '"event":"node_drained"' in docker("logs", node.container, merged=True)
     assert docker("inspect", "--format", "{{.State.ExitCode}}", node.container).strip() == "0"
     assert client.get_item(TableName="things", Key={"pk": {"S": "a"}}, ConsistentRead=True)["Item"]
-    # Its volume is lost: as docs/containers.md says, it is rebuilt and does not take itself for new.
+    # Its volume is lost: as docs/guides/containers.md says, it is rebuilt and does not take itself for new.
     docker("rm", node.container)
     docker("volume", "rm", f"{node.container}-data")
     node.start(ensure_image(print), REBUILD=node.name)

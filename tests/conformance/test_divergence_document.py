@@ -1,4 +1,4 @@
-"""docs/divergence.md names a test for every difference, and the test exists."""
+"""docs/reference/divergence.md names a test for every difference, and the test exists."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import pytest
 pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
-DOCUMENT = ROOT / "docs" / "divergence.md"
+DOCUMENT = ROOT / "docs" / "reference" / "divergence.md"
 # A link in the last column of a table: [test](../path "function").
-REFERENCE = re.compile(r'\[test\]\(\.\./(tests/[\w/]+\.py) "(\w+)"\)')
+REFERENCE = re.compile(r'\[test\]\(\.\./\.\./(tests/[\w/]+\.py) "(\w+)"\)')
 
 
 def rows() -> list[str]:

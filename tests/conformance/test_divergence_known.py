@@ -1,4 +1,4 @@
-"""What Trizone does otherwise than DynamoDB, each pinned: docs/divergence.md names these tests.
+"""What Trizone does otherwise than DynamoDB, each pinned: docs/reference/divergence.md names these tests.
 
 A test that fails here because Trizone has learnt something is deleted with its line there. They judge Trizone alone, so
 with `--endpoint` they are skipped.

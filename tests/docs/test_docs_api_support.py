@@ -1,4 +1,4 @@
-"""What docs/api_support.md claims is what requests get."""
+"""What docs/reference/api_support.md claims is what requests get."""
 
 from __future__ import annotations
 

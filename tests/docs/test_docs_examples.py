@@ -15,7 +15,7 @@ PAGES = [ROOT / "docs" / "add_an_operation.md"]
 BLOCK = re.compile(r"^```python\n# (\S+/\S+\.py)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 # A test that a page links to by its name.
-TEST = re.compile(r"\[`(test_\w+)`\]\(\.\./(tests/[\w/]+\.py)\)")
+TEST = re.compile(r"\[`(test_\w+)`\]\(\.\./\.\./(tests/[\w/]+\.py)\)")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda path: path.name)
@@ -29,6 +29,6 @@ def test_shown_code_is_in_its_file(page: Path) -> None:
 
 
 def test_tests_that_guard_against_old_defects_exist() -> None:
-    named = TEST.findall((ROOT / "docs" / "track-record.md").read_text(encoding="utf-8"))
+    named = TEST.findall((ROOT / "docs" / "internals" / "track_record.md").read_text(encoding="utf-8"))
     assert named
     assert [name for name, file in named if f"def {name}(" not in (ROOT / file).read_text(encoding="utf-8")] == []

@@ -17,11 +17,11 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
 # Each line is one reader, in a clone of its own: a page after another goes on where that one ended.
 READERS = [
-    ("README.md", "docs/quickstart.md"),
-    ("docs/lose_an_az.md",),
-    ("docs/streams.md", "docs/backups.md", "docs/import.md"),
-    ("docs/operating.md",),
-    ("docs/monitoring.md", "docs/breaking.md", "docs/containers.md"),
+    ("README.md", "docs/guides/quickstart.md"),
+    ("docs/guides/lose_an_az.md",),
+    ("docs/guides/streams.md", "docs/guides/backups.md", "docs/guides/import.md"),
+    ("docs/guides/operating.md",),
+    ("docs/guides/monitoring.md", "docs/guides/breaking.md", "docs/guides/containers.md"),
 ]
 
 

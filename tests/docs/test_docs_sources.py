@@ -35,8 +35,8 @@ def texts() -> Iterator[tuple[str, str]]:
 
 
 def page_exists(source: str, name: str) -> bool:
-    """Seen from the root, from the folder of the file that names it, or from docs/?"""
-    places = (ROOT, (ROOT / source).parent, ROOT / "docs", ROOT / "docs" / "decisions")
+    """Seen from the root, from the folder of the file that names it, or from a folder of docs/?"""
+    places = (ROOT, (ROOT / source).parent, ROOT / "docs", *(ROOT / "docs").glob("*/"))
     return bool(MADE_UP.match(name)) or any((place / name).exists() for place in places)
 
 
@@ -46,15 +46,15 @@ def missing_in(source: str, text: str, laws: set[str]) -> Iterator[str]:
     yield from (match.group() for match in LAW.finditer(text) if match.group(1) not in laws)
     yield from (name for name in PAGE.findall(text) if not page_exists(source, name))
     for number in RECORD.findall(text):
-        if not list((ROOT / "docs" / "decisions").glob(f"{number}-*.md")):
+        if not list((ROOT / "docs" / "decisions").glob(f"{number}_*.md")):
             yield f"decision {number}"
 
 
 def test_nothing_points_outside_the_repository() -> None:
-    architecture = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
+    architecture = (ROOT / "docs" / "internals" / "architecture.md").read_text(encoding="utf-8")
     section = architecture.partition("\n## Laws\n")[2].partition("\n## ")[0]
     laws = set(re.findall(r"^(\d+)\. ", section, re.MULTILINE))
-    assert laws, "docs/architecture.md has the laws that comments cite"
+    assert laws, "docs/internals/architecture.md has the laws that comments cite"
     found = [f"{name}: {missing}" for name, text in texts() for missing in missing_in(name, text, laws)]
     assert found == []
 
@@ -66,7 +66,7 @@ def test_nothing_points_outside_the_repository() -> None:
         ("Law 12", ["Law 12"]),
         ("docs/decisions/9999", ["decision 9999"]),
         ("see docs/nowhere.md", ["docs/nowhere.md"]),
-        ("see docs/architecture.md", []),
+        ("see docs/internals/architecture.md", []),
         ("as DESIGN says", ["DESIGN"]),
         ("since issue 7", ["issue 7"]),
     ],

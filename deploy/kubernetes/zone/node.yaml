@@ -6,7 +6,7 @@ spec:
   serviceName: node
   replicas: 1
   podManagementPolicy: Parallel
-  # The AZs know nothing of each other: all three would restart their nodes at the same time. docs/containers.md restarts them
+  # The AZs know nothing of each other: all three would restart their nodes at the same time. docs/guides/containers.md restarts them
   # one after the other.
   updateStrategy: {type: OnDelete}
   selector:
@@ -51,7 +51,7 @@ spec:
           env:
             - &name {name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            # The name of a node that lost its volume: it must be rebuilt, never start as a new one (docs/containers.md).
+            # The name of a node that lost its volume: it must be rebuilt, never start as a new one (docs/guides/containers.md).
             - {name: REBUILD, value: ""}
           command: [sh, -c]
           # All pods need the same cluster id, and `init` would draw one each: here the cluster is its namespace.

@@ -1,1 +1,1 @@
-"""Global tables with MultiRegionConsistency STRONG: docs/decisions/0035-strong-regions.md."""
+"""Global tables with MultiRegionConsistency STRONG: docs/decisions/0035_strong_regions.md."""

@@ -49,7 +49,7 @@ async function restoreBoth() {
   await page.getByRole("button", { name: "Restore before-cleanup" }).click();
   await page.getByRole("button", { name: "Restore", exact: true }).click();
   await Promise.all(["Music-then", "Music-restored"].map(done));
-  await shot("console-backups");
+  await shot("console_backups");
   await audit("backups");
 }
 
@@ -72,7 +72,7 @@ async function seeDamage() {
   assert.deepEqual([await value("now"), await restore.isDisabled()], [wantedS - 3540, false]);
   await page.setViewportSize({ width: 400, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
-  await shot("console-backups-narrow-dark");
+  await shot("console_backups_narrow_dark");
   await audit("damage, narrow and dark");
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
   await page.unrouteAll({ behavior: "ignoreErrors" });

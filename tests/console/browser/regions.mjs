@@ -27,11 +27,11 @@ async function delay() {
 async function pause() {
   await press("Pause us-east-1 and us-west-1");
   await page.locator(".flow").getByText(/^paused, [\d.]+ s$/).first().waitFor();
-  await shot("console-regions");
+  await shot("console_regions");
   await audit("regions");
   await page.setViewportSize({ width: 390, height: 840 });
   await page.waitForFunction(() => document.querySelector(".region-map svg").viewBox.baseVal.width < 450);
-  await shot("console-regions-narrow");
+  await shot("console_regions_narrow");
   await page.setViewportSize({ width: 1280, height: 840 });
   await press("Resume us-east-1 and us-west-1");
   await row(/us-east-1 us-west-1 .* replicating/);

@@ -50,7 +50,7 @@ async function loseTheMajority() {
   await page.getByText("r1 reaches no majority").waitFor();
   await tile("Staleness").getByText("unknown").waitFor();
   await tile("Staleness").getByText("n1 and n2 not heard").waitFor();
-  await shot("console-no-majority");
+  await shot("console_no_majority");
   await audit("a cluster without a majority");
   for (const victim of victims) await startedAgain(victim);
   await summary.getByText("3 of 3 nodes up, 2 of 2 routers serve").waitFor();
@@ -65,7 +65,7 @@ async function breakByKeyboard() {
   await page.getByText(/does not reach/).first().waitFor();
   // Long enough for the followers that are cut off to be behind.
   await page.locator("#map .replica.behind").first().waitFor();
-  await shot("console-cluster");
+  await shot("console_cluster");
   await audit("a broken cluster");
   const label = buttonsOf(zone).getByRole("button", { name: "Cut" });
   assert.ok(await label.evaluate((button) => button === document.activeElement), "the focus stays while everything changes");
@@ -87,7 +87,7 @@ async function browseItems() {
   await page.getByLabel("Consistency").selectOption("strong");
   await page.getByRole("button", { name: "Get items" }).click();
   await page.getByText(/^5 items · 10 looked at · Query/).waitFor();
-  await shot("console-data");
+  await shot("console_data");
   await audit("items");
   await page.getByRole("button", { name: "Nina Simone" }).first().click();
   const editor = page.getByLabel("Item as DynamoDB JSON");
@@ -118,7 +118,7 @@ async function lookOnAPhoneInTheDark() {
     await audit(`${view}, narrow and dark`);
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${view} is wider than the window`);
   }
-  await shot("console-narrow-dark");
+  await shot("console_narrow_dark");
   say("narrow and dark");
 }
 
