@@ -32,7 +32,7 @@ def moment(hybrid_time: int) -> str:
     try:
         return datetime.fromtimestamp((hybrid_time >> 16) / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
     except (ValueError, OverflowError, OSError):
-        return "no date"
+        return "invalid time"
 
 
 def write_action(table_id: int, key: bytes, item: bytes, names: Names, *, deletes: bool, index_rows: int = 0) -> Action:

@@ -115,14 +115,15 @@ def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
     found = Comparison(applied)
     if reference.findings or other.findings:
         # Neither rows that are missing nor how far it is applied say anything then.
-        found.unknown.append("what the damage of a store, told above, has taken")
+        found.unknown.append("data lost to the store damage reported above")
     found.entries = _different_entries(reference, other, partition, applied)
     written: _Written | None = None
     if applied < newest:
         written = _written_between(reference, other, partition, applied, newest)
         if written is None:
             found.unknown.append(
-                f"it is behind, and the entries {applied + 1} to {newest} that tell what it lacks are gone or damaged"
+                f"the replica is behind, and log entries {applied + 1} to {newest}, which it has not applied,"
+                " are missing or damaged"
             )
             return found
     # What lies beside the items comes and goes with every entry.
@@ -130,7 +131,7 @@ def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
         rows = _rows(reference, partition, family, found)
         _compare_rows(rows, _rows(other, partition, family, found), written, found)
         if len(found.differences) >= DIFFERENCES_MAX:
-            found.unknown.append(f"only the first {DIFFERENCES_MAX} differences are counted")
+            found.unknown.append(f"the comparison stopped after {DIFFERENCES_MAX} differences")
             break
     return found
 

@@ -46,7 +46,7 @@ app = typer.Typer(
     name="inspect",
     cls=FolderFirstGroup,
     no_args_is_help=True,
-    help="What the disks of a stopped cluster hold: logs, items, catalog. Changes nothing.",
+    help="Inspect the logs, items and catalog of stopped nodes (read-only).",
 )
 
 
@@ -66,25 +66,27 @@ def _partitions(context: typer.Context) -> Iterable[int]:
         return partitions_in(view)
 
 
-DataOption = Annotated[Path, typer.Option("--data", help="The cluster's data folder.", show_default=True)]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON for programs.")]
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
 NodeArgument = Annotated[
     str,
     typer.Argument(
         metavar="NODE",
-        help="A node, such as n1, or data of one that was set aside, as `nodes` lists them.",
+        help="Node name, such as n1, or a set-aside directory listed by `trizone inspect nodes`.",
         autocompletion=quietly(lambda context: node_folders(data_folder(context))),
     ),
 ]
 PartitionArgument = Annotated[
     int,
-    typer.Argument(metavar="PARTITION", min=0, help="0: the catalog's own.", autocompletion=quietly(_partitions)),
+    typer.Argument(
+        metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=quietly(_partitions)
+    ),
 ]
 
 
 @app.command()
 def nodes(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show whose data there is, in which state, and what is wrong with it.
+    """List the node stores in a data directory, with their state and any damage.
 
     Example: trizone inspect nodes
     """
@@ -101,7 +103,7 @@ def nodes(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> Non
 
 @app.command()
 def partitions(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show each replica of a node: members, term, vote, its log, and how far it is applied.
+    """List a node's replicas with their members, term, vote, log range and applied index.
 
     Example: trizone inspect partitions n1
     """
@@ -121,13 +123,16 @@ def partitions(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: J
 def log(
     name: NodeArgument,
     partition: PartitionArgument,
-    first: Annotated[int, typer.Option("--from", min=0, help="The first index to show.")] = 0,
-    to: Annotated[int | None, typer.Option("--to", min=0, help="The last index to show.")] = None,
-    last: Annotated[int | None, typer.Option("--last", min=1, help="Of these, only so many at the end.")] = None,
+    first: Annotated[int, typer.Option("--from", min=0, help="First log index to show.")] = 0,
+    to: Annotated[int | None, typer.Option("--to", min=0, help="Last log index to show.")] = None,
+    last: Annotated[
+        int | None,
+        typer.Option("--last", min=1, help="Number of entries to show from the end of the range (default all)."),
+    ] = None,
     data: DataOption = DEFAULT_FOLDER,
-    as_json: Annotated[bool, typer.Option("--json", help="Print a line of JSON for each entry.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one line of JSON per entry.")] = False,
 ) -> None:
-    """Show log entries: index, term, time, and everything that each of them does.
+    """Show a partition's log entries with their index, term, time and operations.
 
     Example: trizone inspect log n1 3 --last 20
     Example: trizone inspect log n1 3 --from 100 --to 120 --json
@@ -142,7 +147,7 @@ def log(
                 view.found(str(one))
                 continue
             if was_applied and one.index > applied and not as_json:
-                note(f"applied up to {applied}; what follows is in the log only, and may not be committed")
+                note(f"entries after index {applied} have not been applied and may be uncommitted")
             was_applied = one.index <= applied
             _show_entry(one, names, is_applied=was_applied, as_json=as_json)
     _fail_if(bool(view.findings))
@@ -166,13 +171,19 @@ def items(
     partition: PartitionArgument,
     table: Annotated[
         str,
-        typer.Option("--table", help="A table, or a global index as TABLE/INDEX.", autocompletion=quietly(_tables)),
+        typer.Option(
+            "--table",
+            help="Table name, or TABLE/INDEX for a global index (default all tables).",
+            autocompletion=quietly(_tables),
+        ),
     ] = "",
-    limit: Annotated[int | None, typer.Option("--limit", min=1, help="No more of each table than so many.")] = None,
+    limit: Annotated[
+        int | None, typer.Option("--limit", min=1, help="Maximum number of items per table (default no limit).")
+    ] = None,
     data: DataOption = DEFAULT_FOLDER,
-    as_json: Annotated[bool, typer.Option("--json", help="Say table and size with each item.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Include each item's table and size.")] = False,
 ) -> None:
-    """Print the items of a partition as this node has them: a line of DynamoDB JSON for each.
+    """Print the items in a node's replica of a partition, one line of DynamoDB JSON per item.
 
     Example: trizone inspect items n1 3 --table Music --limit 10
     """
@@ -183,8 +194,8 @@ def items(
         if table and not wanted:
             known = sorted({one.name for one in names.tables()})
             raise CommandError(
-                f"there is no table {table!r} in the catalog{did_you_mean(table, known)}",
-                hint=f"known: {', '.join(known)}" if known else "no table is known; leave --table out",
+                f"table {table!r} not found in the catalog{did_you_mean(table, known)}",
+                hint=f"known tables: {', '.join(known)}" if known else "no tables were found; omit --table",
                 exit_code=EXIT_USAGE,
             )
         for title, table_id in wanted.items():
@@ -205,9 +216,9 @@ def transactions(
     name: NodeArgument,
     partition: PartitionArgument,
     data: DataOption = DEFAULT_FOLDER,
-    as_json: Annotated[bool, typer.Option("--json", help="Print a line of JSON for each.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one line of JSON per transaction.")] = False,
 ) -> None:
-    """Show what a partition keeps of transactions: which are open, what they lock, how the last minute's ended.
+    """Show a partition's open transactions, their locks, and the outcomes of the last minute.
 
     Example: trizone inspect transactions n1 3
     """
@@ -223,13 +234,13 @@ def transactions(
             else:
                 typer.echo(transaction_line(row, names))
     if not rows and not as_json:
-        say("nothing is kept of any transaction")
+        say("no transaction records")
     _fail_if(bool(view.findings))
 
 
 @app.command()
 def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show the catalog as this node has it: where partitions are, tables, indexes.
+    """Show a node's copy of the catalog: partition placement, tables and indexes.
 
     Example: trizone inspect catalog n1
     """
@@ -248,19 +259,23 @@ def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: Json
 def compare(
     partition: Annotated[
         int,
-        typer.Argument(metavar="PARTITION", min=0, help="0: the catalog's own.", autocompletion=complete_partition),
+        typer.Argument(
+            metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=complete_partition
+        ),
     ],
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Compare the replicas of a partition, as far as each is applied. Exit code 1 when they do not agree.
+    """Compare the replicas of a partition, each up to its applied index.
+
+    The exit code is 1 if the replicas do not agree.
 
     Example: trizone inspect compare 3
     """
     with ExitStack() as views:
         stores = holders(data, partition, views)
         if len(stores) < 2:
-            where = f"only {next(iter(stores))} holds" if stores else "no node here holds"
+            where = f"only {next(iter(stores))} holds" if stores else "no node in this data directory holds"
             raise CommandError(
                 f"{where} a replica of partition {partition}",
                 hint=f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
@@ -277,7 +292,7 @@ def compare(
         replicas = [comparison_document(name, one, names) for name, one in found.items()]
         _print({"reference": reference, "applied_index": newest, "replicas": replicas}, indent=True)
     else:
-        say(f"{reference} is applied furthest, up to entry {newest}")
+        say(f"{reference} has the highest applied index ({newest}) and is the reference")
         for name, one in found.items():
             for line in comparison_lines(reference, name, one, names):
                 say(line)
@@ -290,7 +305,7 @@ def _require(view: Salvage, data: Path, name: str, partition: int) -> None:
     if partition not in known:
         raise CommandError(
             f"{name} holds no replica of partition {partition}",
-            hint=f"it holds {', '.join(map(str, known))}"
+            hint=f"partitions on {name}: {', '.join(map(str, known))}"
             if known
             else f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
             exit_code=EXIT_USAGE,

@@ -40,18 +40,18 @@ def comparison_document(name: str, found: Comparison, names: Names) -> dict[str,
 
 def comparison_lines(reference: str, name: str, found: Comparison, names: Names) -> Iterator[str]:
     """The same for people."""
-    ahead = f"; {found.ahead} rows left out, which later entries write" if found.ahead else ""
+    ahead = f"; {found.ahead} rows skipped because later entries write them" if found.ahead else ""
     compared = f"applied up to entry {found.applied_index}, {found.rows} rows compared{ahead}"
     yield f"{name} {'agrees' if found.agrees else 'DOES NOT AGREE'}: {compared}"
     for reason in found.unknown:
         yield f"  not compared: {reason}"
     for index in found.entries[:DIFFERENCES_SHOWN]:
-        yield f"  log entry {index} is not the same"
+        yield f"  log entry {index} differs"
     for one in found.differences[:DIFFERENCES_SHOWN]:
         yield f"  {_place(one, names)}: {_size(reference, one.value)}, {_size(name, one.other_value)}"
     left = len(found.entries[DIFFERENCES_SHOWN:]) + len(found.differences[DIFFERENCES_SHOWN:])
     if left:
-        yield f"  and {left} more: --json shows them"
+        yield f"  and {left} more; use --json to list them"
 
 
 def _size(name: str, value: bytes | None) -> str:
@@ -61,7 +61,7 @@ def _size(name: str, value: bytes | None) -> str:
 def _place(one: Difference, names: Names) -> str:
     table, key = one.key[:_TABLE_BYTES], one.key[_TABLE_BYTES:]
     if table == OWN_RECORDS:
-        return f"the machine's own record {key!r}"
+        return f"state machine record {key!r}"
     if len(key) < PARTITION_HASH_BYTES:
-        return f"record {one.key.hex()} beside the items"
+        return f"internal record {one.key.hex()}"
     return names.place(int.from_bytes(table, "big"), key)

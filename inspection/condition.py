@@ -29,7 +29,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
         settings = folder.settings()
         # Raises for a file of ports that is damaged.
         folder.previous()
-        yield good("settings", f"{folder.settings_path} can be read: {counted(len(settings.nodes), 'node')}")
+        yield good("settings", f"{folder.settings_path} is valid: {counted(len(settings.nodes), 'node')}")
     except CommandError as error:
         yield _told("settings", error)
     cluster_id = ""
@@ -40,9 +40,9 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
         yield _told("cluster id", error)
     holder = folder.supervisor()
     if holder is not None:
-        yield good("lock", f"held by `trizone up` (pid {holder.pid}), which looks after this cluster")
+        yield good("lock", f"held by `trizone up` (pid {holder.pid}), which supervises this cluster")
     else:
-        yield good("lock", "free: no `trizone up` in the foreground")
+        yield good("lock", "not held; no `trizone up` is running in the foreground")
     if settings is not None:
         yield pid_finding(folder, settings)
     yield owner_finding(folder.path)
@@ -54,7 +54,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
 
 
 def _told(about: str, error: CommandError) -> Finding:
-    return problem(about, str(error), error.hint or "mend the file, or put it back from a copy of the folder")
+    return problem(about, str(error), error.hint or "repair the file, or restore it from a copy of the data directory")
 
 
 def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> Finding:
@@ -62,23 +62,28 @@ def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> Finding:
     live = {record.name for record in ProcessTable(folder.run_path).live(settings.zones)}
     ended = [name for name in settings.zones if name not in live and (folder.run_path / f"{name}.pid").exists()]
     if ended:
-        advice = f"`{TRIZONE} logs {ended[0]}{folder.option}` says why; `{TRIZONE} start {ended[0]}{folder.option}`"
-        return warning("processes", f"ended without being stopped: {', '.join(ended)}", advice)
-    return good("processes", f"running: {', '.join(sorted(live))}" if live else "none is running")
+        advice = (
+            f"find the cause with `{TRIZONE} logs {ended[0]}{folder.option}`,"
+            f" then run `{TRIZONE} start {ended[0]}{folder.option}`"
+        )
+        return warning("processes", f"exited unexpectedly: {', '.join(ended)}", advice)
+    return good("processes", f"running: {', '.join(sorted(live))}" if live else "none running")
 
 
 def owner_finding(path: Path) -> Finding:
     """Whether this user may work with every file, and others cannot read them."""
     foreign = [file for file in (path, *path.rglob("*")) if not os.access(file, os.R_OK | os.W_OK)]
     if foreign:
-        advice = f"run this as the user who started the cluster, or chown -R $USER {path}"
-        text = f"this user cannot change {counted(len(foreign), 'file')}, such as {foreign[0]}"
+        advice = f"run this command as the user who started the cluster, or run `chown -R $USER {path}`"
+        text = f"the current user lacks read or write access to {counted(len(foreign), 'file')}, such as {foreign[0]}"
         return problem("owner", text, advice)
     if path.stat().st_mode & 0o007:
         return warning(
-            "owner", f"every user of this machine can open {path}, which holds all items", f"chmod 700 {path}"
+            "owner",
+            f"{path} contains all table data and is accessible to every user on this machine",
+            f"chmod 700 {path}",
         )
-    return good("owner", "every file is this user's, and nobody else's to read")
+    return good("owner", "the current user can read and write all files, and the directory is not world-accessible")
 
 
 def data_findings(node: Mapping[str, object], cluster_id: str, option: str, up_option: str = "") -> Iterator[Finding]:
@@ -86,29 +91,35 @@ def data_findings(node: Mapping[str, object], cluster_id: str, option: str, up_o
     name = str(node["name"])
     about, size = f"data of {name}", f"{int(str(node['bytes'])) / 1e6:.1f} MB"
     if is_evidence(name):
-        yield warning(about, f"set aside, {size}: no node uses it any more", "delete the folder when nobody needs it")
+        yield warning(
+            about, f"{size}, set aside and not used by any node", "delete the directory if you do not need it"
+        )
         return
     if node["state"] == "running":
         yield good(about, f"{size}, in use by pid {node['pid']}")
         return
     findings = node["findings"]
     if isinstance(findings, list) and findings:
-        advice = f"`{TRIZONE} start {name}{option}`: the node sets a damaged store aside and is rebuilt from its peers"
+        advice = (
+            f"run `{TRIZONE} start {name}{option}`; the node sets a damaged store aside and rebuilds from its peers"
+        )
         yield problem(about, "; ".join(map(str, findings)), advice)
         return
     stored = node.get("format")
     if stored is None:
-        yield warning(about, "nobody has used it yet", f"{TRIZONE} up{up_option}")
+        yield warning(about, "not initialised yet", f"{TRIZONE} up{up_option}")
     elif stored not in READABLE_FORMATS:
         advice = "use the version of Trizone that wrote it"
-        yield problem(about, f"storage format {stored}, this program reads {STORAGE_FORMAT}", advice)
+        yield problem(
+            about, f"storage format {stored} is not supported; this version uses format {STORAGE_FORMAT}", advice
+        )
     elif cluster_id and node["cluster"] != cluster_id:
-        advice = "put back the folder that belongs here"
+        advice = "replace the directory with this node's own data"
         yield problem(about, f"belongs to cluster {node['cluster']}, not to {cluster_id}", advice)
     elif node["node"] != name:
-        yield problem(about, f"belongs to node {node['node']}", "put back the folder that belongs here")
+        yield problem(about, f"belongs to node {node['node']}", "replace the directory with this node's own data")
     else:
-        yield good(about, f"{size}, storage format {stored}, opens without damage")
+        yield good(about, f"{size}, storage format {stored}, opens without errors")
 
 
 def port_finding(
@@ -132,7 +143,9 @@ def port_finding(
     if not busy:
         return good("ports", "free, or in use by this cluster")
     taken = ", ".join(f"{port} ({member.id}.{key})" for member, key, port in busy)
-    advice = f"stop what uses them (ss -ltnp), or {TRIZONE} up{option} --http-port N for another HTTP port"
+    advice = (
+        f"stop that program (see `ss -ltnp`), or choose another HTTP port with `{TRIZONE} up{option} --http-port N`"
+    )
     return problem("ports", f"in use by another program: {taken}", advice)
 
 

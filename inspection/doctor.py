@@ -37,14 +37,17 @@ NODES_USUAL = 3
 
 def doctor(
     data: Annotated[
-        Path, typer.Option("--data", help="The cluster's data folder; it may not exist yet.", show_default=True)
+        Path,
+        typer.Option("--data", help="Data directory of the cluster. It does not have to exist yet.", show_default=True),
     ] = DEFAULT_FOLDER,
     config: Annotated[
-        Path, typer.Option("--config", help="The settings file of a cluster that was not started yet.")
+        Path, typer.Option("--config", help="Settings file to check if the cluster has never been started.")
     ] = DEFAULT_CONFIG,
-    as_json: Annotated[bool, typer.Option("--json", help="Print JSON for programs.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
 ) -> None:
-    """Check this installation, this machine and a data folder. Exit code 1 when there is a problem.
+    """Check the installation, the machine and a data directory for problems.
+
+    The exit code is 1 if a problem is found. Warnings do not affect it.
 
     Example: trizone doctor
     Example: trizone doctor --data other --json
@@ -79,7 +82,7 @@ def _check(folder: ClusterFolder, config: Path) -> Iterator[Finding]:
     if folder.path.exists():
         yield from check_folder(folder)
     else:
-        yield good("data", f"there is none in {folder.path} yet")
+        yield good("data", f"{folder.path} does not exist yet")
 
 
 def _settings(folder: ClusterFolder, config: Path) -> ClusterSettings | None:

@@ -35,7 +35,7 @@ def actions_of(command: bytes, index: int, names: Names) -> tuple[int, list[Acti
             text = f"members: {', '.join(members.voters)}" + "".join(f", learner {one}" for one in members.learners)
             return 0, [Action(text, {"do": "members", "voters": members.voters, "learners": members.learners})]
         if command[:1] != REGULAR:
-            return 0, [Action("a leader's term begins", {"do": "begin term"})]
+            return 0, [Action("start of a leader's term", {"do": "begin term"})]
         entry = log_pb2.LogEntry.FromString(command[1:])
     except DecodeError as error:
         return 0, [Action(f"unreadable: {error}", {"do": "unreadable", "reason": str(error)})]
@@ -52,7 +52,7 @@ def _writes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
         rows = mutation.merge.rows if mutation.HasField("merge") else mutation.rows
         if mutation.HasField("merge"):
             count, name = len(rows.keys), names.of(table_id)
-            yield _action("merge", f"{counted(count, 'write')} of other regions into {name}", table=name, rows=count)
+            yield _action("merge", f"{counted(count, 'write')} from other regions into {name}", table=name, rows=count)
         elif not mutation.HasField("rows"):
             yield write_action(
                 table_id, mutation.key, mutation.item, names, deletes=mutation.deleted, index_rows=index_rows
@@ -75,12 +75,15 @@ def _changes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
         yield _action("maintain index", name, index=name)
     for step in entry.backfill_steps:
         count, name = len(step.index_changes), names.of(step.index_id)
-        end = ", the last ones" if step.done else ""
+        end = " (final batch)" if step.done else ""
         yield _action("backfill index", f"{name}: {counted(count, 'row')}{end}", index=name, rows=count, done=step.done)
     for trim in entry.outbox_trims:
         count = len(trim.sequences)
         yield _action(
-            "forget", f"{counted(count, 'index row')} that partition {trim.target} has", rows=count, target=trim.target
+            "forget",
+            f"{counted(count, 'index row')} delivered to partition {trim.target}",
+            rows=count,
+            target=trim.target,
         )
     for feed in entry.feeds:
         count = len(feed.index_changes)
@@ -115,7 +118,7 @@ def _with_settings(fields: dict[str, Any]) -> dict[str, Any]:
 def _catalog_action(command: catalog_pb2.CatalogCommand, names: Names) -> Action:
     which = command.WhichOneof("command")
     if which is None:
-        return Action("a catalog command of a newer program", {"do": "unknown"})
+        return Action("unknown catalog command, written by a newer version", {"do": "unknown"})
     fields: dict[str, Any] = document(command)[which]
     about = [fields["name"]] if "name" in fields else []
     if not about and "table_id" in fields:

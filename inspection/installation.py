@@ -21,7 +21,8 @@ from replication.syncobj import RaftInvariantBroken, check_engine
 DISTRIBUTION = "trizone-server"
 LOCK = Path(__file__).parents[1] / "requirements.lock"
 _AGAIN = (
-    "install again: `make clean setup` in the sources, or pip install --force-reinstall --constraint requirements.lock"
+    "reinstall with `make clean setup` in the source directory,"
+    " or with `pip install --force-reinstall --constraint requirements.lock`"
 )
 
 
@@ -36,7 +37,7 @@ def check_installation() -> Iterator[Finding]:
     yield package_finding(needed_packages(), pins, installed)
     try:
         check_engine()
-        yield good("engine", f"pysyncobj {installed.get('pysyncobj')} is the one that this version was proven with")
+        yield good("engine", f"pysyncobj {installed.get('pysyncobj')} is the version that Trizone was tested with")
     except RaftInvariantBroken as error:
         yield problem("engine", str(error), _AGAIN)
 
@@ -61,8 +62,8 @@ def python_finding(version: tuple[int, ...], optimised: bool) -> Finding:
     if not optimised:
         return warning(
             "python",
-            f"{text} was built without profile-guided optimisation: everything is about a sixth slower",
-            "make clean setup PYTHON=/usr/bin/python3 (a distribution's own is built with it)",
+            f"{text} was built without profile-guided optimisation, which makes Trizone about a sixth slower",
+            "make clean setup PYTHON=/usr/bin/python3 (distribution packages are built with this optimisation)",
         )
     return good("python", f"{text}, built with profile-guided optimisation")
 
@@ -93,11 +94,13 @@ def package_finding(needed: Mapping[str, str], pins: Mapping[str, str], installe
         if exact not in ("", installed[name])
     ]
     if wrong:
-        return problem("packages", f"this version needs others: {', '.join(wrong)}", _AGAIN)
+        return problem("packages", f"wrong versions installed: {', '.join(wrong)}", _AGAIN)
     other = [f"{name} {installed[name]} ({pin})" for name, pin in pins.items() if installed.get(name, pin) != pin]
     if other:
-        return warning("packages", f"not those of requirements.lock: {', '.join(other)}", _AGAIN)
+        return warning("packages", f"versions differ from requirements.lock: {', '.join(other)}", _AGAIN)
     said = (
-        "all as in requirements.lock" if pins else "all there; requirements.lock is not, so versions were not compared"
+        "all versions match requirements.lock"
+        if pins
+        else "all installed; versions were not compared because requirements.lock is missing"
     )
     return good("packages", said)

@@ -40,7 +40,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
     if damage := noted_damage(folder):
         found["findings"].append(f"marked as damaged: {damage}")
     if must_rebuild(folder):
-        found["findings"].append("its next start rebuilds it from its peers")
+        found["findings"].append("will be rebuilt from its peers at the next start")
     try:
         view = RocksView(folder)
     except StoreError as error:
@@ -51,7 +51,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
         found |= identity_in(store) or {}
         found["partitions"] = partitions_in(store)
     except ValueError as error:
-        store.found(f"whose data this is cannot be read: {error}")
+        store.found(f"cannot read the node identity: {error}")
     finally:
         store.close()
     return found
@@ -59,7 +59,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
 
 def node_table(nodes: Iterable[dict[str, Any]]) -> FittedTable:
     """Those documents."""
-    headings = ("data of", "state", "MB", "format", "partitions", "cluster")
+    headings = ("node", "state", "MB", "format", "partitions", "cluster")
     table = FittedTable(
         *headings, title="nodes", numbers=("MB", "format"), wraps=("partitions",), drops=("cluster", "format")
     )

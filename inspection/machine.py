@@ -52,36 +52,36 @@ def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[
 
 def open_files_finding(limit: int) -> Finding:
     """How many files and connections a process may have open at most: nodes and routers raise their soft limit."""
-    text = "no limit" if limit == resource.RLIM_INFINITY else f"a process may have {limit} open"
-    advice = f"let the system give this user a hard limit of {OPEN_FILES_WANTED}: `ulimit -Hn` shows it"
+    text = "no limit" if limit == resource.RLIM_INFINITY else f"hard limit of {limit} per process"
+    advice = f"raise this user's hard limit to {OPEN_FILES_WANTED} (check it with `ulimit -Hn`)"
     if limit == resource.RLIM_INFINITY or limit >= OPEN_FILES_WANTED:
         return good("open files", text)
     if limit < OPEN_FILES_MIN:
-        return problem("open files", f"{text}: nodes end themselves when they run out", advice)
-    return warning("open files", f"{text}: enough for a small cluster, not for many clients", advice)
+        return problem("open files", f"{text}; a node exits when it runs out of file descriptors", advice)
+    return warning("open files", f"{text}; enough for a small cluster, but not for many clients", advice)
 
 
 def cores_finding(cores: int, nodes: int) -> Finding:
     """Whether each node has a core to itself."""
-    text = f"{cores} usable for {nodes} nodes"
+    text = f"{cores} available for {nodes} nodes"
     if cores >= nodes:
         return good("cores", text)
     return warning(
-        "cores", f"{text}: they wait for each other under load", "fewer clients at once, or a larger machine"
+        "cores", f"{text}; the nodes compete for CPU under load", "use fewer concurrent clients or a larger machine"
     )
 
 
 def _clock_finding() -> Finding:
     if sys.platform != "linux":
-        return good("clock", "whether it is synchronised is only known on Linux")
+        return good("clock", "synchronisation can only be checked on Linux")
     # Asks only: a struct whose `modes` are 0 changes nothing.
     state = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES))
     if state == _TIME_ERROR:
         return warning(
             "clock",
-            "the kernel does not know it to be synchronised: items may expire early or late, and times in logs differ"
-            " between machines (no write depends on it)",
-            "run a time service (systemd-timesyncd, chrony); in a container or on one machine alone, leave it",
+            "not synchronised, according to the kernel; items may expire early or late, and log timestamps may differ"
+            " between machines (writes do not depend on the clock)",
+            "run a time service (systemd-timesyncd, chrony); ignore this in a container or on a single machine",
         )
     return good("clock", "synchronised")
 
@@ -89,7 +89,7 @@ def _clock_finding() -> Finding:
 def space_finding(place: Path, free_bytes: int) -> Finding:
     """Whether there is room for data."""
     text = f"{free_bytes / 1000**3:.1f} GB free in {place}"
-    advice = "make room, or put the data elsewhere with --data DIR: a node whose disk is full ends itself"
+    advice = "free some space, or move the data to another disk and use --data DIR; a node exits when its disk is full"
     if free_bytes < SPACE_MIN_BYTES:
         return problem("disk space", text, advice)
     if free_bytes < SPACE_WANTED_BYTES:
@@ -107,11 +107,13 @@ def file_system_finding(place: Path, kind: str) -> Finding:
     """Whether what is written stays, and can be locked and synced."""
     text = f"{place} is on {kind or 'an unknown file system'}"
     if kind in _MEMORY:
-        advice = "put data that you need on a disk with --data DIR"
-        return warning("file system", f"{text}, in memory: the data goes when the machine stops", advice)
+        advice = "to keep the data, choose a directory on a disk with --data DIR"
+        return warning("file system", f"{text}, which is in memory; the data is lost when the machine stops", advice)
     if kind in _NETWORK:
-        advice = "put the data on a disk of this machine with --data DIR"
-        return warning("file system", f"{text}, over the network: slow syncs, and locks that may not hold", advice)
+        advice = "choose a directory on a local disk with --data DIR"
+        return warning(
+            "file system", f"{text}, a network file system; syncs are slow and locks may be unreliable", advice
+        )
     return good("file system", text)
 
 
@@ -126,15 +128,17 @@ def _sync_finding(place: Path, clock: Clock) -> Finding:
                 os.fsync(file.fileno())
                 times_ms.append((clock.monotonic() - begin) * 1000)
     except OSError as error:
-        advice = "run this as the user who owns the folder, or choose another one with --data DIR"
-        return problem("disk speed", f"nothing can be written in {place}: {error.strerror}", advice)
+        advice = "run this command as the user who owns the directory, or choose another one with --data DIR"
+        return problem("disk speed", f"cannot write to {place}: {error.strerror}", advice)
     return sync_finding(statistics.median(times_ms), max(times_ms))
 
 
 def sync_finding(median_ms: float, longest_ms: float) -> Finding:
     """How long a write waits for the disk at least."""
-    text = f"a sync takes {median_ms:.2f} ms, the longest of {SYNCS} took {longest_ms:.1f} ms"
+    text = f"fsync takes {median_ms:.2f} ms (median of {SYNCS}, maximum {longest_ms:.1f} ms)"
     if median_ms > SYNC_SLOW_MS:
-        advice = "a faster disk, or `durability: os` in cluster.yaml where data may be lost with the power"
-        return warning("disk speed", f"{text}: every write waits for two of them", advice)
+        advice = (
+            "use a faster disk, or set `durability: os` in cluster.yaml if losing data in a power failure is acceptable"
+        )
+        return warning("disk speed", f"{text}; every write waits for an fsync on two nodes", advice)
     return good("disk speed", text)

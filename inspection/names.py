@@ -45,7 +45,7 @@ class Names:
         if table_id in self._streams:
             return self._streams[table_id]
         if table_id in self._hidden:
-            return f"{self._hidden[table_id]}/(sizes of item collections)"
+            return f"{self._hidden[table_id]}/(item collection sizes)"
         return f"table {table_id} (deleted)" if self.catalog.version else f"table {table_id}"
 
     def tables(self, name: str = "") -> list[TableInfo]:

@@ -161,7 +161,7 @@ def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
     row = next(store.scan(Family.DATA, *keyspace.group_range(partition)), None)
     if row is None:
         return keyspace.decode_applied(None)
-    store.found(f"partition {partition}: the record of how far it is applied is lost")
+    store.found(f"partition {partition}: the applied index record is missing")
     return keyspace.Applied(0, 0, int.from_bytes(row[0][4 : keyspace.PREFIX_BYTES], "big"))
 
 
@@ -174,7 +174,7 @@ def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = 
         # Where the log begins is not known: what comes first is taken for its begin.
         expected = 0
     end = log_range(partition)[1] if last is None else LOG_KEY.pack(partition, last + 1)
-    reason = "there is nothing under their keys"
+    reason = "not found in the store"
     for one in store.scan_on(Family.LOG, LOG_KEY.pack(partition, first), end):
         if isinstance(one, Gap):
             reason = one.reason

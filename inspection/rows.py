@@ -35,13 +35,13 @@ def read_rows(store: Salvage, partition: int, table_id: int) -> Iterator[Row | s
     start, end = keyspace.table_range(table_id)
     for one in store.scan_on(Family.DATA, prefix + start, prefix + end):
         if isinstance(one, Gap):
-            yield f"rows cannot be read here{'' if one.before else ', and none behind them'}: {one.reason}"
+            yield f"cannot read {'some' if one.before else 'the remaining'} rows: {one.reason}"
             continue
         key, record = one
         try:
             yield Row(orjson.loads(record_json(record)), record_size(record))
         except (ValueError, struct.error) as error:
-            yield f"row {key[len(prefix) :].hex()} is no item: {error}"
+            yield f"row {key[len(prefix) :].hex()} is not a valid item: {error}"
 
 
 def ids_of(names: Names, wanted: str) -> dict[str, int]:

@@ -36,8 +36,8 @@ def node_folders(data: Path) -> dict[str, Path]:
     found = {name: path for name, path in sorted(candidates.items()) if path.is_dir()}
     if not found:
         raise CommandError(
-            f"there is no node's data in {data}",
-            hint="name the data folder of a cluster with --data DIR: the one that holds cluster.yaml and `nodes`",
+            f"no node data found in {data}",
+            hint="use --data DIR to specify the cluster's data directory, which contains cluster.yaml and nodes/",
         )
     return found
 
@@ -64,14 +64,14 @@ def opened(data: Path, name: str, tell: Callable[[str], None] = note) -> Iterato
     folder = folders.get(name)
     if folder is None:
         raise CommandError(
-            f"there is no data of a node {name!r} in {data}", hint=f"known: {', '.join(folders)}", exit_code=EXIT_USAGE
+            f"no data for node {name!r} in {data}", hint=f"known nodes: {', '.join(folders)}", exit_code=EXIT_USAGE
         )
     refuse_running(data, name, folder)
     try:
         view = RocksView(folder)
     except StoreError as error:
         raise CommandError(
-            str(error), hint=f"{TRIZONE} doctor{ClusterFolder(data).option} says more about the folder"
+            str(error), hint=f"run `{TRIZONE} doctor{ClusterFolder(data).option}` to check the data directory"
         ) from error
     try:
         yield Salvage(view, view.findings, tell)
@@ -118,7 +118,7 @@ def refuse_running(data: Path, name: str, folder: Path) -> None:
         who = f" (pid {pid})" if pid else ""
         option = ClusterFolder(data).option
         raise CommandError(
-            f"node {name} is running{who}: its store can only be read while it is stopped",
-            hint=f"`{TRIZONE} stop {name}{option}` or `{TRIZONE} down{option}` first; "
-            f"`{TRIZONE} status{option}` shows a running cluster",
+            f"node {name} is running{who}; only stopped nodes can be inspected",
+            hint=f"run `{TRIZONE} stop {name}{option}` or `{TRIZONE} down{option}` first, "
+            f"or use `{TRIZONE} status{option}` to see the running cluster",
         )

@@ -42,9 +42,9 @@ def _vote(vote: log_pb2.TransactionVote, names: Names) -> Iterator[Action]:
     partitions = list(vote.partitions)
     known = {"transaction": name, "vote": word, "partitions": partitions}
     if word == "applied":
-        yield Action(f"transaction {name}: committed, in this partition alone", {"do": "vote", **known})
+        yield Action(f"transaction {name}: committed (single partition)", {"do": "vote", **known})
     else:
-        of = f" of partitions {_list(partitions)}" if partitions else ""
+        of = f" on partitions {_list(partitions)}" if partitions else ""
         yield Action(f"transaction {name}{of}: votes {word}", {"do": "vote", **known})
     for write in vote.writes:
         rows = len(write.local_writes) + len(write.index_changes)
@@ -73,7 +73,7 @@ def read_transactions(store: Salvage, partition: int) -> Iterator[log_pb2.Transa
     start, end = prefix + keyspace.TRANSACTIONS, prefix + keyspace.REQUESTS
     for one in store.scan_on(Family.OUTBOX, start, end):
         if isinstance(one, Gap):
-            yield f"transactions cannot be read here{'' if one.before else ', and none behind them'}: {one.reason}"
+            yield f"cannot read {'some' if one.before else 'the remaining'} transactions: {one.reason}"
         elif one[0] != prefix + keyspace.FORGOTTEN_TRANSACTIONS:
             try:
                 yield log_pb2.TransactionRow.FromString(one[1])

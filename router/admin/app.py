@@ -170,7 +170,7 @@ class Application:
             suffix = Path(path).suffix or ".html"
             return Reply(self._files[path], content_type=_TYPES[suffix])
         if not path.startswith("/api/"):
-            raise Refusal(HTTPStatus.NOT_FOUND, f"there is nothing at {path}: the console is at /, metrics at /metrics")
+            raise Refusal(HTTPStatus.NOT_FOUND, f"{path} not found; use / for the console or /metrics for metrics")
         self._require_own_page(environ)
         if path == COUNTERS_PATH:
             _require_method(method, "GET")
@@ -184,10 +184,12 @@ class Application:
     def _change(self, path: str, method: str, environ: Environ) -> Reply:
         """What reads items, writes them or breaks nodes."""
         if path not in _POSTED and not path.startswith("/api/dynamodb/"):
-            raise Refusal(HTTPStatus.NOT_FOUND, f"there is nothing at {path}")
+            raise Refusal(HTTPStatus.NOT_FOUND, f"{path} not found")
         _require_method(method, "POST")
         if not guard.has_token(environ, self._console.token):
-            raise Refusal(HTTPStatus.FORBIDDEN, "this page is from before the router was started again: reload it")
+            raise Refusal(
+                HTTPStatus.FORBIDDEN, "console token is missing or predates a router restart; reload the page"
+            )
         # Also where it says nothing: closing a connection with unread bytes resets it, and cuts a long answer short.
         body = _body(environ)
         if path == "/api/transactions":
@@ -216,7 +218,7 @@ class Application:
         try:
             snapshots = self._console.snapshots()
         except TooManyViewers:
-            text = f"{limits.VIEWERS_MAX} pages watch this router already: close some"
+            text = f"too many console pages are open on this router (limit {limits.VIEWERS_MAX}); close one"
             raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, text) from None
         start_response("200 OK", [("Content-Type", "text/event-stream"), *_HEADERS])
         return _events(snapshots)
@@ -224,13 +226,13 @@ class Application:
     def _require_host(self, environ: Environ) -> None:
         host = environ.get("HTTP_HOST", "")
         if not guard.is_known_host(host, self._console.host_names):
-            text = f"{host!r} is no name of this router: open the console by its IP address or as localhost"
+            text = f"unknown host name {host!r}; open the console at the router's IP address or at localhost"
             raise Refusal(HTTPStatus.MISDIRECTED_REQUEST, text)
 
     @staticmethod
     def _require_own_page(environ: Environ) -> None:
         if not guard.is_own_page(environ):
-            raise Refusal(HTTPStatus.FORBIDDEN, "only the console's own page may ask this")
+            raise Refusal(HTTPStatus.FORBIDDEN, "cross-origin requests are not allowed")
 
 
 def _events(snapshots: Generator[bytes]) -> Iterator[bytes]:
@@ -243,7 +245,7 @@ def _events(snapshots: Generator[bytes]) -> Iterator[bytes]:
 
 def _require_method(method: str, wanted: str) -> None:
     if method != wanted:
-        raise Refusal(HTTPStatus.METHOD_NOT_ALLOWED, f"use {wanted}")
+        raise Refusal(HTTPStatus.METHOD_NOT_ALLOWED, f"method not allowed; use {wanted}")
 
 
 def _body(environ: Environ) -> bytes:
@@ -253,7 +255,7 @@ def _body(environ: Environ) -> bytes:
     except ValueError:
         length = -1
     if not 0 <= length <= limits.BODY_BYTES_MAX:
-        text = f"a request has at most {limits.BODY_BYTES_MAX} bytes"
+        text = f"invalid Content-Length; the request body must be at most {limits.BODY_BYTES_MAX} bytes"
         raise Refusal(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
     body: bytes = environ["wsgi.input"].read(length)
     return body
@@ -263,7 +265,7 @@ def _object(body: bytes) -> dict[str, Any]:
     try:
         value = orjson.loads(body)
     except orjson.JSONDecodeError as error:
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"the body is no JSON: {error}") from error
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"the request body is not valid JSON: {error}") from error
     if not isinstance(value, dict):
-        raise Refusal(HTTPStatus.BAD_REQUEST, "the body must be a JSON object")
+        raise Refusal(HTTPStatus.BAD_REQUEST, "the request body must be a JSON object")
     return value

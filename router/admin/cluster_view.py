@@ -113,9 +113,11 @@ def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], 
     for replica in (replica for node in nodes for replica in node.replicas):
         name = f"partition {replica.partition}"
         if since_ms := replica.missing_since_ms:
-            found.append(Problem("loss", f"{name} may have lost writes", f"those since {time_text(since_ms)}"))
+            found.append(
+                Problem("loss", f"{name} may have lost writes", f"writes since {time_text(since_ms)} are affected")
+            )
         if replica.role == "leader" and 0 < replica.history_bytes_max <= replica.history_bytes:
-            found.append(Problem("records", f"the stream records of {name} have filled their limit"))
+            found.append(Problem("records", f"the stream records of {name} have reached their size limit"))
     return list({problem.subject: problem for problem in found}.values())
 
 

@@ -141,7 +141,7 @@ class RouterConsole:
         if not token and self._fault_token and is_own_user(*ends):
             token = self._fault_token
         if not token:
-            raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the cluster's fault token")
+            raise Refusal(HTTPStatus.UNAUTHORIZED, "the cluster's fault token is required")
         try:
             done = act(request, self._surroundings.places(), token)
         except WrongFault as error:

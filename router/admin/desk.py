@@ -31,4 +31,4 @@ class Desk:
             raise Refusal(HTTPStatus(error.status), error.message) from error
         except TimeoutError as error:
             running.cancel()
-            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, "the cluster does not answer in time") from error
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, "timed out waiting for the cluster") from error

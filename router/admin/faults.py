@@ -33,14 +33,14 @@ def rules_for(request: Mapping[str, Any], places: Places) -> Rules:
     """What each node is told for a button. Raises WrongFault."""
     action, target = request.get("action"), str(request.get("target", ""))
     if action in ("kill", "pause") and target not in places.nodes:
-        raise WrongFault(f"there is no node {target!r} in this cluster")
+        raise WrongFault(f"node {target!r} does not exist in this cluster")
     if action == "kill":
         return {target: [machine_rule(for_s=1.0, kill=True)]}
     if action == "pause":
         for_s = _number(request, "seconds", limits.PAUSE_S_MAX)
         return {target: [machine_rule(for_s=for_s, pause_ms=round(for_s * 1000))]}
     if action not in ("cut", "delay"):
-        raise WrongFault(f"there is no fault {action!r}: kill, pause, cut, delay and heal are known")
+        raise WrongFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal")
     latency_ms = round(_number(request, "ms", limits.DELAY_MS_MAX)) if action == "delay" else 0
     for_s = _number(request, "seconds", limits.FAULT_S_MAX)
     try:

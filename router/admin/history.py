@@ -99,8 +99,8 @@ def _changes(before: Observation | None, now: Observation) -> Iterator[Change]:
         healthy = [node | {"state": UP, "faults": []} for node in now.nodes]
         before = Observation(now.at_ms, healthy, now.partitions, now.traffic)
     yield from _node_changes(before, now)
-    yield from (Change(BAD, f"router {name} does not respond") for name in now.silent_routers - before.silent_routers)
-    yield from (Change(GOOD, f"router {name} responds") for name in before.silent_routers - now.silent_routers)
+    yield from (Change(BAD, f"router {name} is not responding") for name in now.silent_routers - before.silent_routers)
+    yield from (Change(GOOD, f"router {name} is responding") for name in before.silent_routers - now.silent_routers)
     yield from _fault_changes(before, now)
     yield from _leader_changes(before, now)
     yield from (Change(BAD, one.text) for subject, one in now.problems.items() if subject not in before.problems)
@@ -139,7 +139,7 @@ def _fault_changes(before: Observation, now: Observation) -> Iterator[Change]:
     old, new = _faults(before.nodes), _faults(now.nodes)
     yield from (Change(BAD, text) for text in sorted(new - old))
     if old and not new and any(node["state"] == UP for node in now.nodes):
-        yield Change(GOOD, "no fault is in force any more")
+        yield Change(GOOD, "all injected faults have ended")
 
 
 def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
@@ -152,8 +152,8 @@ def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
             moves.setdefault((old, new), {})[partition["id"]] = partition["term"]
     for (old, new), terms in moves.items():
         if not new:
-            yield Change(BAD, f"no leader: {named(terms)}")
+            yield Change(BAD, f"no leader for {named(terms)}")
             continue
-        instead = f" instead of {old}" if old else ""
+        previous = f" from {old}" if old else ""
         term = f" (term {max(terms.values())})" if len(set(terms.values())) == 1 else ""
-        yield Change(LEADER, f"{new} leads {named(terms)}{instead}{term}")
+        yield Change(LEADER, f"{new} took over {named(terms)}{previous}{term}")

@@ -20,7 +20,7 @@ from wire import data_pb2 as pb
 from wire import faults_pb2
 from wire.services import ADMIN_STATUS, CHANNEL_OPTIONS, FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_SET
 
-WRONG_TOKEN = "the fault token is wrong"
+WRONG_TOKEN = "invalid fault token"
 
 
 class _Node:
@@ -30,7 +30,7 @@ class _Node:
         self.address = address
         self.channel = grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
         self.asked: Any = None
-        self.snapshot = NodeSnapshot(SILENT, "not heard yet")
+        self.snapshot = NodeSnapshot(SILENT, "no response yet")
         self.heard_s = 0.0
 
     def ask(self, answered: threading.Event) -> bool:
@@ -57,7 +57,7 @@ class _Node:
             self.heard_s = now_s
             self.snapshot = NodeSnapshot(UP, status=status)
             if (status.node_id, status.cluster_id) != (node_id, cluster_id):
-                self.snapshot = NodeSnapshot(DOWN, f"another process answers at {self.address}")
+                self.snapshot = NodeSnapshot(DOWN, f"a different process is listening at {self.address}")
         elif error.code() == grpc.StatusCode.UNAVAILABLE:
             self.snapshot = NodeSnapshot(DOWN, "no connection")
             # A channel that failed waits before it connects again: a node that was started would go unnoticed.
@@ -104,7 +104,7 @@ class StateReader:
             node.read(node_id, self._cluster_id, now_s)
             is_stale = node.snapshot.state == UP and now_s - node.heard_s > limits.SILENT_AFTER_S
             snapshots[node_id] = (
-                NodeSnapshot(SILENT, f"no answer for {now_s - node.heard_s:.1f} s") if is_stale else node.snapshot
+                NodeSnapshot(SILENT, f"no response for {now_s - node.heard_s:.1f} s") if is_stale else node.snapshot
             )
         return snapshots
 
@@ -140,8 +140,8 @@ def _refusal(error: Any) -> str:
         return ""
     said = {
         grpc.StatusCode.UNAUTHENTICATED: WRONG_TOKEN,
-        grpc.StatusCode.UNIMPLEMENTED: "fault injection is off there",
-        grpc.StatusCode.DEADLINE_EXCEEDED: "no answer in time",
+        grpc.StatusCode.UNIMPLEMENTED: "fault injection is disabled on this node",
+        grpc.StatusCode.DEADLINE_EXCEEDED: "timed out",
         grpc.StatusCode.UNAVAILABLE: "no connection",
     }
     text: str = said.get(error.code()) or error.details() or error.code().name.lower()

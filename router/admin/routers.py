@@ -104,7 +104,7 @@ class HealthReader:
         wait(self._new, limits.SNAPSHOT_WAIT_S)
         for name in [name for name, asked in self._asked.items() if asked.done()]:
             self._said[name] = self._asked.pop(name).result()
-        unheard = RouterHealth(False, "not heard yet")
+        unheard = RouterHealth(False, "no response yet")
         return {router.id: self._said.get(router.id, unheard) for router in self._routers}
 
     def close(self) -> None:

@@ -38,7 +38,7 @@ def checked_counters(value: Any) -> Counters:
         isinstance(numbers, list) and len(numbers) == _BUCKETS + 1 and all(type(number) is int for number in numbers)
         for numbers in value.values()
     ):
-        raise ValueError("these are no counters of a router of this version")
+        raise ValueError("invalid counters; expected those of a router of this version")
     return value
 
 

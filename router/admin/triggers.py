@@ -29,7 +29,7 @@ def trigger_status(mappings: Mappings, loop: asyncio.AbstractEventLoop, wait_s: 
     try:
         return orjson.dumps(asyncio.run_coroutine_threadsafe(mappings.status(), loop).result(wait_s))
     except (DynamoError, TimeoutError) as error:
-        raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, "the triggers cannot be read now") from error
+        raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, "trigger status is temporarily unavailable") from error
 
 
 def stream_sizes(streams: Iterable[StreamInfo], nodes: Sequence[data_pb2.NodeStatus]) -> dict[str, Any]:

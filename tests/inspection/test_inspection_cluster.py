@@ -281,5 +281,5 @@ def test_a_damaged_store_is_read_as_far_as_it_goes(
     assert log.out.count("\n") > 10
     compared = inspect(copy, "compare", 1)
     assert compared.code == 1
-    assert f"{node} DOES NOT AGREE" in compared.out or f"{node} is applied furthest" in compared.out
+    assert f"{node} DOES NOT AGREE" in compared.out or f"{node} has the highest applied index" in compared.out
     assert state_of(copy) == before

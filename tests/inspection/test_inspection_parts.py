@@ -131,12 +131,12 @@ def yes(vote: data_pb2.Vote = data_pb2.VOTE_YES) -> log_pb2.TransactionVote:
 def test_votes_and_ends_of_transactions_are_shown() -> None:
     name = TRANSACTION.hex()
     assert texts_of(log_pb2.Mutation(vote=yes())) == [
-        f"transaction {name} of partitions 1, 3: votes yes",
+        f"transaction {name} on partitions 1, 3: votes yes",
         "lock to put table 7 61 (4 bytes)",
         "lock table 7 62",
     ]
     assert texts_of(log_pb2.Mutation(vote=yes(data_pb2.VOTE_APPLIED)))[:2] == [
-        f"transaction {name}: committed, in this partition alone",
+        f"transaction {name}: committed (single partition)",
         "put table 7 61 (4 bytes)",
     ]
     ends = [log_pb2.TransactionEnd(id=TRANSACTION, time=time) for time in (1000 << 16, 0)]

@@ -132,7 +132,7 @@ def test_a_socket_of_another_user_is_told_from_ours() -> None:
 
 @pytest.mark.parametrize("value", [[], {"GetItem": 3}, {"GetItem": [1]}, {"GetItem": ["1"] * 19}])
 def test_what_is_no_counters_is_refused(value: Any) -> None:
-    with pytest.raises(ValueError, match="no counters"):
+    with pytest.raises(ValueError, match="invalid counters"):
         checked_counters(value)
 
 
@@ -194,8 +194,8 @@ def test_a_button_becomes_rules_for_the_nodes_that_must_know() -> None:
 @pytest.mark.parametrize(
     ("request_", "text"),
     [
-        ({}, "there is no fault None"),
-        ({"action": "kill", "target": "n9"}, "no node 'n9'"),
+        ({}, "unknown action None"),
+        ({"action": "kill", "target": "n9"}, "node 'n9' does not exist"),
         ({"action": "pause", "target": "n1", "seconds": 3600}, "seconds must be a number from 1 to 60"),
         ({"action": "cut", "target": "az-z", "seconds": 5}, "no AZ 'az-z'"),
         ({"action": "cut", "target": "az-a", "seconds": "5"}, "seconds must be a number"),

@@ -48,9 +48,9 @@ def test_a_kill_leaves_events_samples_and_the_start_of_the_outage() -> None:
     kill = seen(1000), seen(3000, "silent", ""), seen(5000, "down", "n2", 2)
     assert texts(*kill) == [
         "n1 is silent: no connection",
-        "no leader: the catalog and partition 1",
+        "no leader for the catalog and partition 1",
         "n1 is down: no connection",
-        "n2 leads the catalog and partition 1 (term 2)",
+        "n2 took over the catalog and partition 1 (term 2)",
     ]
     found = recorded(*kill)
     assert found["outages"] == {"n1": {"since_ms": 3000, "may_be_older": False}}
@@ -61,13 +61,13 @@ def test_a_kill_leaves_events_samples_and_the_start_of_the_outage() -> None:
 
 def test_what_is_wrong_from_the_start_is_an_event_too() -> None:
     first = seen(1000, "down", "n2", silent_routers=frozenset({"r2"}))
-    assert texts(first) == ["n1 is down: no connection", "router r2 does not respond"]
+    assert texts(first) == ["n1 is down: no connection", "router r2 is not responding"]
     assert recorded(first)["outages"]["n1"]["may_be_older"]
 
 
 def test_the_rules_that_cut_off_an_az_are_one_event() -> None:
     cut = seen(2, faults=("az-az-a-1: to n1 cut", "az-az-a-2: from n1 cut", "x1: syncs take 5 ms longer"))
-    expected = ["az-a is cut off", "fault on n2: syncs take 5 ms longer", "no fault is in force any more"]
+    expected = ["az-a is cut off", "fault on n2: syncs take 5 ms longer", "all injected faults have ended"]
     assert texts(seen(1), cut, seen(3)) == expected
 
 
@@ -91,8 +91,8 @@ def test_a_cluster_that_takes_writes_can_still_need_attention() -> None:
         one.text for one in storage_problems([pb.NodeStatus(node_id="n1", disk_full=True, replicas=[full])], str)
     ] == [
         "the disk of n1 is full",
-        "partition 2 may have lost writes: those since 5",
-        "the stream records of partition 2 have filled their limit",
+        "partition 2 may have lost writes: writes since 5 are affected",
+        "the stream records of partition 2 have reached their size limit",
     ]
 
 

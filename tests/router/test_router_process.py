@@ -130,7 +130,7 @@ def test_the_console_answers_its_own_page_only(running: tuple[subprocess.Popen[b
     assert ask(port, tables, method="POST", body="x" * 2_000_000, **known)[0] == 413
     assert ask(port, "/api/faults", method="POST", body="{}", **known) == (
         401,
-        '{"error":"this needs the cluster\'s fault token"}',
+        '{"error":"the cluster\'s fault token is required"}',
     )
     assert ask(port, "/api/transactions", method="POST", body="{}")[0] == 403
     status, answer = ask(port, "/api/transactions", method="POST", body="{}", **known)

@@ -22,7 +22,7 @@ async function post(path, body, headers) {
       body: JSON.stringify(body),
     });
   } catch {
-    throw new ApiError(0, "NoConnection", "The router does not answer.");
+    throw new ApiError(0, "NoConnection", "Cannot connect to the router.");
   }
   const text = await answer.text();
   return { answer, text };
@@ -81,7 +81,7 @@ export function watchCluster(show) {
       show(snapshot);
     };
     stream.onerror = () => {
-      trouble.textContent = "This router does not answer. What you see is how things were; trying again.";
+      trouble.textContent = "Lost the connection to the router. This page shows the last known state. Reconnecting…";
       trouble.hidden = false;
       byId("top").dataset.state = "bad";
       // The browser gives up for good after an error status.

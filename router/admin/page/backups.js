@@ -10,10 +10,10 @@ import { Timeline } from "./timeline.js";
 const AGAIN_MS = 1000;
 const BACKUPS_SHOWN_MAX = 200;
 const JOBS_SHOWN_MAX = 200;
-const NUMBERS = ["Items", "Size", "Stored", "Keeps"];
+const NUMBERS = ["Items", "Size", "Stored", "Backups kept"];
 const head = (text, title) => h("th", { scope: "row", title }, text);
 const bad = (text) => h("td", { class: "said bad" }, text);
-const waits = (one) => one.problem && h("div", { class: "warn-text" }, `Waits: ${one.problem}`);
+const waits = (one) => one.problem && h("div", { class: "warn-text" }, `Waiting: ${one.problem}`);
 const running = (one) => h("td", { class: "said" },
   h("progress", { value: one.done, "aria-label": "Progress" }), one.is_queued ? " queued" : ` ${Math.floor(100 * one.done)} %`, waits(one));
 
@@ -50,12 +50,12 @@ export class BackupsView {
   constructor(root) {
     this.root = root;
     this.trouble = h("p", { class: "error", role: "alert" });
-    this.none = h("p", { class: "panel more", hidden: true }, "No table has point-in-time recovery. Turn it on with: trizone backup recovery TABLE on");
+    this.none = h("p", { class: "panel more", hidden: true }, "Point-in-time recovery is not enabled for any table. Enable it with: trizone backup recovery TABLE on");
     root.append(this.trouble, this.none);
     this.timelines = new Map();
     this.jobs = new Panel(root, "Restores, exports and imports", ["Table", "Job", "State", "Started", "Ended", "Items"], NUMBERS);
     this.backups = new Panel(root, "Backups", ["Name", "Table", "State", "As of", "Expires", "Items", "Size", "Stored", "Action"], NUMBERS);
-    this.schedules = new Panel(root, "Schedules", ["Name", "Table", "Cron", "Last", "Next", "Keeps"], NUMBERS);
+    this.schedules = new Panel(root, "Schedules", ["Name", "Table", "Cron", "Last run", "Next run", "Backups kept"], NUMBERS);
     this.askAt = 0;
   }
 
@@ -65,7 +65,7 @@ export class BackupsView {
     try {
       this.show(await backups());
     } catch (error) {
-      setText(this.trouble, `This is how things were. ${error.message}`);
+      setText(this.trouble, `Showing the last known state. ${error.message}`);
     }
     this.askAt = performance.now() + AGAIN_MS;
   }
@@ -74,12 +74,12 @@ export class BackupsView {
     setText(this.trouble, report.archive_problem && `Backups cannot be checked or deleted: ${report.archive_problem}`);
     this.showTimelines(report);
     const jobs = report.jobs.toSorted((one, other) => other.is_active - one.is_active || other.id.localeCompare(one.id));
-    const moreJobs = jobs.length > JOBS_SHOWN_MAX ? `All ${count(jobs.length)}: trizone backup list --json` : "";
-    this.jobs.show(jobs.slice(0, JOBS_SHOWN_MAX).map(jobRow), jobs.length ? moreJobs : "None.");
+    const moreJobs = jobs.length > JOBS_SHOWN_MAX ? `To see all ${count(jobs.length)} jobs, run: trizone backup list --json` : "";
+    this.jobs.show(jobs.slice(0, JOBS_SHOWN_MAX).map(jobRow), jobs.length ? moreJobs : "No jobs.");
     const all = report.backups.toSorted((one, other) => Boolean(other.damage) - Boolean(one.damage) || other.created_ms - one.created_ms);
-    const more = all.length > BACKUPS_SHOWN_MAX ? `All ${count(all.length)}: trizone backup list` : "";
-    this.backups.show(all.slice(0, BACKUPS_SHOWN_MAX).map(backupRow), all.length ? more : "None. Make one with: trizone backup create TABLE");
-    this.schedules.show(report.schedules.map(scheduleRow), report.schedules.length ? "" : 'None. Add one with: trizone backup schedule TABLE "0 3 * * *" --keep 7');
+    const more = all.length > BACKUPS_SHOWN_MAX ? `To see all ${count(all.length)} backups, run: trizone backup list` : "";
+    this.backups.show(all.slice(0, BACKUPS_SHOWN_MAX).map(backupRow), all.length ? more : "No backups. Create one with: trizone backup create TABLE");
+    this.schedules.show(report.schedules.map(scheduleRow), report.schedules.length ? "" : 'No schedules. Add one with: trizone backup schedule TABLE "0 3 * * *" --keep 7');
   }
 
   showTimelines(report) {

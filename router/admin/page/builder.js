@@ -18,7 +18,7 @@ export class Builder {
     this.sources = [{ IndexName: "", KeySchema: table.KeySchema, kind: "table" }, ...locals, ...globals];
     this.source = h("select", { onchange: () => this.showKeys() },
       this.sources.map((one, index) => h("option", { value: index }, one.IndexName ? `${one.IndexName} (${one.kind})` : "the table")));
-    this.consistency = h("select", {}, options(["eventual", "strong"], (value) => (value === "strong" ? "strong: from the leader" : "eventual: from the nearest replica")));
+    this.consistency = h("select", {}, options(["eventual", "strong"], (value) => (value === "strong" ? "strong (leader)" : "eventual (nearest replica)")));
     this.limit = h("select", {}, options(PAGE_SIZES, (value) => `${value} items`));
     this.descending = h("input", { type: "checkbox" });
     this.keys = h("div", { class: "fields" });
@@ -27,7 +27,7 @@ export class Builder {
       event.preventDefault();
       run();
     } },
-      h("div", { class: "fields" }, this.sources.length > 1 && field("Read from", this.source), field("Consistency", this.consistency), field("Page", this.limit)),
+      h("div", { class: "fields" }, this.sources.length > 1 && field("Read from", this.source), field("Consistency", this.consistency), field("Page size", this.limit)),
       this.keys, this.filters,
       h("div", { class: "form-end" },
         h("button", { class: "primary" }, "Get items"),
@@ -40,7 +40,7 @@ export class Builder {
     const keyOf = (role) => source.KeySchema.find((one) => one.KeyType === role)?.AttributeName;
     const partition = keyOf("HASH");
     const sort = keyOf("RANGE");
-    this.partition = { name: partition, type: this.types.get(partition), input: h("input", { placeholder: "every item", autocomplete: "off" }) };
+    this.partition = { name: partition, type: this.types.get(partition), input: h("input", { placeholder: "empty to scan all items", autocomplete: "off" }) };
     this.sort = sort ? { name: sort, type: this.types.get(sort), ...valueFields(Object.keys(SORT_CONDITIONS), `${sort}, value`) } : null;
     // Global indexes have no strong reads.
     const isGlobal = source.kind === "global index";
@@ -49,7 +49,7 @@ export class Builder {
     this.keys.replaceChildren(
       field(`${partition} (${FILTER_TYPES[this.partition.type]}) =`, this.partition.input),
       ...(sort ? [h("div", { class: "field", role: "group", "aria-label": sort }, `${sort} (${FILTER_TYPES[this.sort.type]})`, h("span", { class: "joined" }, this.sort.condition, this.sort.values)),
-        h("label", { class: "check" }, this.descending, "last first")] : []));
+        h("label", { class: "check" }, this.descending, "Descending")] : []));
   }
 
   addFilter() {
@@ -91,7 +91,7 @@ function valueFields(conditions, label) {
   const show = () => {
     const texts = [...values.children].map((input) => input.value);
     values.replaceChildren(...Array.from({ length: valueCount(condition.value) }, (_, index) =>
-      h("input", { "aria-label": index ? `${label}, upper end` : label, value: texts[index] ?? "", autocomplete: "off" })));
+      h("input", { "aria-label": index ? `${label}, upper bound` : label, value: texts[index] ?? "", autocomplete: "off" })));
   };
   show();
   return { condition, values };

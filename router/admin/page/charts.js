@@ -12,13 +12,13 @@ const CHARTS = [
   { name: "Requests", lines: [["main", (one) => one.perS], ["bad", (one) => one.errorsPerS]],
     now: (one) => `${count(one.perS)}/s`, more: (one) => `${count(one.errorsPerS)} errors/s`, axis: (top) => `${count(top)}/s` },
   { name: "Latency", lines: [["main", (one) => one.p50], ["faint", (one) => one.p99]],
-    now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `99 % below ${milliseconds(one.p99)}`), axis: milliseconds },
+    now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `p99 ${milliseconds(one.p99)}`), axis: milliseconds },
   { name: "Staleness", lines: [["warn", (one) => one.behindMs]],
     now: (one) => (one.behindMs ? milliseconds(one.behindMs) : one.unknown ? "unknown" : "none"),
-    more: (one) => [one.behindMs && `${one.behindNode} is furthest behind`, one.unknown].filter(Boolean).join("; ") || "every follower keeps up",
+    more: (one) => [one.behindMs && `${one.behindNode} is furthest behind`, one.unknown].filter(Boolean).join("; ") || "all followers up to date",
     axis: milliseconds },
   { name: "Elections", lines: [["main", (one) => one.elections]],
-    now: (one) => (one.terms ? count(one.terms) : "unknown"), more: () => "since the cluster began", axis: count },
+    now: (one) => (one.terms ? count(one.terms) : "unknown"), more: () => "since cluster creation", axis: count },
 ];
 
 export class Charts {
@@ -62,14 +62,14 @@ export class Charts {
     const drawn = chart.lines.filter(([kind, value]) => !["bad", "warn"].includes(kind) || this.snapshots.some(value));
     const lines = drawn.map(([kind, value]) => svg("path", { class: kind, d: path(this.snapshots.map(value), x, y) }));
     drawing.replaceChildren(...marks, ...lines);
-    drawing.setAttribute("aria-label", `${chart.name}, ${this.title.toLowerCase()}: now ${now.textContent}, ${highest ? `highest ${chart.axis(highest)}` : "nothing before"}`);
+    drawing.setAttribute("aria-label", `${chart.name}, ${this.title.toLowerCase()}: now ${now.textContent}, ${highest ? `highest ${chart.axis(highest)}` : "no earlier activity"}`);
   }
 }
 
 // Why it is not known of all followers how far they are behind; empty when it is.
 function unknownStaleness(snapshot) {
   const unheard = new Set(snapshot.partitions.flatMap((one) => one.replicas).filter((one) => one.role === "unknown").map((one) => one.node));
-  if (unheard.size) return `${listed([...unheard].sort())} not heard`;
+  if (unheard.size) return `${listed([...unheard].sort())} unreachable`;
   return snapshot.partitions.some((one) => !one.leader) ? "no leader to compare with" : "";
 }
 

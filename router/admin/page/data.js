@@ -44,7 +44,7 @@ export class DataView {
     try {
       await this.showList();
       if (name) await this.showTable(name);
-      else this.detail.replaceChildren(h("p", { class: "more" }, this.list.children.length ? "Choose a table." : "There is no table yet. Make one here, or with any DynamoDB client."));
+      else this.detail.replaceChildren(h("p", { class: "more" }, this.list.children.length ? "Select a table." : "No tables yet. Create one here or with any DynamoDB client."));
     } catch (error) {
       this.detail.replaceChildren(errorText(error));
     }
@@ -95,7 +95,7 @@ export class DataView {
       if (value.Item) this.edit(value.Item);
       else {
         await this.run(this.start);
-        results.prepend(errorText("This item is gone: it was deleted after the page of items was read."));
+        results.prepend(errorText("This item was deleted after the results were loaded."));
       }
     } catch (error) {
       results.prepend(errorText(error));
@@ -121,10 +121,10 @@ export class DataView {
     const [node, az] = (servedBy ?? "").split(";");
     const facts = [
       plural(value.Items.length, "item"),
-      value.ScannedCount > value.Items.length && `${value.ScannedCount} looked at`,
+      value.ScannedCount > value.Items.length && `${value.ScannedCount} scanned`,
       `${operation} in ${milliseconds(tookMs)}`,
-      node && `last answered by ${node}${az ? ` in ${az}` : ""}`,
-      value.ConsumedCapacity && `${value.ConsumedCapacity.CapacityUnits} read capacity`,
+      node && `last served by ${node}${az ? ` in ${az}` : ""}`,
+      value.ConsumedCapacity && `${value.ConsumedCapacity.CapacityUnits} RCU`,
     ].filter(Boolean);
     const next = value.LastEvaluatedKey;
     return [
@@ -143,7 +143,7 @@ export class DataView {
     const rows = items.map((item) => h("tr", {}, columns.map((name, index) => {
       const text = cut(shown(item[name]));
       if (index) return h("td", { class: item[name]?.N !== undefined && "number" }, text);
-      return h("th", { scope: "row" }, h("button", { type: "button", class: "link", title: "Open the whole item", onclick: () => this.openItem(item) }, text || "(empty)"));
+      return h("th", { scope: "row" }, h("button", { type: "button", class: "link", title: "Open the full item", onclick: () => this.openItem(item) }, text || "(empty)"));
     })));
     return h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": "Items" },
       tableOf(columns.map((text) => ({ text, number: items.some((item) => item[text]?.N !== undefined) && text !== columns[0] })), rows));
@@ -155,4 +155,4 @@ const cut = (text) => (text.length > CELL_CHARACTERS_MAX ? `${text.slice(0, CELL
 const errorText = (error) => h("p", { class: "error", role: "alert" }, error.code ? `${error.code}: ${error.message}` : String(error));
 
 const requestText = (operation, request) =>
-  h("details", {}, h("summary", {}, "The request"), h("pre", {}, `${operation} ${JSON.stringify(request, null, 2)}`));
+  h("details", {}, h("summary", {}, "Request"), h("pre", {}, `${operation} ${JSON.stringify(request, null, 2)}`));

@@ -37,7 +37,7 @@ export function editItem(table, region, item, changed) {
     try {
       return JSON.parse(text.value);
     } catch (error) {
-      throw new Error(`This is no JSON: ${error.message}`);
+      throw new Error(`Invalid JSON: ${error.message}`);
     }
   };
   const save = h("button", { type: "button", class: "primary", onclick: () => guard(async () => {
@@ -59,10 +59,10 @@ export function editItem(table, region, item, changed) {
       });
     } else {
       remove.dataset.asked = "yes";
-      remove.textContent = "Delete for good?";
+      remove.textContent = "Delete permanently?";
     }
   } }, "Delete");
-  const hint = h("p", { class: "more" }, "Each value names its type: ", h("code", {}, '{"S": "text"}'), ", ", h("code", {}, '{"N": "1"}'), ", ", h("code", {}, '{"BOOL": true}'), ".");
+  const hint = h("p", { class: "more" }, "Each value specifies its type, for example ", h("code", {}, '{"S": "text"}'), ", ", h("code", {}, '{"N": "1"}'), ", ", h("code", {}, '{"BOOL": true}'), ".");
   const guard = openDialog(item ? "Item" : "New item", [hint, text], [remove, save].filter(Boolean));
 }
 

@@ -20,7 +20,7 @@ export const FILTERS = {
 
 export const valueCount = (condition) => ({ between: 2, exists: 0, "does not exist": 0 })[condition] ?? 1;
 
-export const FILTER_TYPES = { S: "text", N: "number", BOOL: "true or false", B: "binary, as base64" };
+export const FILTER_TYPES = { S: "string", N: "number", BOOL: "boolean", B: "binary, base64" };
 
 // What was typed, as a DynamoDB value. The service judges it: a wrong number comes back as its own error.
 export function typed(type, text) {

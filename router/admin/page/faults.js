@@ -22,12 +22,12 @@ export class FaultDesk {
     if (canBreak && this.isBuilt !== "tools") {
       this.isBuilt = "tools";
       this.root.replaceChildren(
-        h("label", {}, "heal after ", this.seconds),
-        h("label", {}, "delay by ", this.delay),
+        h("label", {}, "Heal after ", this.seconds),
+        h("label", {}, "Delay by ", this.delay),
         h("button", { type: "button", onclick: () => this.press("heal") }, "Heal all"));
     } else if (!canBreak && !this.isBuilt) {
       this.isBuilt = "hint";
-      this.root.replaceChildren(h("p", { class: "more" }, "To break nodes from here, start the cluster with the option ", h("code", {}, "--fault-injection")));
+      this.root.replaceChildren(h("p", { class: "more" }, "To inject faults from the console, start the cluster with ", h("code", {}, "--fault-injection")));
     }
   }
 
@@ -39,7 +39,7 @@ export class FaultDesk {
       const isDone = Object.keys(nodes).length > refused.length;
       // Of links and healing nodes speak themselves; who is killed or stopped says nothing.
       if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: said(request, isDone) });
-      for (const [node, why] of refused) this.events.add({ kind: "bad", text: `${node} was not told: ${why}` });
+      for (const [node, why] of refused) this.events.add({ kind: "bad", text: `fault request to ${node} failed: ${why}` });
     } catch (error) {
       if (error instanceof ApiError && error.status === 401) this.askToken(request, this.faultToken && error.message);
       else this.events.add({ kind: "bad", text: error.message });
@@ -55,13 +55,13 @@ export class FaultDesk {
         this.press(action, target);
       } },
         h("h2", { id: "token-title" }, "Fault token"),
-        h("p", {}, "This router cannot tell that you are the user who runs it, so breaking things needs the cluster's secret: the file ", h("code", {}, "fault-token"),
-          " in its data folder, or what ", h("code", {}, "TRIZONE_FAULT_TOKEN"), " says."),
-        wrong && h("p", { class: "error", role: "alert" }, `Not this one: ${wrong}.`),
+        h("p", {}, "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ", h("code", {}, "fault-token"),
+          " in the data directory, or the value of ", h("code", {}, "TRIZONE_FAULT_TOKEN"), "."),
+        wrong && h("p", { class: "error", role: "alert" }, `Authentication failed: ${wrong}.`),
         h("label", { class: "field" }, "Token", input),
         h("div", { class: "dialog-end" },
           h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-          h("button", { class: "primary" }, "Use it"))));
+          h("button", { class: "primary" }, "Submit"))));
     document.body.append(dialog);
     dialog.showModal();
   }
@@ -71,11 +71,11 @@ function said({ action, target, seconds, ms }, isDone) {
   const what = {
     kill: `kill ${target}`,
     pause: `pause ${target} for ${seconds} s`,
-    cut: `cut ${target} off for ${seconds} s`,
+    cut: `cut off ${target} for ${seconds} s`,
     delay: `delay ${target} by ${ms} ms for ${seconds} s`,
-    heal: "heal everything",
+    heal: "heal all faults",
   }[action];
-  return isDone ? `you asked to ${what}` : `no node could be told to ${what}`;
+  return isDone ? `requested: ${what}` : `failed to ${what}: no node accepted the request`;
 }
 
 function select(values, chosen, text) {
@@ -98,8 +98,8 @@ export class Restarts {
     const commands = down.filter((node) => node.start_command);
     const others = down.filter((node) => !node.start_command).map((node) => node.id);
     this.list.replaceChildren(
-      ...commands.map((node) => h("p", {}, `Nothing starts ${node.id} again by itself. `, h("code", {}, node.start_command), copyButton(node))),
-      ...(others.length ? [h("p", {}, `Nothing starts ${listed(others)} again by itself: start the container or process that ran it.`)] : []));
+      ...commands.map((node) => h("p", {}, `${node.id} does not restart automatically. Start it with: `, h("code", {}, node.start_command), copyButton(node))),
+      ...(others.length ? [h("p", {}, `Nodes do not restart automatically. Start the container or process for ${listed(others)}.`)] : []));
   }
 }
 

@@ -50,9 +50,9 @@ export class ClusterMap {
   buildNode(node) {
     const state = h("span", { class: "state" });
     const more = h("p", { class: "more" });
-    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Break ${node.id}` },
-      h("button", { type: "button", title: "End the process as kill -9 does", onclick: () => this.press("kill", node.id) }, "Kill"),
-      h("button", { type: "button", title: "Stop the process for a while: alive, connected and silent", onclick: () => this.press("pause", node.id) }, "Pause"));
+    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${node.id}` },
+      h("button", { type: "button", title: "Kill the process, as with kill -9", onclick: () => this.press("kill", node.id) }, "Kill"),
+      h("button", { type: "button", title: "Suspend the process temporarily. Its connections stay open, but it does not respond.", onclick: () => this.press("pause", node.id) }, "Pause"));
     const card = h("div", { class: "node" }, h("h4", {}, node.id), state, more, buttons);
     return { card, state, more, buttons };
   }
@@ -60,9 +60,9 @@ export class ClusterMap {
   buildZone(az, nodes) {
     const state = h("span", { class: "state" });
     const trouble = h("p", { class: "more bad" });
-    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Break ${az}` },
-      h("button", { type: "button", title: "Silence everything between this AZ and the others", onclick: () => this.press("cut", az) }, "Cut"),
-      h("button", { type: "button", title: "Delay everything between this AZ and the others", onclick: () => this.press("delay", az) }, "Delay"));
+    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${az}` },
+      h("button", { type: "button", title: "Drop all traffic between this AZ and the others", onclick: () => this.press("cut", az) }, "Cut"),
+      h("button", { type: "button", title: "Delay all traffic between this AZ and the others", onclick: () => this.press("delay", az) }, "Delay"));
     const card = h("section", { class: "zone", "aria-label": az },
       h("div", { class: "zone-head" }, h("h3", {}, az), state, buttons),
       trouble,
@@ -87,7 +87,7 @@ export class ClusterMap {
     const unheard = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
     let text = outage && `${node.state} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
-    if (node.state === "up") text = unheard.length ? `does not reach ${listed(unheard)}` : `up for ${duration(node.uptime_s)}`;
+    if (node.state === "up") text = unheard.length ? `cannot reach ${listed(unheard)}` : `up for ${duration(node.uptime_s)}`;
     more.classList.toggle("bad", node.state !== "up" || unheard.length > 0);
     setText(more, text);
     for (const button of buttons ? buttons.children : []) button.disabled = node.state !== "up";
@@ -189,5 +189,5 @@ function describe(snapshot) {
     return `${node.id} leads ${listed(led)}`;
   });
   const without = snapshot.partitions.filter((one) => !one.leader).map((one) => partitionName(one.id));
-  return [...leaders, without.length ? `no leader: ${listed(without)}` : ""].filter(Boolean).join("; ");
+  return [...leaders, without.length ? `no leader for ${listed(without)}` : ""].filter(Boolean).join("; ");
 }

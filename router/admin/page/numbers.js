@@ -20,17 +20,17 @@ export function replicaTable(snapshot) {
 
 function replicaCell(replica) {
   if (!replica) return number("");
-  if (replica.role === "unknown") return h("td", { class: "number bad" }, "not heard");
+  if (replica.role === "unknown") return h("td", { class: "number bad" }, "unreachable");
   const role = replica.role === "follower" ? "" : replica.role;
-  const behind = isReplicaBehind(replica) ? `${count(replica.lag)} behind for ${milliseconds(replica.behind_ms)}` : "";
+  const behind = isReplicaBehind(replica) ? `(${count(replica.lag)} behind for ${milliseconds(replica.behind_ms)})` : "";
   return h("td", { class: "number" },
     h("span", { class: role === "leader" ? "role-leader" : "role" }, role), " ", whole.format(replica.applied),
     behind && h("span", { class: "warn-text" }, ` ${behind}`));
 }
 
 export function operationTable(traffic) {
-  if (!traffic.operations.length) return h("p", { class: "more" }, "No request in the last seconds.");
-  const headings = [{ text: "Operation" }, ...["calls/s", "errors/s", "p50", "p99"].map((text) => ({ text, number: true }))];
+  if (!traffic.operations.length) return h("p", { class: "more" }, "No requests in the last few seconds.");
+  const headings = [{ text: "Operation" }, ...["requests/s", "errors/s", "p50", "p99"].map((text) => ({ text, number: true }))];
   return table(headings, traffic.operations.map((one) => h("tr", {},
     h("th", { scope: "row" }, one.name),
     number(count(one.per_s)),

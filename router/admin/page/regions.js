@@ -40,7 +40,7 @@ export class RegionsView {
     this.note = h("p", { class: "more" });
     this.lost = h("p", { class: "error" });
     root.append(this.trouble, this.refusal, h("section", { class: "panel" }, h("h2", {}, "Regions"), this.map, this.lost, this.note));
-    this.links = new Panel(root, "Links", ["Between", "Delay", "State", "Change"], NUMBERS);
+    this.links = new Panel(root, "Links", ["Between", "Delay", "State", "Actions"], NUMBERS);
     this.tables = new Panel(root, "Global tables", ["Table", "Consistency", "From", "To", "Lag", "State"], NUMBERS);
     this.askAt = 0;
   }
@@ -51,7 +51,7 @@ export class RegionsView {
     try {
       this.show(await regions());
     } catch (error) {
-      setText(this.trouble, `This is how things were. ${error.message}`);
+      setText(this.trouble, `Showing the last known state. ${error.message}`);
     }
     this.askAt = performance.now() + AGAIN_MS;
   }
@@ -64,13 +64,13 @@ export class RegionsView {
     this.map.replaceChildren(drawRegions(report, pick, this.map.clientWidth));
     setText(this.lost, report.regions.filter((one) => one.is_lost).map((one) => `${one.name} is lost: ${one.problem}`).join(". "));
     setText(this.note, report.pairs.length
-      ? "An arrow shows the age of the oldest write that its target has not confirmed. Click one to delay its link."
-      : "No table is in several regions.");
+      ? "Each arrow shows the replication lag: the age of the oldest write that the target has not confirmed. Click an arrow to delay that link."
+      : "No table is replicated to another region.");
     const lost = report.regions.filter((one) => one.is_lost).map((one) => one.name);
-    this.links.show(links.map((link) => this.linkRow(link, lost)), links.length ? "A delay or a pause holds until it is taken back, also after restarts." : "None.");
+    this.links.show(links.map((link) => this.linkRow(link, lost)), links.length ? "Delays and pauses stay in effect until you remove them, even across restarts." : "No links.");
     const rows = report.tables.flatMap((table) => table.pairs.map((pair) => [table, pair]));
-    const more = rows.length > ROWS_SHOWN_MAX ? "All of them: trizone region --json" : "";
-    this.tables.show(rows.slice(0, ROWS_SHOWN_MAX).map((row) => pairRow(...row)), rows.length ? more : "None. UpdateTable with ReplicaUpdates adds a region to a table.");
+    const more = rows.length > ROWS_SHOWN_MAX ? "To see all rows, run: trizone region --json" : "";
+    this.tables.show(rows.slice(0, ROWS_SHOWN_MAX).map((row) => pairRow(...row)), rows.length ? more : "No global tables. To add a region to a table, call UpdateTable with ReplicaUpdates.");
   }
 
   linkRow(link, lost) {
@@ -80,7 +80,7 @@ export class RegionsView {
     const toggle = () => this.change(link, { is_paused: !link.is_paused }).catch((error) => setText(this.refusal, error.message));
     const lostEnd = [link.first, link.second].find((end) => lost.includes(end));
     const reasons = [lostEnd && `down: ${lostEnd} is lost`, link.is_paused && "paused"].filter(Boolean);
-    const state = (reasons.join("; ") || "open") + (link.is_uneven ? "; one end has missed a change: make it again" : "");
+    const state = (reasons.join("; ") || "open") + (link.is_uneven ? "; one region missed the last change, so apply it again" : "");
     return h("tr", {},
       head(between), figure(link.delay_ms ? `${link.delay_ms.toLocaleString("en")} ms` : "none"),
       h("td", { class: lostEnd ? "bad" : state !== "open" && "warn-text" }, state),
@@ -91,13 +91,13 @@ export class RegionsView {
     const set = h("button", { type: "button", class: "primary", onclick: () =>
       delay.reportValidity() && guard(() => this.change(link, { delay_ms: delay.valueAsNumber })) }, "Set");
     const delay = h("input", { type: "number", min: 0, required: true, value: link.delay_ms, onkeydown: (event) => event.key === "Enter" && set.click() });
-    const guard = openDialog(`Delay between ${link.first} and ${link.second}`, [h("label", { class: "field" }, "Milliseconds each way; 0 for none", delay)], [set]);
+    const guard = openDialog(`Delay between ${link.first} and ${link.second}`, [h("label", { class: "field" }, "One-way delay in milliseconds (0 for none)", delay)], [set]);
   }
 
   async change({ first, second }, wanted) {
     setText(this.refusal, "");
     const { missed } = await setLink({ first, second, ...wanted });
-    setText(this.refusal, Object.entries(missed).map(([name, why]) => `${name} has missed this change; make it again when it is back. ${why}`).join(" "));
+    setText(this.refusal, Object.entries(missed).map(([name, why]) => `${name} did not receive this change. Apply it again when the region is reachable. ${why}`).join(" "));
     if (this.askAt !== Infinity) this.askAt = 0;
     this.ask();
   }

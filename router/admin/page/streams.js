@@ -8,7 +8,7 @@ import { Panel, cell, figure } from "./panel.js";
 const AGAIN_MS = 1000;
 const NUMBERS = ["Lag", "Delivered", "Discarded", "Errors", "Size"];
 const TRIGGERS = ["Table", "Function", "State", "Worker", "Lag", "Delivered", "Discarded", "Errors", "Last message"];
-const STREAMS = ["Table", "Region", "Since", "View", "Status", "Size", "Open shards"];
+const STREAMS = ["Table", "Region", "Created", "View type", "Status", "Size", "Open shards"];
 
 function triggerRow(one) {
   const fails = Boolean(one.problem) || one.result.startsWith("PROBLEM");
@@ -42,7 +42,7 @@ export class StreamsView {
   update({ streams }) {
     if (this.root.hidden || document.hidden) return;
     const held = Object.entries(streams.node_bytes).map(([node, size]) => `${node} ${bytes(size)}`).join(", ");
-    this.streams.show(streams.largest.map(streamRow), streams.largest.length ? `Records on each node, before compression: ${held}` : "No table has a stream.");
+    this.streams.show(streams.largest.map(streamRow), streams.largest.length ? `Uncompressed size of stream records per node: ${held}` : "No table has a stream.");
     if (performance.now() >= this.askAt) this.load();
   }
 
@@ -50,7 +50,7 @@ export class StreamsView {
     this.askAt = Infinity;
     try {
       const rows = (await triggers()).triggers.map(triggerRow);
-      this.triggers.show(rows, rows.length ? "" : "None. Add one with: trizone trigger add TABLE file.py:handler");
+      this.triggers.show(rows, rows.length ? "" : "No triggers. Add one with: trizone trigger add TABLE file.py:handler");
     } catch (error) {
       this.triggers.show([], error.message);
     }

@@ -6,7 +6,7 @@ import { bytes, clock, moment, plural, tableName } from "./format.js";
 
 const BARS = 160;
 const LABEL_PX = 240;
-const SPANS_S = { "Whole window": Infinity, "A day": 86400, "An hour": 3600, "10 minutes": 600, "A minute": 60 };
+const SPANS_S = { "Entire window": Infinity, "1 day": 86400, "1 hour": 3600, "10 minutes": 600, "1 minute": 60 };
 const STEPS_S = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageDown: -3600, PageUp: 3600, Home: -Infinity, End: Infinity };
 const within = (value, low, high) => Math.max(low, Math.min(high, value));
 const percent = (share) => `${100 * share}%`;
@@ -26,7 +26,7 @@ function bars(activity, fromMs, toMs) {
 
 // Labels of whole seconds, each at its own place.
 function ticks(fromS, spanS, widthPx) {
-  const label = spanS >= SPANS_S["A day"] ? moment : clock;
+  const label = spanS >= SPANS_S["1 day"] ? moment : clock;
   const parts = within(Math.floor(widthPx / LABEL_PX), 1, spanS);
   return Array.from({ length: parts + 1 }, (_, tick) => {
     const offsetS = Math.round((spanS * tick) / parts);
@@ -46,21 +46,21 @@ export class Timeline {
     this.span = h("select", { onchange: () => this.zoom() }, Object.keys(SPANS_S).map((text) => h("option", {}, text)));
     this.drawing = svg("svg", { "aria-hidden": "true" });
     this.slider = h("div", {
-      class: "timeline", role: "slider", tabindex: 0, "aria-label": `Time line of ${name}`,
+      class: "timeline", role: "slider", tabindex: 0, "aria-label": `Timeline of ${name}`,
       onkeydown: (event) => this.press(event),
       onpointerdown: (event) => { this.slider.setPointerCapture(event.pointerId); this.point(event); },
       onpointermove: (event) => this.slider.hasPointerCapture(event.pointerId) && this.point(event),
     }, this.drawing);
     this.ticks = svg("svg", { class: "ticks", "aria-hidden": "true" });
     this.typed = h("input", { type: "datetime-local", step: 1, oninput: () => this.pick(new Date(this.typed.value) / 1000) });
-    this.button = h("button", { type: "button", class: "primary", onclick: () => restore(this.chosenS) }, "Restore this second");
+    this.button = h("button", { type: "button", class: "primary", onclick: () => restore(this.chosenS) }, "Restore to this time");
     this.refusal = h("p", { class: "error", role: "status" });
     this.trouble = h("p", { class: "error" });
     this.element = h("section", { class: "panel recovery", "aria-label": `Recovery of ${name}` },
       h("div", { class: "panel-head" }, h("h2", {}, name), this.facts, h("label", {}, "Show ", this.span)),
       this.slider, this.ticks,
       h("ul", { class: "legend" }, key("changes", "changes"), key("backup", "backup"), key("missing", "missing"),
-        h("li", {}, "Click or drag. Arrow keys: a second, with Shift a minute. Page keys: an hour.")),
+        h("li", {}, "Click or drag to select a time. Arrow keys move 1 second (1 minute with Shift), Page Up and Page Down 1 hour.")),
       h("div", { class: "fields" }, h("label", { class: "field" }, "Local time", this.typed), this.button, this.refusal),
       this.trouble);
   }
@@ -74,9 +74,9 @@ export class Timeline {
     this.firstS = Math.ceil(recovery.earliest_ms / 1000);
     this.lastS = Math.max(this.firstS, Math.floor(recovery.latest_ms / 1000));
     const copying = recovery.done < 1 ? ` · copying the table, ${Math.floor(100 * recovery.done)} %` : "";
-    setText(this.facts, `Any second since ${moment(this.firstS * 1000)} · kept for ${plural(recovery.days, "day")} · ${bytes(recovery.stored_bytes)} stored${copying}`);
+    setText(this.facts, `Restorable from ${moment(this.firstS * 1000)} · retained for ${plural(recovery.days, "day")} · ${bytes(recovery.stored_bytes)} stored${copying}`);
     const missing = recovery.missing.map(([fromMs, toMs]) => `Missing: ${moment(fromMs)} to ${moment(toMs + 999)}.`);
-    setText(this.trouble, [...missing, recovery.problem && `Waits: ${recovery.problem}`].filter(Boolean).join(" "));
+    setText(this.trouble, [...missing, recovery.problem && `Waiting: ${recovery.problem}`].filter(Boolean).join(" "));
     this.draw();
   }
 
@@ -106,9 +106,9 @@ export class Timeline {
   whyNot() {
     const { earliest_ms: earliestMs, latest_ms: latestMs, missing } = this.recovery;
     const atMs = this.chosenS * 1000;
-    if (latestMs < this.firstS * 1000) return "No second can be restored yet.";
-    if (!(earliestMs <= atMs && atMs <= latestMs)) return "Pick a time within the window.";
-    return missing.some(([fromMs, toMs]) => fromMs <= atMs && atMs <= toMs) ? "This second is missing in the archive." : "";
+    if (latestMs < this.firstS * 1000) return "No restore point is available yet.";
+    if (!(earliestMs <= atMs && atMs <= latestMs)) return "Select a time within the recovery window.";
+    return missing.some(([fromMs, toMs]) => fromMs <= atMs && atMs <= toMs) ? "The archive has no data for this time." : "";
   }
 
   draw() {

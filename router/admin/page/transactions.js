@@ -18,14 +18,14 @@ const itemText = (item) => `${item.table || "(deleted)"} ${keyText(item)}`;
 function openRow(one) {
   const left = one.items - one.first_items.length;
   const items = [...one.first_items.map(itemText), left > 0 ? `and ${left} more` : ""].filter(Boolean);
-  const waits = one.unheard.length ? `, no leader of partition ${listed(one.unheard)} answers` : "";
+  const waits = one.unheard.length ? `, no reachable leader for partition ${listed(one.unheard)}` : "";
   return h("tr", {},
     shortId(one.id),
     h("td", {}, clock(one.began_at_ms)),
     number(milliseconds(one.locked_ms)),
     h("td", {}, listed(one.partitions)),
     h("td", {}, items.map((text) => h("div", {}, text))),
-    h("td", { class: one.is_stalled && "bad" }, one.is_stalled ? `stalled${waits}` : "under way"));
+    h("td", { class: one.is_stalled && "bad" }, one.is_stalled ? `stalled${waits}` : "in progress"));
 }
 
 const endedRow = (one) => h("tr", {},
@@ -36,18 +36,18 @@ const contendedRow = (one) => h("tr", {},
   h("th", { scope: "row" }, one.item.table || "(deleted)"), h("td", {}, keyText(one.item)), h("td", {}, one.item.region), number(`${one.conflicts}`));
 
 const PANELS = [
-  { id: "open", title: "Open", none: "No transaction holds an item.", row: openRow,
-    headings: ["Transaction", "Since", "Locked for", "Partitions", "Items", "State"], numbers: ["Locked for"] },
-  { id: "ended", title: "Ended lately", none: "None over several partitions has ended since the nodes started.", row: endedRow,
-    headings: ["Transaction", "Ended", "How", "Tables", "Locked for", "Partitions"], numbers: ["Locked for"] },
-  { id: "contended", title: "Items in conflict", none: "Nobody has met an item that a transaction held.", row: contendedRow,
+  { id: "open", title: "Open", none: "No transaction currently holds a lock.", row: openRow,
+    headings: ["Transaction", "Started", "Locked for", "Partitions", "Items", "State"], numbers: ["Locked for"] },
+  { id: "ended", title: "Recently ended", none: "No multi-partition transaction has ended since the nodes started.", row: endedRow,
+    headings: ["Transaction", "Ended", "Outcome", "Tables", "Locked for", "Partitions"], numbers: ["Locked for"] },
+  { id: "contended", title: "Items in conflict", none: "No request has conflicted with a transaction's lock.", row: contendedRow,
     headings: ["Table", "Key", "Region", "Conflicts"], numbers: ["Conflicts"] },
 ];
 
 export class TransactionsView {
   constructor(root) {
     this.root = root;
-    this.summary = h("p", { class: "more", role: "status" }, "Asking the nodes");
+    this.summary = h("p", { class: "more", role: "status" }, "Loading…");
     this.panels = new Map(PANELS.map((panel) => [panel.id, h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": panel.title })]));
     root.append(h("section", { class: "panel" }, h("h2", {}, "Transactions"), this.summary),
       ...PANELS.map((panel) => h("section", { class: "panel" }, h("h2", {}, panel.title), this.panels.get(panel.id))));
@@ -71,7 +71,7 @@ export class TransactionsView {
   }
 
   show(found) {
-    const silent = Object.entries(found.silent).map(([node, reason]) => `${node} is not heard: ${reason}`);
+    const silent = Object.entries(found.silent).map(([node, reason]) => `${node} is unreachable: ${reason}`);
     setText(this.summary, [found.summary, ...silent].join("; "));
     this.summary.classList.toggle("bad", found.stalled > 0 || silent.length > 0);
     for (const panel of PANELS) {

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { audit, page, session, shot, url } from "./person.mjs";
 
 const wantedS = Number(process.argv[5]);
-const slider = page.getByRole("slider", { name: "Time line of Music" });
-const restore = page.getByRole("button", { name: "Restore this second" });
+const slider = page.getByRole("slider", { name: "Timeline of Music" });
+const restore = page.getByRole("button", { name: "Restore to this time" });
 const typed = page.getByLabel("Local time");
 const value = async (which) => Number(await slider.getAttribute(`aria-value${which}`));
 const done = (table) => page.getByRole("row", { name: `${table} restore Done` }).waitFor();
@@ -31,7 +31,7 @@ async function pickByKeyboard() {
   const shown = await typed.inputValue();
   assert.equal(Date.parse(`${shown}+05:30`), wantedS * 1000);
   await typed.fill("2001-01-01T00:00:01");
-  await page.getByText("Pick a time within the window.").waitFor();
+  await page.getByText("Select a time within the recovery window.").waitFor();
   assert.ok(await restore.isDisabled());
   await typed.fill(shown);
   await page.waitForResponse("**/api/backups");
@@ -64,9 +64,9 @@ async function seeDamage() {
     await route.fulfill({ json });
   });
   await page.getByText("Damaged: <b>an object</b> is missing").waitFor();
-  await page.getByLabel("Show").selectOption("A day");
+  await page.getByLabel("Show").selectOption("1 day");
   await slider.press("PageDown");
-  await page.getByText("This second is missing in the archive.").waitFor();
+  await page.getByText("The archive has no data for this time.").waitFor();
   assert.ok(await restore.isDisabled());
   await slider.press("Shift+ArrowRight");
   assert.deepEqual([await value("now"), await restore.isDisabled()], [wantedS - 3540, false]);

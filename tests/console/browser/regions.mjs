@@ -16,10 +16,10 @@ async function look() {
 async function delay() {
   // The first arrow's label. By its event: the map is drawn anew every second.
   await page.locator(".flow text").first().dispatchEvent("pointerup");
-  await page.getByLabel("Milliseconds each way").fill("60001");
+  await page.getByLabel("One-way delay in milliseconds").fill("60001");
   await press("Set");
   await page.getByRole("dialog").getByText("60000").waitFor();
-  await page.getByLabel("Milliseconds each way").fill("200");
+  await page.getByLabel("One-way delay in milliseconds").fill("200");
   await page.keyboard.press("Enter");
   await row("eu-west-1 and us-east-1 200 ms open");
 }

@@ -7,7 +7,7 @@ import { createInterface } from "node:readline/promises";
 import { audit, page, say, session, shot, url } from "./person.mjs";
 
 const leaderOf = (partition) => page.locator(`[data-partition="${partition}"] .leader`);
-const buttonsOf = (name) => page.getByRole("group", { name: `Break ${name}` });
+const buttonsOf = (name) => page.getByRole("group", { name: `Faults for ${name}` });
 const summary = page.locator("#summary");
 const tile = (name) => page.locator(".tile", { has: page.getByRole("heading", { name }) });
 const input = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
@@ -20,19 +20,26 @@ async function waitFor(what, check) {
   return tookMs;
 }
 
-async function killALeader() {
+async function seeAHealthyCluster() {
   await page.goto(url);
   await summary.getByText("3 of 3 nodes up, 2 of 2 routers serve, 6 of 6 partitions have a leader, catalog led by n").waitFor();
-  await tile("Staleness").getByText("every follower keeps up").waitFor();
+  await tile("Staleness").getByText("all followers up to date").waitFor();
   // Also those from before the page was opened: each of the seven groups has elected a leader.
   assert.ok(Number(await tile("Elections").locator("strong").textContent()) >= 7);
+  // For the screenshot in the README, let the charts fill with most of a minute of traffic.
+  if (process.env.TRIZONE_PICTURES) await page.waitForTimeout(40_000);
+  await tile("Staleness").getByText("all followers up to date").waitFor();
+  await shot("console_cluster");
+}
+
+async function killALeader() {
   const victim = await leaderOf(1).getAttribute("data-node");
   const before = await leaderOf(1).boundingBox();
   await buttonsOf(victim).getByRole("button", { name: "Kill" }).click();
   await waitFor("seen down after", { run: (id) => [...document.querySelectorAll(".node")].some((node) => node.dataset.state === "down" && node.querySelector("h4").textContent === id), argument: victim });
   await waitFor("another leader after", { run: (id) => ![id, ""].includes(document.querySelector('[data-partition="1"] .leader').dataset.node), argument: victim });
   await page.waitForFunction((x) => Math.abs(document.querySelector('[data-partition="1"] .leader').getBoundingClientRect().x - x) > 50, before.x);
-  await page.getByText(`Nothing starts ${victim} again by itself`).waitFor();
+  await page.getByText(`${victim} does not restart automatically`).waitFor();
   await startedAgain(victim);
   await summary.getByText("3 of 3 nodes up").waitFor();
 }
@@ -49,7 +56,7 @@ async function loseTheMajority() {
   assert.equal(await summary.getAttribute("data-state"), "bad");
   await page.getByText("r1 reaches no majority").waitFor();
   await tile("Staleness").getByText("unknown").waitFor();
-  await tile("Staleness").getByText("n1 and n2 not heard").waitFor();
+  await tile("Staleness").getByText("n1 and n2 unreachable").waitFor();
   await shot("console_no_majority");
   await audit("a cluster without a majority");
   for (const victim of victims) await startedAgain(victim);
@@ -62,10 +69,10 @@ async function breakByKeyboard() {
   await buttonsOf(zone).getByRole("button", { name: "Cut" }).focus();
   await page.keyboard.press("Enter");
   await page.locator('.zone[data-state="cut"]').waitFor();
-  await page.getByText(/does not reach/).first().waitFor();
+  await page.getByText(/cannot reach/).first().waitFor();
   // Long enough for the followers that are cut off to be behind.
   await page.locator("#map .replica.behind").first().waitFor();
-  await shot("console_cluster");
+  await shot("console_az_cut_off");
   await audit("a broken cluster");
   const label = buttonsOf(zone).getByRole("button", { name: "Cut" });
   assert.ok(await label.evaluate((button) => button === document.activeElement), "the focus stays while everything changes");
@@ -77,7 +84,7 @@ async function breakByKeyboard() {
 async function browseItems() {
   await page.getByRole("link", { name: "Data" }).click();
   await page.getByRole("link", { name: "Music" }).click();
-  await page.getByLabel("artist (text) =").fill("Nina Simone");
+  await page.getByLabel("artist (string) =").fill("Nina Simone");
   await page.getByRole("group", { name: "plays" }).getByLabel("Condition").selectOption("≥");
   await page.getByLabel("plays, value").fill("20");
   await page.getByRole("button", { name: "Add filter" }).click();
@@ -86,7 +93,7 @@ async function browseItems() {
   await page.getByLabel("Value", { exact: true }).fill("true");
   await page.getByLabel("Consistency").selectOption("strong");
   await page.getByRole("button", { name: "Get items" }).click();
-  await page.getByText(/^5 items · 10 looked at · Query/).waitFor();
+  await page.getByText(/^5 items · 10 scanned · Query/).waitFor();
   await shot("console_data");
   await audit("items");
   await page.getByRole("button", { name: "Nina Simone" }).first().click();
@@ -104,7 +111,7 @@ async function browseItems() {
 
 async function lookAtTransactions() {
   await page.getByRole("link", { name: "Transactions" }).click();
-  await page.getByRole("region", { name: "Ended lately" }).getByRole("cell", { name: "committed" }).first().waitFor();
+  await page.getByRole("region", { name: "Recently ended" }).getByRole("cell", { name: "committed" }).first().waitFor();
   await page.getByText(/^\d+ open, none stalled/).waitFor();
   await audit("transactions");
   say("looked at transactions");
@@ -122,4 +129,4 @@ async function lookOnAPhoneInTheDark() {
   say("narrow and dark");
 }
 
-await session(killALeader, loseTheMajority, breakByKeyboard, browseItems, lookAtTransactions, lookOnAPhoneInTheDark);
+await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, lookAtTransactions, lookOnAPhoneInTheDark);

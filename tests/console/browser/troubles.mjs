@@ -30,8 +30,8 @@ const VIEWS = {
   cluster: async () => {},
   "data/Music": () => page.getByRole("region", { name: "Items" }).waitFor(),
   async transactions() {
-    await row("Ended lately", /committed Music/);
-    assert.equal(await page.getByRole("region", { name: "Ended lately" }).getByRole("row").count(), 2, "the heading and the user's one");
+    await row("Recently ended", /committed Music/);
+    assert.equal(await page.getByRole("region", { name: "Recently ended" }).getByRole("row").count(), 2, "the heading and the user's one");
   },
   async streams() {
     await row("Triggers", /Music broken Failing/);
