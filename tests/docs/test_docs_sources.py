@@ -1,4 +1,4 @@
-"""Comments, settings and pages point to nothing outside the repository: files, records of decisions and laws exist."""
+"""Comments, settings and pages cite only files, decision records and invariants that are in the repository."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ TEXTS = (".md", ".proto", ".py", ".sh", ".toml", ".yaml", ".yml", "Makefile", "D
 MADE_UP = re.compile(r"^(a|page|OVERVIEW)\.md$")
 PAGE = re.compile(r"(?<![\w/.:-])(?:[\w.-]+/)*[\w-]+\.md\b")
 RECORD = re.compile(r"\bdecisions?[ /](\d{4})")
-LAW = re.compile(r"\blaws? (\d+)", re.IGNORECASE)
+# An invariant is cited as "invariant 3" or "law 3".
+INVARIANT = re.compile(r"\b(?:law|invariant)s? (\d+)", re.IGNORECASE)
 # Papers of whoever planned the work, which no reader has.
 ELSEWHERE = re.compile(r"\b(DESIGN|CONTRIBUTING)\b|\bshared/reference\b|\b[Ii]ssue #?\d")
 
@@ -40,10 +41,10 @@ def page_exists(source: str, name: str) -> bool:
     return bool(MADE_UP.match(name)) or any((place / name).exists() for place in places)
 
 
-def missing_in(source: str, text: str, laws: set[str]) -> Iterator[str]:
+def missing_in(source: str, text: str, invariants: set[str]) -> Iterator[str]:
     """What the text of one file points to and a reader of the repository does not have."""
     yield from (match.group() for match in ELSEWHERE.finditer(text))
-    yield from (match.group() for match in LAW.finditer(text) if match.group(1) not in laws)
+    yield from (match.group() for match in INVARIANT.finditer(text) if match.group(1) not in invariants)
     yield from (name for name in PAGE.findall(text) if not page_exists(source, name))
     for number in RECORD.findall(text):
         if not list((ROOT / "docs" / "decisions").glob(f"{number}_*.md")):
@@ -52,10 +53,10 @@ def missing_in(source: str, text: str, laws: set[str]) -> Iterator[str]:
 
 def test_nothing_points_outside_the_repository() -> None:
     architecture = (ROOT / "docs" / "internals" / "architecture.md").read_text(encoding="utf-8")
-    section = architecture.partition("\n## Laws\n")[2].partition("\n## ")[0]
-    laws = set(re.findall(r"^(\d+)\. ", section, re.MULTILINE))
-    assert laws, "docs/internals/architecture.md has the laws that comments cite"
-    found = [f"{name}: {missing}" for name, text in texts() for missing in missing_in(name, text, laws)]
+    section = architecture.partition("\n## Invariants\n")[2].partition("\n## ")[0]
+    invariants = set(re.findall(r"^(\d+)\. ", section, re.MULTILINE))
+    assert invariants, "docs/internals/architecture.md has the invariants that comments cite"
+    found = [f"{name}: {missing}" for name, text in texts() for missing in missing_in(name, text, invariants)]
     assert found == []
 
 
@@ -64,6 +65,8 @@ def test_nothing_points_outside_the_repository() -> None:
     [
         ("law 2 and docs/decisions/0001", []),
         ("Law 12", ["Law 12"]),
+        ("invariant 2", []),
+        ("Invariant 12", ["Invariant 12"]),
         ("docs/decisions/9999", ["decision 9999"]),
         ("see docs/nowhere.md", ["docs/nowhere.md"]),
         ("see docs/internals/architecture.md", []),
