@@ -94,5 +94,5 @@ class RunArena:
         deadline_s = time.monotonic() + timeout_s
         while not fact():
             if time.monotonic() > deadline_s:
-                raise TargetError(f"after {timeout_s:g} s still not so: {what}")
+                raise TargetError(f"timed out after {timeout_s:g} s waiting until {what}")
             yield

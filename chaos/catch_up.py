@@ -124,10 +124,10 @@ def measured(writes: int) -> tuple[float, float, float, bool]:
 @app.command()
 def main(
     writes: Annotated[
-        int, typer.Option("--writes", min=1, help="Items of 100 bytes written without the node.")
+        int, typer.Option("--writes", min=1, help="Number of 100-byte items to write while the node is down.")
     ] = 10_000,
 ) -> None:
-    """Measure how long a node that was away for this many writes takes to catch up.
+    """Measure how long a node takes to catch up on the writes that it missed while it was down.
 
     Example: python -m chaos.catch_up --writes 1000000
     """
@@ -137,12 +137,12 @@ def main(
     try:
         written_s, answered_s, total_s, installing = measured(writes)
     except (CommandError, TargetError, NeverHappened) as error:
-        typer.echo(f"not measured: {error}", err=True)
+        typer.echo(f"measurement failed: {error}", err=True)
         raise typer.Exit(EXIT_FAILED) from error
-    how = "by snapshot" if installing else "from the log"
+    how = "from a snapshot" if installing else "from the log"
     typer.echo(
-        f"{VICTIM} was away for {writes} writes ({written_s:.1f} s, {writes / written_s:.0f}/s): it answered"
-        f" {answered_s:.2f} s after its start and had caught up after {total_s:.2f} s ({how})"
+        f"{VICTIM} missed {writes} writes ({written_s:.1f} s, {writes / written_s:.0f}/s). It responded"
+        f" {answered_s:.2f} s after it was restarted and caught up after {total_s:.2f} s ({how})"
     )
 
 

@@ -48,7 +48,7 @@ REPORTS = Path("chaos-reports")
 SEED_MAX = 1_000_000
 STATUS_COLOURS = {"passed": "green", "failed": "red"}
 
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON for programs.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
 
 app = typer.Typer(
     name="chaos",
@@ -56,7 +56,7 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode="rich",
-    help="Break a cluster of its own on purpose, and judge what clients saw.",
+    help="Inject faults into a temporary cluster and check the results that clients get.",
 )
 out = Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
 err = Console(highlight=False, stderr=True)
@@ -64,12 +64,12 @@ err = Console(highlight=False, stderr=True)
 
 @app.callback()
 def _group() -> None:
-    """Break a cluster of its own on purpose, and judge what clients saw."""
+    """Inject faults into a temporary cluster and check the results that clients get."""
 
 
 @app.command("list")
 def list_scenarios(as_json: JsonOption = False) -> None:
-    """Show the scenarios that come with the program, and the faults that one can use.
+    """List the built-in scenarios and the available fault types.
 
     Example: trizone chaos list
     """
@@ -79,12 +79,12 @@ def list_scenarios(as_json: JsonOption = False) -> None:
         told = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in stories]
         typer.echo(json.dumps({"scenarios": told, "faults": kinds}, indent=2))
         return
-    headings = ("name", "seconds", "what happens")
-    table = FittedTable(*headings, title="scenarios", numbers=("seconds",), wraps=("what happens",))
+    headings = ("name", "seconds", "description")
+    table = FittedTable(*headings, title="scenarios", numbers=("seconds",), wraps=("description",))
     for found in stories:
         table.add_row(found.name, f"{found.seconds:g}", escape(found.about))
     out.print(table)
-    faults = FittedTable("fault", "does", title="faults", wraps=("does",))
+    faults = FittedTable("fault", "description", title="faults", wraps=("description",))
     for word, does in kinds.items():
         faults.add_row(word, escape(does))
     out.print(faults)
@@ -96,26 +96,32 @@ def run(
         str,
         typer.Argument(
             metavar="NAME|FILE",
-            help="A scenario's name, or a file of your own.",
+            help="Name of a built-in scenario, or path of a scenario file.",
             autocompletion=quietly(lambda _: scenarios.names()),
         ),
     ],
     seed: Annotated[
-        int | None, typer.Option("--seed", min=0, help="Decides times, victims and operations. Without: a new one.")
+        int | None,
+        typer.Option("--seed", min=0, help="Seed for fault times, victims and client operations (default: random)."),
     ] = None,
     against: Annotated[
-        str, typer.Option("--against", help="local or compose.", autocompletion=quietly(lambda _: _targets()))
+        str,
+        typer.Option(
+            "--against",
+            help="Type of cluster to start: local (processes) or compose (containers).",
+            autocompletion=quietly(lambda _: _targets()),
+        ),
     ] = "local",
     report: Annotated[
-        Path | None, typer.Option("--report", help="The folder for the results. Without: below chaos-reports.")
+        Path | None, typer.Option("--report", help="Directory for the results (default: a new one in chaos-reports).")
     ] = None,
-    keep: Annotated[bool, typer.Option("--keep", help="Keep the cluster's folder: settings and logs.")] = False,
+    keep: Annotated[bool, typer.Option("--keep", help="Keep the cluster's settings and logs after the run.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print result.json instead of tables.")] = False,
 ) -> None:
-    """Start a cluster, break it as the scenario says, and judge what the clients saw.
+    """Start a temporary cluster, inject a scenario's faults and check the results that clients get.
 
     Example: trizone chaos run kill-leader
-    Example: trizone chaos run kill-leader --seed 7    the same run again
+    Example: trizone chaos run kill-leader --seed 7    repeat an earlier run
     Example: trizone chaos run my-own.yaml --report /tmp/mine
     """
     scenario = _scenario(what)
@@ -123,7 +129,7 @@ def run(
     make = _targets().get(against)
     if make is None:
         raise CommandError(
-            f"there is no target {against!r}", hint=f"known: {', '.join(_targets())}", exit_code=EXIT_USAGE
+            f"unknown target {against!r}", hint=f"use one of: {', '.join(_targets())}", exit_code=EXIT_USAGE
         )
     _require_fitting(scenario, what, against)
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
@@ -132,9 +138,9 @@ def run(
         # Before minutes are spent on a result that cannot be saved.
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        hint = "choose another folder with --report DIR"
+        hint = "choose another directory with --report DIR"
         raise CommandError(
-            f"no result can be saved in {folder}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE
+            f"cannot save the results in {folder}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE
         ) from error
     elsewhere = f" --against {against}" if against != LocalTarget.kind else ""
     command = f"{TRIZONE} chaos run {shlex.quote(what)} --seed {chosen}{elsewhere}"
@@ -142,7 +148,7 @@ def run(
     try:
         found = play(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
     except KeyboardInterrupt:
-        out.print(f"interrupted; what was seen so far is in {folder}")
+        out.print(f"interrupted; partial results are in {folder}")
         raise typer.Exit(EXIT_INTERRUPTED) from None
     finally:
         if not keep:
@@ -159,23 +165,23 @@ def run(
 
 @app.command("report")
 def show_report(
-    path: Annotated[Path, typer.Argument(metavar="RESULT.json", help="The result of a run.")],
+    path: Annotated[Path, typer.Argument(metavar="RESULT.json", help="Path of a run's result.json.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Show a result again, and write its report beside it.
+    """Print a saved result and write its HTML report to the same directory.
 
     Example: trizone chaos report chaos-reports/kill-leader-7/result.json
     """
     try:
         found = results.load(path)
     except FileNotFoundError:
-        hint = f"name the file result.json of a run; runs are saved below {REPORTS}, or where --report said"
-        raise CommandError(f"there is no result {path}", hint=hint, exit_code=EXIT_USAGE) from None
+        hint = f"pass the path of a run's result.json; runs are saved in {REPORTS} unless --report is given"
+        raise CommandError(f"result file {path} not found", hint=hint, exit_code=EXIT_USAGE) from None
     except OSError as error:
-        hint = "name the file result.json of a run"
+        hint = "pass the path of a run's result.json"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except ResultUnreadable as error:
-        raise CommandError(str(error), hint="name the file result.json of a run", exit_code=EXIT_USAGE) from error
+        raise CommandError(str(error), hint="pass the path of a run's result.json", exit_code=EXIT_USAGE) from error
     Saved(path.parent).write_report(found)
     if as_json:
         typer.echo(results.to_json(found).decode())
@@ -211,7 +217,7 @@ def _show(found: RunResult, folder: Path) -> None:
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
         out.print(f"  {count:6} {escape(text)}")
     if found.broke:
-        out.print(f"[red]broken off[/]: {escape(found.broke)}", soft_wrap=True)
+        out.print(f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
     status = status_of(found)
     out.print(f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
     for subject, verdict, explanation in summary(found):
@@ -220,7 +226,7 @@ def _show(found: RunResult, folder: Path) -> None:
     if (folder / Saved.REPORT).exists():
         out.print(f"report    {folder / Saved.REPORT}", soft_wrap=True)
     out.print(f"seed      {found.seed}")
-    out.print(f"again     {found.command}", soft_wrap=True)
+    out.print(f"rerun     {found.command}", soft_wrap=True)
 
 
 def _scenario(what: str) -> Scenario:
@@ -229,25 +235,27 @@ def _scenario(what: str) -> Scenario:
     try:
         return scenarios.load_file(path)
     except FileNotFoundError:
-        hint = f"known: {', '.join(scenarios.names())}"
-        raise CommandError(f"there is no scenario {what!r}", hint=hint, exit_code=EXIT_USAGE) from None
+        hint = f"use one of: {', '.join(scenarios.names())}"
+        raise CommandError(f"scenario {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
     except OSError as error:
-        hint = "name a scenario or a YAML file"
+        hint = "pass the name of a built-in scenario or the path of a YAML file"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except ScenarioError as error:
-        raise CommandError(str(error), hint="correct the lines above", exit_code=EXIT_USAGE) from error
+        raise CommandError(str(error), hint="fix the errors listed above", exit_code=EXIT_USAGE) from error
 
 
 def _require_fitting(scenario: Scenario, what: str, against: str) -> None:
     """Raises CommandError (usage) when the scenario cannot be run against this target."""
     if scenario.needs_containers and against == LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
-        raise CommandError("this scenario disconnects networks: it needs containers", hint=hint, exit_code=EXIT_USAGE)
+        raise CommandError(
+            "this scenario requires containers because it disconnects networks", hint=hint, exit_code=EXIT_USAGE
+        )
     if scenario.needs_local and against != LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)}"
-        reason = "this scenario works on files or limits of processes, which containers keep to themselves"
+        reason = "this scenario requires local processes because it accesses their files or resource limits"
         if scenario.workload.regions is not None:
-            reason = "this scenario has several regions, which are run as processes of this machine only"
+            reason = "this scenario requires local processes because it uses several regions"
         raise CommandError(reason, hint=hint, exit_code=EXIT_USAGE)
 
 

@@ -94,7 +94,7 @@ class Executor:
         if self._waited_since_s is None:
             self._waited_since_s = now_s
         if now_s - self._waited_since_s > SETTLE_S:
-            self._trouble(f"the cluster was not calm within {SETTLE_S:g} s before {word_of(type(planned.fault))}")
+            self._trouble(f"the cluster did not settle within {SETTLE_S:g} s before {word_of(type(planned.fault))}")
             self._waited_since_s = None
             return True
         return False

@@ -57,7 +57,7 @@ def judge(expect: Expectations, seen: Measured) -> list[Expectation]:
         victims = list(seen.hit.get(name, ()))
         held = bool(victims) and all(victim in seen.rebuilt for victim in victims)
         measured = f"rebuilt: {', '.join(seen.rebuilt) or 'none'}"
-        found.append(_line("rebuilt", f"{', '.join(victims) or 'nobody was hit'} ({name})", measured, held))
+        found.append(_line("rebuilt", f"{', '.join(victims) or 'no victims'} ({name})", measured, held))
     for label, effect in expect.effects.items():
         found += _effects(label, effect, seen)
     return found
@@ -67,18 +67,18 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
     """What transactions lock is free again, and in time."""
     if locks is None:
         wanted = expect.locked_ms is not None or expect.recovered_transactions is not None
-        return [_line("locks", "locks of transactions are measured", "nothing measured", False)] if wanted else []
-    left = f"{counted(locks.open_at_end, 'lock')} left" if locks.open_at_end else "none is"
+        return [_line("locks", "transaction locks are measured", "not measured", False)] if wanted else []
+    left = f"{counted(locks.open_at_end, 'lock')} still held" if locks.open_at_end else "no locks held"
     found = [_line("locks", "no item stays locked", left, not locks.open_at_end)]
     for figure, limit in expect.locked_ms.model_dump().items() if expect.locked_ms is not None else ():
         if limit is not None:
             value: float = getattr(locks, f"{figure}_ms")
-            measured = f"{value:.0f} ms over {counted(locks.seen, 'lock')}" if locks.seen else "nothing measured"
+            measured = f"{value:.0f} ms over {counted(locks.seen, 'lock')}" if locks.seen else "not measured"
             found.append(
                 _line("locked_ms", f"{figure} at most {limit:g} ms", measured, bool(locks.seen) and value <= limit)
             )
     if expect.recovered_transactions is not None:
-        wanted_text = f"leaders ended at least {expect.recovered_transactions} in place of a router"
+        wanted_text = f"at least {expect.recovered_transactions} finished by a leader instead of a router"
         held = locks.recovered >= expect.recovered_transactions
         found.append(_line("recovered_transactions", wanted_text, str(locks.recovered), held))
     return found
@@ -112,13 +112,15 @@ def _effects(label: str, effect: Effect, seen: Measured) -> list[Expectation]:
         if least_ms is not None:
             # What was not measured is no effect.
             figures = [values.get(number, 0.0) for number in numbers]
-            measured = ", ".join(f"{figure:.0f} ms" for figure in figures) or "nothing measured"
+            measured = ", ".join(f"{figure:.0f} ms" for figure in figures) or "not measured"
             held = bool(figures) and min(figures) >= least_ms
             found.append(_line(name, f"at least {least_ms:g} ms each time ({label})", measured, held))
     if effect.leads_again:
         back = [_leads_again(seen.faults[number], seen.leaders) for number in numbers]
-        measured = ", ".join(back) or "nothing measured"
-        found.append(_line("leads_again", f"one of those it hit ({label})", measured, bool(back) and all(back)))
+        measured = ", ".join(back) or "not measured"
+        found.append(
+            _line("leads_again", f"a victim becomes leader again ({label})", measured, bool(back) and all(back))
+        )
     return found
 
 
@@ -133,31 +135,29 @@ def _gaps(name: str, bounds: Bounds, gaps: Sequence[Gap]) -> list[Expectation]:
     found = []
     for figure, limit in bounds.model_dump().items():
         if limit is not None:
-            measured = (
-                f"{figures[figure]:.0f} ms over {counted(len(values), 'fault')}" if values else "nothing measured"
-            )
+            measured = f"{figures[figure]:.0f} ms over {counted(len(values), 'fault')}" if values else "not measured"
             held = bool(values) and figures[figure] <= limit
             found.append(_line(name, f"{figure} at most {limit:g} ms", measured, held))
     return found
 
 
 def _troubles(seen: Measured) -> Expectation:
-    measured = "; ".join(seen.troubles) or "all were"
-    return _line("faults", "injected, healed, and nothing left behind", measured, not seen.troubles)
+    measured = "; ".join(seen.troubles) or "no problems"
+    return _line("faults", "all injected, healed and cleaned up", measured, not seen.troubles)
 
 
 def _converged(expect: Expectations, seen: Measured) -> Expectation:
-    wanted = f"every replica has caught up within {expect.converged_s:g} s"
+    wanted = f"all replicas catch up within {expect.converged_s:g} s"
     if seen.converged_s is None:
-        return _line("converged", wanted, "not in time", False)
+        return _line("converged", wanted, "timed out", False)
     return _line("converged", wanted, f"{seen.converged_s:.1f} s", seen.converged_s <= expect.converged_s)
 
 
 def _exits(expect: Expectations, seen: Measured) -> Expectation:
     """Exactly the processes that had to end by themselves did, with the right status."""
     due = sorted((victim, status) for label, status in expect.node_exits.items() for victim in seen.hit.get(label, ()))
-    wanted = ", ".join(f"{name} with status {status}" for name, status in due) or "nobody ends by itself"
+    wanted = ", ".join(f"{name} with status {status}" for name, status in due) or "no process exits on its own"
     came = sorted((name, -1 if status is None else status) for name, status in seen.exits)
-    measured = ", ".join(f"{name} with status {status}" for name, status in came) or "nobody"
+    measured = ", ".join(f"{name} with status {status}" for name, status in came) or "no exits"
     labels_hit = all(seen.hit.get(label) for label in expect.node_exits)
     return _line("ends", wanted, measured, labels_hit and came == due)

@@ -55,6 +55,6 @@ class Injection:
             try:
                 token = self._target.fault_token_path().read_text(encoding="utf-8").strip()
             except OSError as error:
-                raise TargetError(f"the token of the fault services cannot be read: {error}") from error
+                raise TargetError(f"cannot read the fault injection token: {error}") from error
             client = self._clients[node] = FaultClient(join_address(*self._target.grpc_address(node)), token)
         return client

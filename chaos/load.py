@@ -88,7 +88,7 @@ class Load:
         try:
             running.result(END_TIMEOUT_S)
         except TimeoutError:
-            raise TargetError(f"clients did not end within {END_TIMEOUT_S:g} s") from None
+            raise TargetError(f"the clients did not stop within {END_TIMEOUT_S:g} s") from None
 
     def check(self) -> list[Verdict]:
         """What the workloads say when all is healed. Raises TargetError."""
@@ -113,7 +113,7 @@ class Load:
             return future.result(timeout_s)
         except TimeoutError:
             future.cancel()
-            raise TargetError(f"clients were not done within {timeout_s:g} s") from None
+            raise TargetError(f"the clients did not finish within {timeout_s:g} s") from None
 
     async def _end_loop(self) -> None:
         """A run that ends early leaves tasks behind, such as restores that it waits for."""
@@ -213,4 +213,4 @@ def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
                 last = str(lost)
             # The server tells nobody when a table turns active: it has to be asked again.
             time.sleep(TABLE_PAUSE_S)
-    raise TargetError(f"the clients' table did not become active: {last}")
+    raise TargetError(f"the test table did not become active: {last}")

@@ -91,7 +91,7 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
 def verdict_table(result: RunResult) -> FittedTable:
     """Verdicts and expectations, a line each."""
     title = f"{result.scenario}, seed {result.seed}"
-    table = FittedTable("", "what", "wanted", "found", title=title, wraps=("what", "found"), drops=("wanted",))
+    table = FittedTable("", "check", "expected", "found", title=title, wraps=("check", "found"), drops=("expected",))
     for verdict in result.verdicts:
         found = verdict.detail if verdict.held else "\n".join(verdict.violations) or verdict.detail
         table.add_row(
@@ -121,5 +121,5 @@ def total_table(result: RunResult) -> FittedTable:
 def _mark(held: bool, mild_word: str) -> str:
     """`mild_word` is for a check whose failure does not show a defect."""
     if held:
-        return "[green]held[/]"
-    return f"[yellow]{mild_word}[/]" if mild_word else "[red]BROKEN[/]"
+        return "[green]passed[/]"
+    return f"[yellow]{mild_word}[/]" if mild_word else "[red]FAILED[/]"

@@ -67,12 +67,12 @@ def went_on(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]], lags
             done_s = [beat.ended_s for beat in beats[source] if began_s <= beat.began_s and beat.ended_s <= ended_s]
             gaps_s.append(longest_s(done_s, began_s, ended_s))
             if not done_s:
-                wrong.append(f"{source} took no write while {lost} was lost")
+                wrong.append(f"{source} accepted no writes while {lost} was down")
                 continue
             for target in left:
                 looks = [one for one in pairs.get((source, target), ()) if one.is_answered and one.at_s <= ended_s]
                 # By more than rounding: one that lacks the first beat is complete until just then.
                 if target != source and not any(_complete_until_s(one) > done_s[0] + 0.01 for one in looks):
-                    wrong.append(f"{target} got no write of {source} while {lost} was lost")
-    detail = f"at most {max(gaps_s) * 1000:.0f} ms without a write in any of them" if gaps_s else "none was left"
+                    wrong.append(f"{target} received no writes from {source} while {lost} was down")
+    detail = f"longest time without a write: {max(gaps_s) * 1000:.0f} ms" if gaps_s else "all regions were down"
     return verdict("other regions went on", wrong, detail)

@@ -131,7 +131,7 @@ class Run:
     def _play(self) -> None:
         target = self._target
         target.start()
-        self.live.phase = "waiting until the cluster is whole"
+        self.live.phase = "waiting for the cluster to become healthy"
         target.wait_whole(WHOLE_TIMEOUT_S)
         self._cluster = _describe(target)
         self._load = Load(target, self._scenario.workload, self._seed, self._log)
@@ -142,15 +142,15 @@ class Run:
         self._monitor.start()
         if self._scenario.workload.transfers is not None:
             self._locks = LockWatch(target)
-        self.live.phase = "waiting until leaders have settled"
+        self.live.phase = "waiting for leadership to settle"
         self._await_settled(self._monitor)
-        self.live.phase = "load and faults"
+        self.live.phase = "running the workload and injecting faults"
         self._begin()
         try:
             self._executor.run(self._scenario.seconds)
         finally:
             self._executor.heal_all()
-        self.live.phase = "healed; waiting until all replicas have caught up"
+        self.live.phase = "faults healed; waiting for all replicas to catch up"
         self._await_converged()
         self._pause(COOL_DOWN_S)
         self._loaded_s = self._arena.now_s()
@@ -159,7 +159,7 @@ class Run:
         self._monitor.stop()
         if self._locks is not None:
             self._locks.stop()
-        self.live.phase = "checking what the clients saw"
+        self.live.phase = "checking the client history"
         target.wait_whole(WHOLE_TIMEOUT_S)
         self._look_for_ends()
         self._verdicts += self._load.check()
@@ -202,10 +202,10 @@ class Run:
             self._look_for_ends()
             time.sleep(CONVERGED_LOOK_S)
         if missing:
-            self._arena.say("error", f"not converged: {missing}")
+            self._arena.say("error", f"replicas did not catch up in time: {missing}")
             return
         self._converged_s = time.monotonic() - began_s
-        self._arena.say("note", f"every replica has caught up, {self._converged_s:.1f} s after the last fault")
+        self._arena.say("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
 
     def _lacking(self, healed_s: float) -> str:
         return lacking(self._target) or still_behind(self._log.region_lags, healed_s)
@@ -224,7 +224,7 @@ class Run:
             if not (is_due and ended.name in self._arena.explained):
                 self._exits.append((ended.name, ended.status))
             kind = "process" if is_due else "error"
-            self._arena.say(kind, f"{ended.name} ended by itself with status {ended.status}")
+            self._arena.say(kind, f"{ended.name} exited on its own with status {ended.status}")
 
     def _clean_up(self) -> None:
         """End everything that was begun; each step also when the one before failed."""
@@ -258,12 +258,12 @@ class Run:
             except Exception as error:
                 # Whatever it is: the steps after it must come, for the last one removes the cluster.
                 self._executor.troubles.append(f"{what}: {error}")
-                self._arena.say("error", f"cleaning up, {what}: {error}")
+                self._arena.say("error", f"cleanup failed ({what}): {error}")
 
     def _look_for_rules(self) -> None:
         left = self._rules.left() if self._rules is not None else []
         if left:
-            raise TargetError(f"rules are still in force: {', '.join(left)}")
+            raise TargetError(f"fault rules are still active: {', '.join(left)}")
 
     def _read_logs(self) -> None:
         nodes = [member.name for member in self._target.members if not member.is_router]
@@ -342,9 +342,9 @@ def lacking(target: Target) -> str:
     routers = sum(member.is_router for member in target.members)
     apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
     if apart:
-        return f"not connected to all others: {', '.join(apart)}"
+        return f"not connected to all other processes: {', '.join(apart)}"
     late = [f"{node} in partition {partition}" for node, partition in behind(status)]
-    return f"behind: {', '.join(late)}" if late else ""
+    return f"lagging: {', '.join(late)}" if late else ""
 
 
 # What a node logs of a replica that its peers rebuild; that it has come to an end is part of having converged.

@@ -38,7 +38,7 @@ ThinkMs = Annotated[float, Field(ge=0, le=60_000)]
 
 
 class RegistersSpec(Section):
-    """Registers with compare-and-set."""
+    """Clients that read, put, delete and compare-and-set registers."""
 
     keys_each: Count = 2
     clients: Count = 8
@@ -46,28 +46,28 @@ class RegistersSpec(Section):
 
 
 class CountersSpec(Section):
-    """Counters: increments that must count once."""
+    """Clients that increment counters. Each increment must be applied only once."""
 
     clients: Count = 3
     think_ms: ThinkMs = 30
 
 
 class SetsSpec(Section):
-    """Sets to which elements are added."""
+    """Clients that add elements to sets."""
 
     clients: Count = 6
     think_ms: ThinkMs = 30
 
 
 class BankSpec(Section):
-    """Transfers inside an item."""
+    """Clients that transfer money between the attributes of one item."""
 
     clients: Count = 3
     think_ms: ThinkMs = 30
 
 
 class TransfersSpec(Section):
-    """Transactions between accounts in all partitions, and looks at whole banks."""
+    """Transactions that transfer money between accounts in different partitions, or read all accounts of a bank."""
 
     banks: Annotated[int, Field(ge=1, le=16)] = 4
     clients: Count = 8
@@ -75,27 +75,27 @@ class TransfersSpec(Section):
 
 
 class BackupsSpec(Section):
-    """A backup and a point-in-time restore so often. They are judged by the banks of the transfers."""
+    """One backup and one point-in-time restore per interval, checked against the bank totals of `transfers`."""
 
     every_ms: Annotated[float, Field(ge=500, le=600_000)] = 4000
 
 
 class StreamsSpec(Section):
-    """A stream on the table, clients with writes of every kind, and a consumer."""
+    """A stream on the table, clients that send every kind of write, and a stream consumer."""
 
     clients: Count = 4
     think_ms: ThinkMs = 20
 
 
 class RegionsSpec(Section):
-    """A cluster for each region, the table in all of them, and so many clients in each that write the same items."""
+    """One cluster per region and a global table. `clients` is the number of writers in each region."""
 
     names: tuple[Annotated[str, must_be(REGION_NAME.fullmatch, REGION_NAME_RULE)], ...] = ("us-east-1", "us-west-1")
     clients: Count = 2
     think_ms: ThinkMs = 50
-    # Of every link, each way.
+    # One-way delay of every link between regions.
     delay_ms: int = Field(default=0, ge=0, le=5000)
-    # Of two writes that are further apart the later one must win: more than any fault sets a clock off.
+    # If two writes are further apart than this, the later one must win. It must exceed any injected clock offset.
     clock_error_ms: float = Field(default=1000, ge=0)
 
 
@@ -106,14 +106,14 @@ class EverythingSpec(Section):
 
 
 class EventualSpec(Section):
-    """Readers at eventual consistency through the router of each AZ. They read the registers."""
+    """Eventually consistent readers of the registers. `each` is the number of readers per router."""
 
     each: Count = 2
     think_ms: ThinkMs = 20
 
 
 class ProbesSpec(Section):
-    """Open-loop requests, a second and partition."""
+    """Open-loop probes, in requests per second and partition."""
 
     writes: Rate = 20
     reads: Rate = 10
@@ -121,7 +121,7 @@ class ProbesSpec(Section):
 
 
 class WorkloadSpec(Section):
-    """What the clients do. A section that is left out does not run."""
+    """The client workloads. A workload that is omitted does not run."""
 
     registers: RegistersSpec | None = None
     counters: CountersSpec | None = None
@@ -137,7 +137,7 @@ class WorkloadSpec(Section):
 
 
 class Bounds(Section):
-    """Upper bounds of a measure over all faults."""
+    """Upper bounds for a measurement, across all faults."""
 
     p50: float | None = Field(default=None, ge=0)
     p99: float | None = Field(default=None, ge=0)
@@ -145,41 +145,41 @@ class Bounds(Section):
 
 
 class Effect(Section):
-    """What each injection of a fault does to clients at least: a run in which the fault did nothing proves nothing.
+    """The minimum effect of each injection of a fault. A run in which the fault had no effect proves nothing.
 
-    Only what the fault itself guarantees belongs here, and never what a slow machine adds.
+    List only effects that the fault guarantees, never delays that a slow machine adds.
     """
 
     # The longest time without a write in the worst partition.
     write_gap_ms: float | None = Field(default=None, gt=0)
-    # Of writes while it lasts, in the slowest of the partitions that its victims led.
+    # The p99 latency of writes during the fault, in the slowest partition that its victims led.
     write_p99_ms: float | None = Field(default=None, gt=0)
-    # A victim leads a partition again before the load ends.
+    # A victim leads a partition again before the workload ends.
     leads_again: bool = False
 
 
 class Expectations(Section):
-    """What must be so at the end. The checkers' verdicts are always expected."""
+    """The conditions that a run must meet, in addition to passing the consistency checks."""
 
-    # The longest time without a success in any one partition, from a fault to its end and a little after.
+    # The longest time without a successful request in any partition, during a fault and shortly after it.
     write_gap_ms: Bounds | None = None
     read_gap_ms: Bounds | None = None
     eventual_gap_ms: Bounds | None = None
-    # New terms over all groups, between the begin of the load and its end; at most so many.
+    # The maximum number of new Raft terms, across all groups, while the workload runs.
     elections: int | None = Field(default=None, ge=0)
-    # How long a partition locks items for one transaction, over all that ended or are open.
+    # How long a partition locks items for one transaction, across finished and open transactions.
     locked_ms: Bounds | None = None
-    # Transactions that leaders ended in place of a dead router, at least so many: without any the run proves nothing.
+    # The minimum number of transactions that leaders must finish on behalf of a dead router.
     recovered_transactions: int | None = Field(default=None, ge=0)
     # The most requests that may be refused, have an unknown outcome, or not be sent.
     failed_requests: int | None = Field(default=None, ge=0)
-    # Nodes that end by themselves: name of a fault -> exit status of the nodes it hit. Any other end is a failure.
+    # Maps a fault's name to the status with which its victims must exit. Any other exit fails the run.
     node_exits: dict[str, int] = Field(default_factory=dict)
     # Names of faults whose victims must have rebuilt a replica from its peers.
     rebuilt: tuple[str, ...] = ()
-    # Name of a fault -> what it must have done.
+    # Maps a fault's name to its minimum effect.
     effects: dict[str, Effect] = Field(default_factory=dict)
-    # From the end of the faults until every replica has caught up.
+    # The time allowed for all replicas to catch up after the last fault is healed.
     converged_s: float = Field(default=60, gt=0, le=600)
 
 
@@ -188,7 +188,7 @@ class Scenario(Section):
 
     name: str = Field(pattern=r"^[a-z0-9-]{1,64}$")
     about: str = Field(min_length=10, max_length=600)
-    # How long the faults may take; the load goes on until all is healed and the cluster whole.
+    # The period in which faults can start. The workload continues until they are healed and replicas have caught up.
     seconds: float = Field(gt=0, le=SECONDS_MAX)
     settings: dict[str, Any] = Field(default_factory=dict)
     workload: WorkloadSpec
@@ -228,7 +228,7 @@ def load(text: str | bytes, source: str) -> Scenario:
     document = parse(text)
     problems = list(document.problems)
     if not isinstance(document.value, dict):
-        problems = problems or [Problem(1, (), "a mapping is expected: name, about, seconds, workload, faults, expect")]
+        problems = problems or [Problem(1, (), "expected a mapping of name, about, seconds, workload, faults, expect")]
         raise ScenarioError(source, problems)
     given = dict(document.value)
     faults, fault_problems = _faults(document, given.get("faults") or ())
@@ -274,8 +274,8 @@ def _faults(document: Document, given: Any) -> tuple[list[Fault], list[Problem]]
             values = {**values, "fault": word}
         if not isinstance(word, str) or word not in FAULTS:
             close = difflib.get_close_matches(str(word), FAULTS, n=1)
-            known = f"did you mean {close[0]}?" if close else f"known: {', '.join(FAULTS)}"
-            reason = f"there is no fault {word!r}; {known}" if word else f"`fault:` must name one; {known}"
+            known = f"did you mean {close[0]}?" if close else f"expected one of: {', '.join(FAULTS)}"
+            reason = f"unknown fault {word!r}; {known}" if word else f"`fault:` is required; {known}"
             problems.append(Problem(line, path, reason))
             continue
         try:
@@ -285,9 +285,9 @@ def _faults(document: Document, given: Any) -> tuple[list[Fault], list[Problem]]
             continue
         made.append(fault)
         if fault.needs_length and fault.for_ is None:
-            problems.append(Problem(line, path, "`for:` is required: seconds until it is healed"))
+            problems.append(Problem(line, path, "`for:` is required; set it to the fault's duration in seconds"))
         if fault.times > 1 and fault.every is None:
-            problems.append(Problem(line, path, "`times:` needs `every:`, the seconds between them"))
+            problems.append(Problem(line, path, "`times:` requires `every:`, the interval in seconds"))
     return made, problems
 
 
@@ -297,35 +297,35 @@ def _relations(document: Document, scenario: Scenario) -> list[Problem]:
     for number, fault in enumerate(scenario.faults):
         path: KeyPath = ("faults", number)
         if fault.name and fault.name in labels[:number]:
-            problems.append(Problem(document.line_of(path), path, f"a fault before is called {fault.name!r} too"))
+            problems.append(Problem(document.line_of(path), path, f"duplicate fault name {fault.name!r}"))
         problems += [Problem(document.line_of(path), path, reason) for reason in _wrong_victims(fault, labels[:number])]
         last_s = fault.at.high + (fault.times - 1) * (fault.every.high if fault.every else 0)
         if last_s > scenario.seconds:
-            reason = f"it may begin after {last_s:g} s, when the scenario is over ({scenario.seconds:g} s)"
+            reason = f"the fault can start as late as {last_s:g} s, but the scenario ends at {scenario.seconds:g} s"
             problems.append(Problem(document.line_of(path), path, reason))
     expect = scenario.expect
     for section, keys in (("node_exits", expect.node_exits), ("rebuilt", expect.rebuilt), ("effects", expect.effects)):
         for key in keys:
             if key not in labels:
                 where = ("expect", section)
-                problems.append(Problem(document.line_of(where), where, f"no fault is called {key!r}"))
+                problems.append(Problem(document.line_of(where), where, f"no fault is named {key!r}"))
     if (expect.locked_ms or expect.recovered_transactions) and not scenario.workload.transfers:
         problems.append(
-            Problem(document.line_of(("expect",)), ("expect",), "only transfers lock items: add `transfers:`")
+            Problem(document.line_of(("expect",)), ("expect",), "only transfers lock items; add `transfers:`")
         )
     problems += _settings(document, scenario.settings)
     if scenario.needs_containers and scenario.needs_local:
-        reason = "one of these needs containers and another one processes of this machine: nothing has both"
+        reason = "cannot combine faults that require containers with faults or workloads that require local processes"
         problems.append(Problem(document.line_of(("faults",)), ("faults",), reason))
     if scenario.workload.eventual and not scenario.workload.registers:
         path = ("workload", "eventual")
-        problems.append(Problem(document.line_of(path), path, "eventual readers read the registers: add `registers:`"))
+        problems.append(Problem(document.line_of(path), path, "this workload reads the registers; add `registers:`"))
     if scenario.workload.backups and not scenario.workload.transfers:
         path = ("workload", "backups")
-        problems.append(Problem(document.line_of(path), path, "backups are judged by their banks: add `transfers:`"))
+        problems.append(Problem(document.line_of(path), path, "backups are checked by bank totals; add `transfers:`"))
     if scenario.workload.everything and not (scenario.workload.regions and scenario.workload.backups):
         path = ("workload", "everything")
-        problems.append(Problem(document.line_of(path), path, "this workload needs `regions:` and `backups:` too"))
+        problems.append(Problem(document.line_of(path), path, "this workload also requires `regions:` and `backups:`"))
     return problems
 
 
@@ -333,15 +333,15 @@ def _regions(document: Document, scenario: Scenario) -> list[Problem]:
     spec = scenario.workload.regions
     known = spec.names if spec else ()
     wrong: list[tuple[KeyPath, str]] = [
-        (("faults", number), f"{part.region!r} is not among the `names` of the workload `regions`")
+        (("faults", number), f"region {part.region!r} is not listed in `workload.regions.names`")
         for number, fault in enumerate(scenario.faults)
         for part in fault.parts
         if isinstance(part, KillRegion) and part.region not in known
     ]
     if spec and not 2 <= len(set(known)) == len(known) <= REGIONS_MAX:
-        wrong.append((("workload", "regions", "names"), f"2 to {REGIONS_MAX} different regions are needed"))
+        wrong.append((("workload", "regions", "names"), f"expected 2 to {REGIONS_MAX} distinct regions"))
     if spec and scenario.workload.streams:
-        wrong.append((("workload", "streams"), "it ends its stream, which a global table needs: leave one of them out"))
+        wrong.append((("workload", "streams"), "disables the stream that `regions:` needs; remove one of the two"))
     return [Problem(document.line_of(path), path, reason) for path, reason in wrong]
 
 
@@ -351,9 +351,9 @@ def _wrong_victims(fault: Fault, labels: Sequence[str]) -> list[str]:
     for part in fault.parts:
         texts = [str(getattr(part, field, None) or "") for field in ("victim", "to")]
         named = [label for label in map(victims.label_in, texts) if label and label not in labels]
-        reasons += [f"no fault before is called {label!r}" for label in named]
+        reasons += [f"no earlier fault is named {label!r}" for label in named]
         if part.hits_nodes and victims.is_router(texts[0]):
-            reasons.append(f"{word_of(type(part))} has nodes as its victims, and {texts[0]} is a router")
+            reasons.append(f"{word_of(type(part))} applies only to nodes, but {texts[0]} is a router")
     return reasons
 
 
@@ -361,7 +361,7 @@ def _settings(document: Document, given: dict[str, Any]) -> list[Problem]:
     """What is wrong with sections of cluster.yaml: found here, for a cluster that cannot start says it too late."""
     unknown = [key for key in given if key not in SETTINGS]
     if unknown:
-        known = f"known here: {', '.join(sorted(SETTINGS))}"
+        known = f"unknown key; expected one of: {', '.join(sorted(SETTINGS))}"
         return [Problem(document.line_of(("settings", key)), ("settings", key), known) for key in unknown]
     try:
         load_settings(settings_text(nodes=3, routers=1, overrides=given, data_folders={}), "settings")
@@ -377,7 +377,7 @@ def _problem(document: Document, details: ErrorDetails, prefix: KeyPath) -> Prob
     if kind == "extra_forbidden":
         reason = "unknown key"
     elif kind == "missing":
-        reason = "required, but not given"
+        reason = "required key is missing"
     else:
         reason = reason_of(details).removeprefix("Value error, ")
     return Problem(document.line_of(path), path, reason)

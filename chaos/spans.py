@@ -42,7 +42,7 @@ def parse(value: Any) -> Span:
     else:
         low = high = float(value)
     if not 0 <= low <= high < 1e9:
-        raise ValueError(f"must be from 0 up and in order, not {value!r}")
+        raise ValueError(f"must be non-negative, with the lower bound first, not {value!r}")
     return Span(low, high)
 
 

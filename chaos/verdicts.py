@@ -36,6 +36,6 @@ def expected_answers(unexpected: Sequence[str]) -> Verdict:
     return Verdict(
         name="answers",
         held=not unexpected,
-        detail="every error was a refusal or an unknown outcome",
+        detail="every error was a refused request or an unknown outcome",
         violations=tuple(unexpected[:ANSWERS_SHOWN_MAX]),
     )

@@ -1,18 +1,18 @@
-"""Who is hit: victims named by role, found at the moment of the fault. Pure.
+"""Victims: the processes that a fault affects. Scenarios name them by role, resolved at injection time. Pure.
 
-Called by chaos.schedule (does the text mean anything?) and chaos.arena (who is it now?). Law: the same text, view and
-randomness name the same victims.
+Called by chaos.faults to validate a victim and by chaos.arena to resolve it. Invariant: the same text, view and random
+state select the same victims.
 
-    n2, r1                       a process by its name
-    leader of partition 3        who leads it now; `leader of the catalog`
-    follower of partition 3      a node that has a replica and does not lead it
-    any node, any router         by seed
+    n2, r1                       the process with that name
+    leader of partition 3        its current leader; also `leader of the catalog`
+    follower of partition 3      a node other than its leader
+    any node, any router         a random node or router, based on the seed
     any leader                   a node that leads at least one data partition
-    az-b, any az                 every process of an AZ
-    az of leader of partition 3  every process of the AZ of one of the above
+    az-b, any az                 every process in an AZ
+    az of leader of partition 3  every process in the AZ of any of the above
     node in az-b                 the nodes of an AZ, without its routers
-    same as NAME                 whoever the fault of that name hit
-    other than NAME              a node in another AZ than whoever it hit
+    same as NAME                 the victims of the fault with that name
+    other than NAME              a node in a different AZ from those victims
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class View:
         for member in self.members:
             if member.name == name:
                 return member.az
-        raise NoVictim(f"there is no process {name!r}")
+        raise NoVictim(f"unknown process {name!r}")
 
     @property
     def nodes(self) -> list[str]:
@@ -90,7 +90,7 @@ def _leader(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
     partition = CATALOG_PARTITION if match["catalog"] else int(match["partition"])
     leader = view.leaders.get(partition, "")
     if not leader:
-        raise NoLeader(f"partition {partition} has no leader now")
+        raise NoLeader(f"partition {partition} currently has no leader")
     return [leader]
 
 
@@ -123,7 +123,7 @@ def _node_in(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
 
 def _hit(view: View, label: str) -> Sequence[str]:
     if label not in view.hit:
-        raise NoVictim(f"no fault called {label!r} has hit anybody yet")
+        raise NoVictim(f"no fault named {label!r} has been injected yet")
     return view.hit[label]
 
 
@@ -166,9 +166,9 @@ def choose(text: str, view: View, rng: random.Random) -> list[str]:
         if match is not None:
             found = rule(view, match, rng)
             if not found:
-                raise NoVictim(f"nobody is {text!r} now")
+                raise NoVictim(f"no process currently matches {text!r}")
             return found
-    raise NoVictim(f"{text!r} names nobody: use {GRAMMAR}")
+    raise NoVictim(f"invalid victim {text!r}; expected {GRAMMAR}")
 
 
 def is_understood(text: str) -> bool:
@@ -193,5 +193,5 @@ def label_in(text: str) -> str:
 
 def _choose(names: Sequence[str], rng: random.Random) -> str:
     if not names:
-        raise NoVictim("there is nobody to choose from")
+        raise NoVictim("there are no matching processes to choose from")
     return rng.choice(list(names))

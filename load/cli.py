@@ -75,20 +75,20 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode="rich",
-    help="Put a load on a cluster, or on any DynamoDB endpoint, and measure what its clients get.",
+    help="Load test a cluster or any DynamoDB endpoint, and measure throughput and latency.",
 )
 
 
 @app.callback()
 def _group() -> None:
-    """Put a load on a cluster, or on any DynamoDB endpoint, and measure what its clients get."""
+    """Load test a cluster or any DynamoDB endpoint, and measure throughput and latency."""
 
 
 @app.command("list")
 def list_workloads(
     as_json: JsonOption = False,
 ) -> None:
-    """Show the workloads that come with the program; copy one of their files to begin your own.
+    """List the built-in workloads. To write your own, start from a copy of one of their files.
 
     Example: trizone load list
     """
@@ -96,7 +96,9 @@ def list_workloads(
     if as_json:
         typer.echo("[" + ",\n".join(one.model_dump_json() for one in found) + "]")
         return
-    table = FittedTable("workload", "keys", "operations", "about", wraps=("operations", "about"), lines=False)
+    table = FittedTable(
+        "workload", "keys", "operations", "description", wraps=("operations", "description"), lines=False
+    )
     for one in found:
         total = sum(one.weights.values())
         operations = ", ".join(f"{weight / total:.0%} {kind}" for kind, weight in one.weights.items())
@@ -129,11 +131,11 @@ def run(
     report: ReportOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Run a workload against a cluster and show rates, latencies and errors.
+    """Run a workload against a cluster and report throughput, latency and errors.
 
     Example: trizone load run ycsb-a
     Example: trizone load run ycsb-b --rate 2000 --seconds 60   open loop
-    Example: trizone load run mixed --verify   kill a node meanwhile
+    Example: trizone load run mixed --verify   check for lost writes
     Example: trizone load run transfer --hot-items 0.01
     Example: trizone load run mine.yaml --endpoint http://127.0.0.1:8001
     """
@@ -143,7 +145,7 @@ def run(
     name = f"{asked.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
     folder = report or REPORTS / name
     if via not in VIAS:
-        raise CommandError(f"--via {via} is not known", hint=f"known: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
+        raise CommandError(f"invalid --via {via!r}", hint=f"use one of: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
     processes = min(workers or max(1, usable_cores() // 2), clients)
     plan = Plan(
         workload=asked,
@@ -180,7 +182,7 @@ def run(
 
 @app.command("report")
 def show_report(path: ResultArgument) -> None:
-    """Show a result again, and write its report beside it.
+    """Print a saved result and write its HTML report to the same directory.
 
     Example: trizone load report load-reports/RUN
     """
@@ -196,7 +198,7 @@ def show_report(path: ResultArgument) -> None:
 def compare_results(
     first: FirstArgument, second: SecondArgument, report: PageOption = None, as_json: JsonOption = False
 ) -> None:
-    """Compare two runs: ratios, and whether each difference is more than the noise of the runs' own seconds.
+    """Compare two runs and show whether each difference exceeds their second-to-second variation.
 
     Example: trizone load compare before/result.json after/result.json
     Example: trizone load compare before after --report compared.html
@@ -220,10 +222,10 @@ def _play(plan: Plan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
     try:
         return asyncio.run(_run(plan, quiet=quiet))
     except RunFailed as error:
-        hint = f"is it running? {TRIZONE} status{folder.option}; {TRIZONE} up{folder.up_option} starts it"
+        hint = f"check the cluster with `{TRIZONE} status{folder.option}`, or run `{TRIZONE} up{folder.up_option}`"
         raise CommandError(str(error), hint=hint if "not sent" in str(error) else "") from error
     except asyncio.CancelledError:
-        _warn("interrupted before there was a result")
+        _warn("interrupted before anything was measured")
         raise InterruptedByUser from None
 
 
@@ -259,6 +261,6 @@ def _make_folder(folder: Path) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        hint = "choose another folder with --report DIR"
-        reason = f"no result can be saved in {folder}: {error.strerror}"
+        hint = "choose another directory with --report DIR"
+        reason = f"cannot save the results in {folder}: {error.strerror}"
         raise CommandError(reason, hint=hint, exit_code=EXIT_USAGE) from error

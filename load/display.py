@@ -15,7 +15,7 @@ from tools.console import out, say, show
 from tools.tables import FittedTable
 
 ERRORS_SHOWN = 10
-VERDICTS = {True: "[bold]yes[/]", False: "no", None: "too short to say"}
+VERDICTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
 
 
 def show_result(found: LoadResult, folder: Path) -> None:
@@ -32,7 +32,7 @@ def show_result(found: LoadResult, folder: Path) -> None:
     if checked is not None:
         word = "[bold green]nothing is missing[/]"
         if not checked.held:
-            word = "[bold red]NOT AS ACKNOWLEDGED[/]" if checked.is_violated else "[bold yellow]NOT COMPLETE[/]"
+            word = "[bold red]WRITES MISSING OR WRONG[/]" if checked.is_violated else "[bold yellow]INCOMPLETE[/]"
         show(
             out,
             f"verified  {word}: {counted(checked.items, 'item')},"
@@ -46,7 +46,7 @@ def show_result(found: LoadResult, folder: Path) -> None:
     if found.machine_load is not None and found.machine_load.overloaded:
         say(f"machine   overloaded: {found.machine_load}. Latencies include time spent waiting for a CPU.")
     if found.interrupted:
-        say("interrupted: this is what was measured until then")
+        say("interrupted: the results cover only part of the run")
     say(f"result    {folder / saved.RESULT}")
     say(f"report    {folder / saved.REPORT}")
 
@@ -95,13 +95,13 @@ def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list
         for count, kind, code in rows[:ERRORS_SHOWN]
     ]
     left = len(rows) - ERRORS_SHOWN
-    return lines + ([f"         and {counted(left, 'other kind')}"] if left > 0 else [])
+    return lines + ([f"         and {counted(left, 'other error type')}"] if left > 0 else [])
 
 
 def show_comparison(found: Comparison) -> None:
     """What differs from the first run to the second."""
-    headings = ("", "figure", "first", "second", "ratio", "more than noise")
-    table = FittedTable(*headings, numbers=("first", "second", "ratio"), wraps=("more than noise",), lines=False)
+    headings = ("", "metric", "first", "second", "ratio", "significant")
+    table = FittedTable(*headings, numbers=("first", "second", "ratio"), wraps=("significant",), lines=False)
     before = ""
     for one in found.differences:
         ratio = "" if one.ratio is None else f"{one.ratio:.2f}"
@@ -110,4 +110,4 @@ def show_comparison(found: Comparison) -> None:
         before = one.kind
     show(out, table)
     for line in found.unlike:
-        say(f"not the same in both runs: {line}")
+        say(f"the runs differ: {line}")

@@ -55,9 +55,9 @@ def from_text(text: str) -> tuple[Scale, dict[int, int]]:
     payload = _payload(text)
     cookie, size, _, digits, lowest, highest, _ = _HEADER.unpack_from(payload)
     if cookie & ~_SIZE_BITS != _PAYLOAD_COOKIE & ~_SIZE_BITS or not 1 <= digits <= 5 or lowest < 1:
-        raise ValueError("its header is not one")
+        raise ValueError("invalid header")
     if size != len(payload) - _HEADER.size:
-        raise ValueError(f"{size} bytes of counters are announced, and {len(payload) - _HEADER.size} are there")
+        raise ValueError(f"expected {size} bytes of counters, found {len(payload) - _HEADER.size}")
     counts = {}
     index = 0
     for number in _numbers(payload[_HEADER.size :]):
@@ -71,17 +71,17 @@ def from_text(text: str) -> tuple[Scale, dict[int, int]]:
 def _payload(text: str) -> bytes:
     whole = base64.b64decode(text)
     if len(whole) < _OUTER.size:
-        raise ValueError("it is too short")
+        raise ValueError("the data is too short")
     cookie, size = _OUTER.unpack_from(whole)
     if cookie & ~_SIZE_BITS != _COMPRESSED_COOKIE & ~_SIZE_BITS or size != len(whole) - _OUTER.size:
-        raise ValueError("it does not begin as one")
+        raise ValueError("invalid magic number or length")
     stream = zlib.decompressobj()
     try:
         payload = stream.decompress(whole[_OUTER.size :], _PAYLOAD_BYTES_MAX)
     except zlib.error as error:
         raise ValueError(str(error)) from error
     if not stream.eof or len(payload) < _HEADER.size:
-        raise ValueError("it is cut off, or too large")
+        raise ValueError("the data is truncated or too large")
     return payload
 
 
@@ -107,4 +107,4 @@ def _numbers(counters: bytes) -> Iterator[int]:
             yield -(rest + 1 >> 1) if rest & 1 else rest >> 1
             rest = shift = 0
     if shift:
-        raise ValueError("the last counter is cut off")
+        raise ValueError("the last counter is truncated")

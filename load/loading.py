@@ -61,7 +61,7 @@ class Loading:
                 if failed.code == CONDITION_FAILED and maybe_written:
                     return
                 if failed.code == CONDITION_FAILED:
-                    reason = f"table {self._table.name} has items of an earlier run: verifying needs a table without"
+                    reason = f"table {self._table.name} has items from an earlier run; use an empty table with --verify"
                     raise LoadingFailed(reason) from failed
                 may_pass = failed.is_unknown or failed.code.startswith("not sent") or "Th" in failed.code
                 if not may_pass or self._now() > until_s:
@@ -72,5 +72,5 @@ class Loading:
                     return
                 body = {"RequestItems": answer["UnprocessedItems"]}
                 if self._now() > until_s:
-                    raise LoadingFailed(f"{request.action}: items stayed unprocessed for {RETRY_S:g} s")
+                    raise LoadingFailed(f"{request.action}: items were still unprocessed after {RETRY_S:g} s")
             await asyncio.sleep(PAUSE_S)

@@ -17,53 +17,83 @@ CLIENTS_MAX, WORKERS_MAX = 10_000, 256
 SECONDS_MAX = 7200
 
 WorkloadArgument = Annotated[
-    str, typer.Argument(metavar="WORKLOAD|FILE", help="A workload's name, or a file of your own.")
+    str, typer.Argument(metavar="WORKLOAD|FILE", help="Name of a built-in workload, or path of a workload file.")
 ]
-SecondsOption = Annotated[float, typer.Option("--seconds", "-s", min=1, max=SECONDS_MAX, help="How long to measure.")]
-WarmupOption = Annotated[float, typer.Option("--warmup", min=0, max=3600, help="Seconds before that, not counted.")]
+SecondsOption = Annotated[
+    float, typer.Option("--seconds", "-s", min=1, max=SECONDS_MAX, help="Duration of the measurement in seconds.")
+]
+WarmupOption = Annotated[
+    float, typer.Option("--warmup", min=0, max=3600, help="Warm-up time in seconds, excluded from the results.")
+]
 ClientsOption = Annotated[
-    int, typer.Option("--clients", "-c", min=1, max=CLIENTS_MAX, help="Operations under way at a time, at most.")
+    int, typer.Option("--clients", "-c", min=1, max=CLIENTS_MAX, help="Maximum number of operations in flight.")
 ]
 WorkersOption = Annotated[
-    int | None, typer.Option("--workers", min=1, max=WORKERS_MAX, help="Processes. Without: half the cores.")
+    int | None,
+    typer.Option("--workers", min=1, max=WORKERS_MAX, help="Number of worker processes (default: half the CPU cores)."),
 ]
 RateOption = Annotated[
     float | None,
-    typer.Option("--rate", min=0.1, help="Operations a second, sent when due, whatever the answers do."),
+    typer.Option("--rate", min=0.1, help="Operations per second, sent in an open loop (default: closed loop)."),
 ]
 RecordsOption = Annotated[
-    int | None, typer.Option("--records", min=1, max=RECORDS_MAX, help="Items written before the run.")
+    int | None,
+    typer.Option(
+        "--records",
+        min=1,
+        max=RECORDS_MAX,
+        help="Number of items to write before the run (default: set by the workload).",
+    ),
 ]
-KeysOption = Annotated[str | None, typer.Option("--keys", help="uniform, zipfian, latest or hotspot.")]
+KeysOption = Annotated[
+    str | None,
+    typer.Option(
+        "--keys", help="Key distribution: uniform, zipfian, latest or hotspot (default: set by the workload)."
+    ),
+]
 HotItemsOption = Annotated[
     list[float] | None,
-    typer.Option("--hot-items", min=0.000001, max=1, help="Share of the items that are hot; several take turns."),
+    typer.Option(
+        "--hot-items",
+        min=0.000001,
+        max=1,
+        help="Fraction of items that are hot. Repeat the option to step through several values in one run.",
+    ),
 ]
 ConsistentOption = Annotated[bool, typer.Option("--consistent", help="Make all reads strongly consistent.")]
 VerifyOption = Annotated[
-    bool, typer.Option("--verify", help="Read everything back at the end, and count what is missing.")
+    bool, typer.Option("--verify", help="Read all items back after the run and check for lost writes.")
 ]
-ViaOption = Annotated[str, typer.Option("--via", help="http, or sdk for Trizone's own client.")]
+ViaOption = Annotated[str, typer.Option("--via", help="Client type: http (DynamoDB API) or sdk (Trizone SDK).")]
 EndpointOption = Annotated[
-    list[str] | None, typer.Option("--endpoint", help="Any DynamoDB endpoint, such as http://127.0.0.1:8000.")
+    list[str] | None,
+    typer.Option(
+        "--endpoint", help="DynamoDB endpoint, such as http://127.0.0.1:8000 (default: the cluster's routers)."
+    ),
 ]
-RegionOption = Annotated[str, typer.Option("--region", help="The region that requests are signed for.")]
+RegionOption = Annotated[str, typer.Option("--region", help="Region to sign requests for.")]
 SignOption = Annotated[
-    bool, typer.Option("--sign", help="Sign requests with your AWS credentials. Endpoints of AWS: always.")
+    bool, typer.Option("--sign", help="Sign requests with your AWS credentials. Always on for AWS endpoints.")
 ]
-DataOption = Annotated[Path, typer.Option("--data", help="The cluster's data folder.")]
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.")]
 TableOption = Annotated[
-    str | None, typer.Option("--table", help="Use this table, and keep it. Without: one of its own.")
+    str | None, typer.Option("--table", help="Table to use. It is kept after the run (default: a temporary table).")
 ]
-KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the table that was made for the run.")]
+KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the temporary table after the run.")]
 SeedOption = Annotated[
-    int | None, typer.Option("--seed", min=0, help="Decides keys and operations. Without: a new one.")
+    int | None, typer.Option("--seed", min=0, help="Seed for keys and operations (default: random).")
 ]
 ReportOption = Annotated[
-    Path | None, typer.Option("--report", help="The folder for the results. Without: below load-reports.")
+    Path | None, typer.Option("--report", help="Directory for the results (default: a new one in load-reports).")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print result.json instead of tables.")]
-ResultArgument = Annotated[Path, typer.Argument(metavar="RESULT.json", help="The result of a run, or its folder.")]
-FirstArgument = Annotated[Path, typer.Argument(metavar="FIRST.json", help="The run to compare with, or its folder.")]
-SecondArgument = Annotated[Path, typer.Argument(metavar="SECOND.json", help="The other run, or its folder.")]
-PageOption = Annotated[Path | None, typer.Option("--report", help="Also write a page with both runs' curves here.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")]
+ResultArgument = Annotated[Path, typer.Argument(metavar="RESULT.json", help="Result file or directory of a run.")]
+FirstArgument = Annotated[
+    Path, typer.Argument(metavar="FIRST.json", help="Result file or directory of the baseline run.")
+]
+SecondArgument = Annotated[
+    Path, typer.Argument(metavar="SECOND.json", help="Result file or directory of the run to compare.")
+]
+PageOption = Annotated[
+    Path | None, typer.Option("--report", help="Path of an HTML report to write, with charts of both runs.")
+]

@@ -25,13 +25,13 @@ def workload_of(what: str) -> Workload:
     try:
         return workload.load_file(path)
     except FileNotFoundError:
-        hint = f"known: {', '.join(workload.names())}; or name a YAML file"
-        raise CommandError(f"there is no workload {what!r}", hint=hint, exit_code=EXIT_USAGE) from None
+        hint = f"pass the path of a YAML file, or use one of: {', '.join(workload.names())}"
+        raise CommandError(f"workload {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
     except OSError as error:
-        hint = "name a workload or a YAML file"
+        hint = "pass the name of a built-in workload or the path of a YAML file"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except WorkloadError as error:
-        raise CommandError(str(error), hint="correct the lines above", exit_code=EXIT_USAGE) from error
+        raise CommandError(str(error), hint="fix the errors listed above", exit_code=EXIT_USAGE) from error
 
 
 def result_of(path: Path) -> LoadResult:
@@ -40,13 +40,13 @@ def result_of(path: Path) -> LoadResult:
     try:
         return results.load(file)
     except FileNotFoundError:
-        hint = f"`{TRIZONE} load run` says at its end where its results are"
-        raise CommandError(f"there is no result {file}", hint=hint, exit_code=EXIT_USAGE) from None
+        hint = f"`{TRIZONE} load run` prints the path of its results when it finishes"
+        raise CommandError(f"result file {file} not found", hint=hint, exit_code=EXIT_USAGE) from None
     except OSError as error:
-        hint = f"name the file {saved.RESULT} of a run"
+        hint = f"pass the path of a run's {saved.RESULT}"
         raise CommandError(f"{file}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except ResultUnreadable as error:
-        hint = f"name the file {saved.RESULT} of a run"
+        hint = f"pass the path of a run's {saved.RESULT}"
         raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
 
 
@@ -62,17 +62,19 @@ def changed(
     if keys is not None:
         known = Keys.model_json_schema()["properties"]["distribution"]["enum"]
         if keys not in known:
-            raise CommandError(f"--keys {keys} is not known", hint=f"known: {', '.join(known)}", exit_code=EXIT_USAGE)
+            raise CommandError(f"invalid --keys {keys!r}", hint=f"use one of: {', '.join(known)}", exit_code=EXIT_USAGE)
         steps = found.keys.hot_items_steps if keys == "hotspot" else ()
         changes["keys"] = found.keys.model_copy(update={"distribution": keys, "hot_items_steps": steps})
     if hot_items:
         of_keys = changes.get("keys", found.keys)
         if of_keys.distribution != "hotspot":
-            reason = f"--hot-items needs hotspot keys, and these are {of_keys.distribution}"
+            reason = f"--hot-items requires the hotspot key distribution, not {of_keys.distribution}"
             raise CommandError(reason, hint="add --keys hotspot", exit_code=EXIT_USAGE)
         changes["keys"] = of_keys.model_copy(update={"hot_items": hot_items[0], "hot_items_steps": tuple(hot_items)})
     if found.has_accounts and changes.get("records", found.records) < 2:
-        raise CommandError("a transfer is between two items", hint="--records 2 or more", exit_code=EXIT_USAGE)
+        raise CommandError(
+            "transfers require at least two items", hint="set --records to 2 or more", exit_code=EXIT_USAGE
+        )
     return found.model_copy(update=changes)
 
 
@@ -83,9 +85,9 @@ def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ..
             if via == "http":
                 address_of(url)
             elif "/" in url or ":" not in url:
-                raise ValueError(f"{url!r} is no door for the SDK: one looks like 127.0.0.1:8100")
+                raise ValueError(f"invalid SDK address {url!r}; expected HOST:PORT")
         except ValueError as error:
-            hint = "an HTTP endpoint looks like http://127.0.0.1:8000, the SDK's door like 127.0.0.1:8100"
+            hint = "--via http takes a URL such as http://127.0.0.1:8000; --via sdk an address such as 127.0.0.1:8100"
             raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
     if given:
         return tuple(given)
@@ -94,6 +96,6 @@ def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ..
         return tuple(router.endpoint for router in routers)
     doors = tuple(door for router in routers if (door := router.grpc_address))
     if not doors:
-        hint = "use --via http, or give its routers a grpc_port"
-        raise CommandError("no router of this cluster has a door for the SDK", hint=hint)
+        hint = "use --via http, or set grpc_port for the routers in cluster.yaml"
+        raise CommandError("no router in this cluster has a gRPC endpoint for the SDK", hint=hint)
     return doors

@@ -79,4 +79,4 @@ class Progress:
             row = kind_total(kind, one, LOOK_BACK_SECONDS)
             errors = f"[red]{row.failed}[/]" if row.failed else "0"
             table.add_row(kind, f"{row.per_s:.0f}", f"{row.p50_ms:.1f}", f"{row.p99_ms:.1f}", errors)
-        return Group(head, table, Text("Ctrl-C ends the run and shows what was measured", style="dim"))
+        return Group(head, table, Text("Press Ctrl-C to stop and show the results so far", style="dim"))

@@ -170,7 +170,7 @@ def to_csv(result: LoadResult) -> str:
 
 def load(path: Path) -> LoadResult:
     """The result saved in `path`. Raises ResultUnreadable, or OSError."""
-    result = read_result(path, _ADAPTER, "a load", FORMAT)
+    result = read_result(path, _ADAPTER, "a load test", FORMAT)
     if not result.totals:
-        raise ResultUnreadable(f"{path} has no totals, which every result of format {FORMAT} has")
+        raise ResultUnreadable(f"{path} has no totals, which are required in result format {FORMAT}")
     return result

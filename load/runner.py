@@ -127,7 +127,7 @@ class Run:
         except TableFailed:
             return
         if made and not self.plan.keep_table and (problem := await tables.remove(driver, table, now)):
-            self._say(f"warning: table {table.name} may still be there: {problem}")
+            self._say(f"warning: table {table.name} may not have been deleted: {problem}")
 
     async def _measure(self, driver: Driver, table: Table, folder: Path) -> LoadResult:
         plan = self.plan

@@ -32,14 +32,14 @@ async def create(driver: Driver, table: Table) -> bool:
         return False
     except CallFailed as failed:
         if failed.code != NOT_FOUND:
-            raise TableFailed(f"table {table.name} cannot be looked at: {failed}") from failed
+            raise TableFailed(f"cannot describe table {table.name}: {failed}") from failed
     try:
         await driver.call(0, "CreateTable", table.create_request())
     except CallFailed as failed:
         if failed.code == IN_USE:
             return False
         if not failed.is_unknown:
-            raise TableFailed(f"table {table.name} cannot be made: {failed}") from failed
+            raise TableFailed(f"cannot create table {table.name}: {failed}") from failed
     return True
 
 
@@ -51,7 +51,7 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
             found = (await driver.call(0, "DescribeTable", {"TableName": table.name}))["Table"]
         except CallFailed as failed:
             if not failed.is_unknown or now() > until_s:
-                raise TableFailed(f"table {table.name} cannot be looked at: {failed}") from failed
+                raise TableFailed(f"cannot describe table {table.name}: {failed}") from failed
         else:
             if found["TableStatus"] == "ACTIVE":
                 break
@@ -61,7 +61,7 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
         await asyncio.sleep(PAUSE_S)
     wanted = _keys(table.create_request())
     if _keys(found) != wanted:
-        raise TableFailed(f"table {table.name} has other keys than this workload: {_keys(found)}, not {wanted}")
+        raise TableFailed(f"table {table.name} has the key schema {_keys(found)}; this workload requires {wanted}")
 
 
 def _keys(description: dict[str, object]) -> str:

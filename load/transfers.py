@@ -49,4 +49,4 @@ def balances_body(table: str, keys: tuple[Mapping[str, Any], ...]) -> dict[str, 
 def wrong_total(accounts: int, balances: int) -> str:
     """What is wrong with the balances of so many accounts; empty: nothing."""
     expected = accounts * OPENING_BALANCE
-    return "" if balances == expected else f"all balances together are {balances}, and were {expected} in the beginning"
+    return "" if balances == expected else f"the balances add up to {balances} instead of the initial {expected}"

@@ -59,11 +59,11 @@ class Findings:
         revision = int(item.get(REVISION, {}).get("N", "-1"))
         if revision < expected.updates:
             self.missing_updates += expected.updates - revision
-            self._show(f"item {expected.number} has {revision} updates, {expected.updates} were acknowledged")
+            self._show(f"item {expected.number} has {revision} updates, but {expected.updates} were acknowledged")
         elif revision > expected.updates + expected.unknown:
             self.wrong += 1
             sent = f"{expected.updates} were acknowledged and {expected.unknown} unknown"
-            self._show(f"item {expected.number} has {revision} updates, {sent}")
+            self._show(f"item {expected.number} has {revision} updates, but {sent}")
             return
         # An update of an item that was lost makes a new one, with nothing but what it sets.
         if absent := [name for name in fields if name not in item]:
@@ -75,13 +75,13 @@ class Findings:
             if name.startswith("field") and not values.is_whole(expected.number, str(value.get("S", "")))
         ]:
             self.wrong += 1
-            self._show(f"item {expected.number} has values that nobody wrote in {', '.join(damaged)}")
+            self._show(f"item {expected.number} has values that were never written in {', '.join(damaged)}")
 
     def give_up(self, expected: Sequence[Expected], reason: str) -> None:
         """Items that could not be read."""
         self.items += len(expected)
         self.unread += len(expected)
-        self._show(f"{counted(len(expected), 'item')} from {expected[0].number} on could not be read: {reason}")
+        self._show(f"{counted(len(expected), 'item')} starting at {expected[0].number} could not be read: {reason}")
 
     def judge_total(self) -> None:
         """When all items have been read: transfers have moved money, and neither made nor lost any."""
@@ -189,5 +189,5 @@ class Reader:
             if items or not asked:
                 self._heard_s = self._now()
             elif self._now() > self._heard_s + RETRY_S:
-                raise CallFailed("UnprocessedKeys", "keys stayed unprocessed", is_unknown=False)
+                raise CallFailed("UnprocessedKeys", "keys were still unprocessed after retries", is_unknown=False)
         return found

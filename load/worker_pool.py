@@ -106,4 +106,4 @@ class WorkerPool:
             self._on_event(number, event)
             if event["event"] == until:
                 return
-        raise PoolFailed(f"worker {number} ended by itself with exit code {await process.wait()}")
+        raise PoolFailed(f"worker {number} exited unexpectedly with status {await process.wait()}")

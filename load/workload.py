@@ -26,26 +26,26 @@ HotItems = Annotated[float, Field(gt=0, le=1)]
 
 
 class Keys(Section):
-    """Which items the operations are about."""
+    """How operations choose their items."""
 
     distribution: Literal["uniform", "zipfian", "latest", "hotspot"] = "zipfian"
-    # For hotspot: this share of the items gets that share of the operations.
+    # With hotspot, the fraction hot_items of the items receives the fraction hot_operations of the operations.
     hot_items: HotItems = 0.2
     hot_operations: Share = 0.8
-    # Values of hot_items that take turns, each for an equal part of the run: its report shows what contention does.
+    # Values of hot_items to step through, each for an equal part of the run. The report shows the effect of contention.
     hot_items_steps: Annotated[tuple[HotItems, ...], Field(max_length=50)] = ()
 
 
 class Fields(Section):
-    """What an item holds besides its key."""
+    """The non-key attributes of each item."""
 
     count: Annotated[int, Field(ge=1, le=100)] = 10
-    # Short ones have no room for what the verify mode recognises them by.
+    # The minimum leaves room for the prefix that --verify checks.
     bytes: Annotated[int, Field(ge=16, le=10_000)] = 100
 
 
 class Operations(Section):
-    """How often each operation comes, in relation to the others."""
+    """The relative frequency of each operation."""
 
     read: Weight = 0
     update: Weight = 0
@@ -66,14 +66,14 @@ class Workload(Section):
     about: Annotated[str, Field(max_length=400)] = ""
     # Items that are written before the run.
     records: Annotated[int, Field(ge=1, le=RECORDS_MAX)] = 10_000
-    # More than one: the table has a sort key, and queries find several items.
+    # If above 1, the table has a sort key and queries return several items.
     items_per_partition: Annotated[int, Field(ge=1, le=1_000_000)] = 1
     # The share of reads, queries and batches that are strongly consistent.
     consistent: Share = 0
     keys: Keys = Keys()
     fields: Fields = Fields()
     operations: Operations
-    # A query asks for 1 to so many items.
+    # The limit of each query is a random number from 1 to this value.
     query_items: Annotated[int, Field(ge=1, le=1000)] = 100
     batch_get_items: Annotated[int, Field(ge=1, le=BATCH_GET_MAX)] = 25
     batch_write_items: Annotated[int, Field(ge=1, le=BATCH_WRITE_MAX)] = 25
@@ -102,7 +102,7 @@ def load(text: str | bytes, source: str) -> Workload:
     document = parse(text)
     problems = list(document.problems)
     if not isinstance(document.value, dict):
-        problems = problems or [Problem(1, (), "a mapping is expected: name, records, keys, operations")]
+        problems = problems or [Problem(1, (), "expected a mapping of name, records, keys, operations")]
         raise WorkloadError(source, problems)
     # `keys:` with nothing below means its defaults.
     given = {key: {} if part is None and key in ("keys", "fields") else part for key, part in document.value.items()}
@@ -112,7 +112,7 @@ def load(text: str | bytes, source: str) -> Workload:
     except ValidationError as error:
         for details in error.errors(include_url=False):
             path = details["loc"]
-            reasons = {"extra_forbidden": "unknown key" + _known(path), "missing": "required, but not given"}
+            reasons = {"extra_forbidden": "unknown key" + _known(path), "missing": "required key is missing"}
             problems.append(Problem(document.line_of(path), path, reasons.get(details["type"]) or reason_of(details)))
     if workload is not None:
         problems += _relations(document, workload)
@@ -124,19 +124,19 @@ def load(text: str | bytes, source: str) -> Workload:
 def _known(path: tuple[str | int, ...]) -> str:
     sections: dict[str, type[BaseModel]] = {"keys": Keys, "fields": Fields, "operations": Operations}
     section = Workload if len(path) == 1 else sections.get(str(path[0]))
-    return f"; known here: {', '.join(section.model_fields)}" if section else ""
+    return f"; expected one of: {', '.join(section.model_fields)}" if section else ""
 
 
 def _relations(document: Document, workload: Workload) -> list[Problem]:
     found = []
     if not workload.weights:
-        found.append(("operations", "no operation has a weight above 0"))
+        found.append(("operations", "at least one operation must have a weight above 0"))
     if workload.operations.query and workload.items_per_partition == 1:
-        found.append(("operations", "a query needs a sort key: set items_per_partition above 1"))
+        found.append(("operations", "queries require a sort key; set items_per_partition above 1"))
     if workload.records < 2 and (workload.operations.transfer or workload.operations.transact_get):
-        found.append(("records", "a transaction is about two items: there must be two"))
+        found.append(("records", "must be at least 2, because each transaction uses two items"))
     if workload.keys.hot_items_steps and workload.keys.distribution != "hotspot":
-        found.append(("keys", "hot_items_steps needs the distribution hotspot"))
+        found.append(("keys", "hot_items_steps requires the hotspot distribution"))
     return [Problem(document.line_of((key,)), (key,), reason) for key, reason in found]
 
 

@@ -30,7 +30,7 @@ def stacked(rows: Mapping[str, int], span_s: tuple[float, float]) -> dict[str, A
         "bargap": 0,
         "hovermode": "closest",
         "xaxis": {
-            "title": {"text": "seconds since the load began"},
+            "title": {"text": "seconds since the workload started"},
             "range": list(span_s),
             # Not anchored to the last row: plotly leaves out a row without data, and the axis would jump to the first.
             "anchor": "free",

@@ -41,5 +41,5 @@ def read_result(path: Path, adapter: TypeAdapter[Result], source: str, version: 
         where = f"{'.'.join(map(str, first['loc']))}: " if first["loc"] else ""
         raise ResultUnreadable(f"{path} is not the result of {source}: {where}{first['msg']}") from error
     if result.format != version:
-        raise ResultUnreadable(f"{path} has format {result.format}; this program reads format {version}")
+        raise ResultUnreadable(f"{path} has format {result.format}; expected format {version}")
     return result

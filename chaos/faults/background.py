@@ -25,7 +25,7 @@ class _LocalFault(Fault):
 
 
 class KillWorkers(_LocalFault):
-    """SIGKILL for the workers of all routers, which run backups, restores and functions."""
+    """Send SIGKILL to the worker processes of all routers. Workers run backups, restores and functions."""
 
     needs_length: ClassVar[bool] = False
 
@@ -34,7 +34,7 @@ class KillWorkers(_LocalFault):
     def inject(self, arena: Arena, state: State) -> Steps:
         """As soon as there is one."""
         state.shown = "every worker"
-        yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker runs", WORKER_TIMEOUT_S)
+        yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
         for worker in _workers(arena.target):
             with suppress(psutil.NoSuchProcess):
                 worker.kill()
@@ -44,7 +44,7 @@ class KillWorkers(_LocalFault):
 
 
 class ArchiveAway(_LocalFault):
-    """The archive's folder can be neither read nor written."""
+    """Make the archive directory unavailable for reads and writes."""
 
     fault: Literal["archive_away"]
 
@@ -52,7 +52,7 @@ class ArchiveAway(_LocalFault):
         """A file takes its place: permissions would not stop root."""
         state.shown = "the archive"
         if not isinstance(arena.target, LocalTarget):
-            raise NotSupported("the archive of containers cannot be reached from here")
+            raise NotSupported("cannot access the archive of a cluster that runs in containers")
         folder = arena.target.archive_folder()
         folder.mkdir(exist_ok=True)
         state.kept["moved"] = folder, folder.rename(folder.with_suffix(".away"))

@@ -73,7 +73,7 @@ class Arena(Protocol):
 
 def _understood(text: str) -> str:
     if not victims.is_understood(text):
-        raise ValueError(f"{text!r} names nobody: use {victims.GRAMMAR}")
+        raise ValueError(f"invalid victim {text!r}; expected {victims.GRAMMAR}")
     return text
 
 
@@ -95,13 +95,13 @@ class Fault(Section):
     # Hits nodes only: a victim that can be nothing but a router is refused.
     hits_nodes: ClassVar[bool] = False
 
-    at: SpanField = Field(description="Seconds after the load began.")
-    for_: SpanField | None = Field(default=None, alias="for", description="Seconds until it is healed.")
-    every: SpanField | None = Field(default=None, description="Seconds from one time to the next.")
+    at: SpanField = Field(description="Seconds from the start of the workload until the fault is injected.")
+    for_: SpanField | None = Field(default=None, alias="for", description="Seconds until the fault is healed.")
+    every: SpanField | None = Field(default=None, description="Seconds between injections.")
     times: int = Field(default=1, ge=1, le=1000)
     # Not before the cluster is whole and leaders stay where they are: what is measured is this fault alone.
     when_settled: bool = False
-    name: str = Field(default="", pattern=r"^[a-z0-9-]{0,32}$", description="What other faults call it by.")
+    name: str = Field(default="", pattern=r"^[a-z0-9-]{0,32}$", description="Name used to refer to this fault.")
 
     @property
     def uses_injection(self) -> bool:
@@ -182,7 +182,7 @@ def running_only(arena: Arena, names: Sequence[str], act: str) -> list[str]:
     """Those of `names` that run. Raises TargetError when there is nobody to `act` on: that fault would do nothing."""
     found = [name for name in names if arena.target.is_running(name)]
     if not found:
-        raise TargetError(f"nobody to {act}: {', '.join(names)} {'does' if len(names) == 1 else 'do'} not run")
+        raise TargetError(f"no process to {act}: {', '.join(names)} {'is' if len(names) == 1 else 'are'} not running")
     return found
 
 
@@ -191,5 +191,5 @@ def nodes_only(arena: Arena, names: Sequence[str]) -> list[str]:
     nodes = set(arena.view().nodes)
     found = [name for name in names if name in nodes]
     if not found:
-        raise TargetError(f"no node is among {', '.join(names)}")
+        raise TargetError(f"this fault applies only to nodes, not to {', '.join(names)}")
     return found

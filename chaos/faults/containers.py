@@ -12,7 +12,7 @@ from chaos.faults.base import Arena, Fault, State, Victim, on_each
 
 
 class Disconnect(Fault):
-    """The networks of an AZ disconnected from the other AZs, by the engine; inside it all goes on. Containers only."""
+    """Disconnect an AZ from the networks of the other AZs. Traffic within the AZ continues. Requires containers."""
 
     needs_containers: ClassVar[bool] = True
 

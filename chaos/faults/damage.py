@@ -29,7 +29,7 @@ END_STEPS = 40
 
 
 class Damage(Fault):
-    """A node is killed, its files are damaged or lost, and it must be rebuilt by its peers instead of serving them."""
+    """Kill a node and corrupt or remove its files. It must be rebuilt from its peers and never serve corrupt data."""
 
     needs_length: ClassVar[bool] = False
     hits_nodes: ClassVar[bool] = True
@@ -52,7 +52,7 @@ class Damage(Fault):
         arena.target.kill([node])
         yield
         if self.file == "disk":
-            state.detail = "its disk is lost"
+            state.detail = "disk lost"
             arena.target.rebuild(node)
         else:
             if self.file == "sst" and not list(arena.target.data_folder(node).rglob("*.sst")):
@@ -62,16 +62,16 @@ class Damage(Fault):
                 arena.target.kill([node])
             path = largest(arena.target.data_folder(node), "*.sst" if self.file == "sst" else "*.log")
             count = invert(path, arena.rng, everywhere=self.file == "sst")
-            state.detail = f"{path.name} of {path.stat().st_size} bytes, {counted(count, 'place')}"
+            state.detail = f"{path.name} ({path.stat().st_size} bytes) corrupted in {counted(count, 'place')}"
             arena.note(f"damaged {node}: {state.detail}")
             arena.expect_end(node, status=DAMAGE_EXIT, is_counted=False)
             arena.bring_back([node])
             # When it starts, or when it reads what is damaged: then it ends first.
-            yield from arena.wait(lambda: _has_noticed(arena, state, node), f"{node} notices the damage", MET_WITHIN_S)
-            arena.note(f"{node} has noticed that its store is damaged")
+            yield from arena.wait(lambda: _has_noticed(arena, state, node), f"{node} detects the damage", MET_WITHIN_S)
+            arena.note(f"{node} detected that its store is damaged")
             yield from _bring_back_if_ended(arena, node)
         yield from arena.wait(lambda: has_caught_up(arena.target, node), f"{node} is rebuilt", REBUILT_WITHIN_S)
-        arena.note(f"{node} is rebuilt")
+        arena.note(f"{node} has been rebuilt")
 
     def heal(self, arena: Arena, state: State) -> None:
         """Start it if it does not run."""
@@ -102,7 +102,7 @@ def largest(folder: Path, pattern: str) -> Path:
     """The largest file of a kind below `folder`. Raises TargetError without any."""
     found = sorted(folder.rglob(pattern), key=lambda path: path.stat().st_size)
     if not found or not found[-1].stat().st_size:
-        raise TargetError(f"there is no {pattern} to damage in {folder}")
+        raise TargetError(f"found no {pattern} file to damage in {folder}")
     return found[-1]
 
 

@@ -55,7 +55,7 @@ class _MachineFault(Fault):
 
 
 class SlowSync(_MachineFault):
-    """Every sync of the victims' disks takes longer."""
+    """Delay every disk sync on the victims."""
 
     fault: Literal["slow_sync"]
     ms: SpanField
@@ -66,7 +66,7 @@ class SlowSync(_MachineFault):
 
 
 class ClockSkew(_MachineFault):
-    """The victims' wall clocks are off, and their clocks for time-outs run too fast or too slow."""
+    """Shift the victims' wall clocks, and speed up or slow down the clocks that they use for timeouts."""
 
     fault: Literal["clock_skew"]
     # Below zero: behind.
@@ -80,7 +80,7 @@ class ClockSkew(_MachineFault):
 
 
 class Stall(_MachineFault):
-    """The victims' event loops stand still once, as under a long garbage collection or a stolen processor."""
+    """Block the victims' event loops once, as a long garbage collection pause or CPU steal would."""
 
     needs_length: ClassVar[bool] = False
 
@@ -105,7 +105,7 @@ class _DiskDeath(_MachineFault):
             arena.expect_end(node, status=DISK_EXIT, is_counted=not state.is_chosen)
         yield from arena.wait(
             lambda: not any(arena.target.is_running(node) for node in state.victims),
-            f"{state.words} has ended itself because of its disk",
+            f"{state.words} exits because of the disk failure",
             ENDS_WITHIN_S,
         )
 
@@ -118,7 +118,7 @@ class _DiskDeath(_MachineFault):
 
 
 class SyncFailure(_DiskDeath):
-    """The victims' next sync fails: they must stop at once with status 1, whatever they have in memory."""
+    """Fail the victims' next disk sync. They must exit immediately with status 1, whatever they hold in memory."""
 
     fault: Literal["sync_failure"]
 
@@ -129,7 +129,7 @@ class SyncFailure(_DiskDeath):
 
 
 class InjectedDiskFull(_DiskDeath):
-    """The victims' next write fails as on a full disk (in the node's own storage layer)."""
+    """Fail the victims' next write with a disk-full error, simulated in the node's storage layer."""
 
     fault: Literal["write_failure"]
 
@@ -140,7 +140,7 @@ class InjectedDiskFull(_DiskDeath):
 
 
 class DiskFull(_DiskDeath):
-    """A real limit of the operating system on the size of the victims' files: writes fail until they are restarted."""
+    """Set an operating system limit on the victims' file sizes, so that writes fail until the victims restart."""
 
     needs_injection: ClassVar[bool] = False
 
@@ -182,5 +182,5 @@ def newest_log_bytes(folder: Path) -> int:
     """The size of RocksDB's write-ahead log that is being written. Raises TargetError when there is none."""
     logs = sorted(folder.rglob("*.log"), key=lambda path: path.stat().st_mtime)
     if not logs:
-        raise TargetError(f"no write-ahead log in {folder}")
+        raise TargetError(f"found no write-ahead log in {folder}")
     return logs[-1].stat().st_size

@@ -14,7 +14,7 @@ from chaos.faults.base import Arena, Fault, State, Steps
 
 
 class Mix(Fault):
-    """One of several faults, chosen by the seed each time."""
+    """Inject one of several faults, chosen at random each time based on the seed."""
 
     # Filled by chaos.faults.registry, which knows all others.
     known: ClassVar[dict[str, type[Fault]]] = {}
@@ -27,7 +27,7 @@ class Mix(Fault):
     @classmethod
     def _each_is_a_fault(cls, of: tuple[dict[str, Any], ...]) -> tuple[dict[str, Any], ...]:
         if not of:
-            raise ValueError("must name at least one fault")
+            raise ValueError("must list at least one fault")
         for values in of:
             cls.make(values)
         return of
@@ -37,7 +37,7 @@ class Mix(Fault):
         """The fault that `values` describe. Raises ValueError."""
         word = values.get("fault")
         if word not in cls.known:
-            raise ValueError(f"there is no fault {word!r} to choose; known: {', '.join(cls.known)}")
+            raise ValueError(f"unknown fault {word!r}; expected one of: {', '.join(cls.known)}")
         return cls.known[word].model_validate({**values, "at": 0, "for": 0})
 
     @property

@@ -42,7 +42,7 @@ class _LinkFault(Fault):
         own = arena.pick(self.victim)
         others = self._others(arena, own)
         if not others:
-            raise TargetError(f"there is nobody to part {', '.join(own)} from")
+            raise TargetError(f"there is no other process to separate {', '.join(own)} from")
         state.victims = own
         arrow = {"both": "|", "out": "-x->", "in": "<-x-"}[self.direction]
         state.shown = f"{', '.join(own)} {arrow} {', '.join(others)}"
@@ -66,7 +66,7 @@ class _LinkFault(Fault):
                     state.rules[node] = [rule.id for rule in rules]
                     arena.set_rules(node, rules)
         if not state.rules:
-            raise TargetError(f"no node at either end of {state.shown} runs: nothing was set")
+            raise TargetError(f"no rule was set because no node is running at either end of {state.shown}")
 
     def _others(self, arena: Arena, own: list[str]) -> list[str]:
         if self.to is not None:
@@ -81,7 +81,7 @@ class _LinkFault(Fault):
 
 
 class Isolate(_LinkFault):
-    """Silence between the victims and the rest: a node alone, an AZ cut off. Both processes keep running."""
+    """Drop traffic between the victims, such as a node or an AZ, and the rest. All processes keep running."""
 
     fault: Literal["isolate"]
 
@@ -92,7 +92,7 @@ class Isolate(_LinkFault):
 
 
 class Cut(_LinkFault):
-    """Silence between two processes, in both directions or one: one link between nodes, a router and a leader."""
+    """Drop traffic between two processes, such as two nodes or a router and a leader, in one or both directions."""
 
     fault: Literal["cut"]
     to: Victim
@@ -104,7 +104,7 @@ class Cut(_LinkFault):
 
 
 class Reset(_LinkFault):
-    """The victims' streams break, and connect again at once."""
+    """Reset the victims' connections. They reconnect immediately."""
 
     needs_length: ClassVar[bool] = False
 
@@ -117,7 +117,7 @@ class Reset(_LinkFault):
 
 
 class SlowLink(_LinkFault):
-    """Latency, jitter, loss (as TCP shows it) or a narrow band between the victims and the rest."""
+    """Add latency, jitter, packet loss (as TCP retransmission delays) or a bandwidth limit to the victims' links."""
 
     fault: Literal["slow_link"]
     latency_ms: SpanField | None = None

@@ -15,7 +15,7 @@ CATCH_UP_TIMEOUT_S = 60.0
 
 
 class Kill(Fault):
-    """SIGKILL; started again when healed."""
+    """Send SIGKILL to the victims. They are restarted when the fault is healed."""
 
     fault: Literal["kill"]
     victim: Victim
@@ -31,7 +31,7 @@ class Kill(Fault):
 
 
 class Pause(Fault):
-    """SIGSTOP: silent, with its connections open."""
+    """Send SIGSTOP to the victims. They stop responding, but their connections stay open."""
 
     fault: Literal["pause"]
     victim: Victim
@@ -57,7 +57,7 @@ class Pause(Fault):
 
 
 class Stop(Fault):
-    """SIGTERM: it drains (a node hands its leaderships over), ends, and is started again when healed."""
+    """Send SIGTERM to the victims, which drain (nodes transfer leadership) and exit. Healing restarts them."""
 
     fault: Literal["stop"]
     victim: Victim
@@ -74,7 +74,7 @@ class Stop(Fault):
 
 
 class RollingRestart(Fault):
-    """Every node, or every process, stopped gracefully and started, each when the one before has caught up."""
+    """Gracefully restart all nodes, or all processes, one at a time, and wait for each to catch up."""
 
     needs_length: ClassVar[bool] = False
 
@@ -84,10 +84,10 @@ class RollingRestart(Fault):
     def inject(self, arena: Arena, state: State) -> Steps:
         """A deployment, step by step: other faults may come in between."""
         members = [member for member in arena.target.members if self.of == "all" or not member.is_router]
-        state.shown = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one after the other"
+        state.shown = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one at a time"
         for member in members:
             if not arena.target.is_running(member.name):
-                arena.note(f"rolling restart: {member.name} is down already")
+                arena.note(f"rolling restart: {member.name} is already down")
                 continue
             state.victims.append(member.name)
             state.kept["away"] = [member.name]
@@ -106,7 +106,7 @@ class RollingRestart(Fault):
 
 
 class RestartAll(Fault):
-    """A power cut: every process is killed at the same moment, then all start."""
+    """Simulate a power outage by killing all processes at once and then restarting them."""
 
     needs_length: ClassVar[bool] = False
 

@@ -12,7 +12,7 @@ from chaos.targets.regions import regions_of
 
 
 class KillRegion(Fault):
-    """SIGKILL for every process of a region; started again when healed."""
+    """Send SIGKILL to every process in a region. They are restarted when the fault is healed."""
 
     fault: Literal["kill_region"]
     region: str

@@ -315,7 +315,7 @@ def gaps(result: RunResult) -> Figure | None:
     for kind in kinds:
         for led in (True, False):
             own = [gap for gap in result.gaps if gap.kind == kind and gap.led_by_victim == led]
-            whose = "leader hit" if led else "leader elsewhere"
+            whose = "leader affected" if led else "leader not affected"
             traces.append(
                 {
                     "type": "scatter",

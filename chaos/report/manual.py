@@ -28,7 +28,7 @@ MEASURED = ("failover-killed-50", "failover-silent-50")
 LONGEST = 6
 # Whose run is drawn.
 DRAWN = "az-lost-and-back"
-HEADING = "What clients get each second while an availability zone dies and comes back"
+HEADING = "Client requests per second while an availability zone fails and recovers"
 TITLES = {"write": "writes", "read": "strong reads", "eventual": "eventual reads"}
 _WIDTH, _HEIGHT, _LEFT, _RIGHT, _TOP, _BOTTOM = 860, 300, 48, 16, 64, 40
 _STEP_S = 1.0
@@ -53,7 +53,7 @@ def with_rows(page: str, results: Iterable[RunResult]) -> str:
         found = re.compile(rf"^\| `{re.escape(result.scenario)}` \|.*$", re.MULTILINE)
         page, count = found.subn(line.replace("\\", r"\\"), page)
         if not count:
-            raise ValueError(f"{PAGE} has no line for {result.scenario}")
+            raise ValueError(f"{PAGE} has no table row for {result.scenario}")
     return page
 
 
@@ -115,10 +115,10 @@ def picture(result: RunResult) -> str:
 
 
 def _words(result: RunResult, fault: FaultSpan) -> str:
-    """`az-c is dead (n3, r3)`."""
+    """`az-c is down (n3, r3)`."""
     zones = result.cluster.nodes | result.cluster.routers
     hit = sorted({zones[victim] for victim in fault.victims if victim in zones})
-    return f"{' and '.join(hit)} is dead ({', '.join(fault.victims)})"
+    return f"{' and '.join(hit)} is down ({', '.join(fault.victims)})"
 
 
 def _grid(most: float) -> int:

@@ -1,6 +1,7 @@
 name: az-cut-one-way
 about: >-
-  What an AZ sends reaches nobody, while it still hears everything: its leaders are deposed although they see the whole world, and nothing is lost.
+  An AZ is cut off in one direction: first its outgoing traffic is dropped, then its incoming traffic. Its leaders must
+  be replaced, and no acknowledged write may be lost.
 seconds: 30
 workload:
   registers: {}

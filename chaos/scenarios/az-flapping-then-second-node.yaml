@@ -1,6 +1,7 @@
 name: az-flapping-then-second-node
 about: >-
-  The story of a flapping AZ: it is cut off and back again and again, and when it is back a node of another AZ dies too; with two nodes away nothing can be written, and nothing is lost.
+  An AZ is repeatedly cut off and reconnected. Then a node in another AZ is killed and the first AZ is cut off again.
+  Writes stop while two nodes are unavailable, but no acknowledged write may be lost.
 seconds: 70
 workload:
   registers: {}
@@ -29,7 +30,7 @@ faults:
 expect:
   converged_s: 60
   effects:
-    # Followers wait for replication.election_timeout_min_ms (500) of silence, counted from the last heartbeat (100).
+    # Followers wait replication.election_timeout_min_ms (500) after the last heartbeat, which is sent every 100 ms.
     flapping: {write_gap_ms: 300}
-    # Two nodes of three are away for 4 s.
+    # Two of the three nodes are unavailable for 4 s.
     both-away: {write_gap_ms: 3000}

@@ -1,6 +1,7 @@
 name: az-lost-and-back
 about: >-
-  The story of a lost AZ, an hour in a minute: a whole AZ dies with its nodes and router, the others carry on, it comes back far behind under load, catches up and leads again.
+  An hour-long AZ outage, compressed into a minute. The AZ's node and router are killed while the other AZs keep
+  serving. The AZ returns far behind, catches up under load and leads partitions again.
 seconds: 60
 workload:
   registers: {}

@@ -1,6 +1,7 @@
 name: az-lost-during-deploy
 about: >-
-  The story of a bad day: while every process is restarted one after the other for a new version, a whole AZ dies; the deployment does not notice and goes on, so that a majority may be away for a moment, and nothing is lost.
+  An AZ fails during a rolling restart of all processes. The deployment continues regardless, so a majority may be
+  briefly unavailable. No acknowledged write may be lost.
 seconds: 50
 workload:
   registers: {}

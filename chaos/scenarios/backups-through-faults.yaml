@@ -1,10 +1,10 @@
 name: backups-through-faults
 about: >-
-  Backups and point-in-time restores during transfers, while workers and nodes are killed and the archive is away:
-  each is finished, and every restored bank has its total.
+  Backups and point-in-time restores run during bank transfers, while workers and nodes are killed and the archive is
+  unavailable. Every backup and restore must finish, and every restored bank must have the correct total.
 seconds: 75
 settings:
-  # Slow copies and frequent upkeep, so that faults meet them.
+  # Copies are slow and archive maintenance is frequent, so that faults interrupt them.
   archive: {ship_interval_ms: 1000, base_interval_ms: 10000, check_interval_ms: 5000, copy_bytes_per_s: 2048}
 workload:
   transfers: {}

@@ -1,6 +1,7 @@
 name: bank-over-zones
 about: >-
-  Money moves between accounts in partitions that are led in all three AZs, each transfer a transaction, while an AZ dies and comes back, and later a node falls silent; whoever looks at a whole bank always sees all of its money.
+  Transactions transfer money between partitions whose leaders are in all three AZs. An AZ fails and recovers, and later
+  a node is isolated. Every read of a whole bank must return the correct total.
 seconds: 36
 settings: {partitions: {leaders: spread}}
 workload:

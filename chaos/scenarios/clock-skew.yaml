@@ -1,6 +1,7 @@
 name: clock-skew
 about: >-
-  Wall clocks of two nodes are minutes off, one ahead and one behind, and one clock for time-outs runs a tenth too fast: order comes from the log and not from clocks.
+  One node's wall clock is minutes ahead and another's is minutes behind. One clock used for timeouts runs 10% fast.
+  Results must stay correct, because the log determines the order of writes.
 seconds: 30
 workload:
   registers: {}

@@ -1,8 +1,10 @@
 name: container-kill
-about: The node that leads partition 3 is killed and comes back, twice; a light load, for containers on a small machine.
+about: >-
+  The leader of partition 3 is killed and restarted twice. The workload is light enough for containers on a small
+  machine.
 seconds: 25
 workload:
-  # As much as three nodes and two routers of a small machine serve with time to spare: what is measured is the fault.
+  # Light enough for three nodes and two routers on a small machine, so that the results reflect only the fault.
   registers: {clients: 4, think_ms: 50}
   counters: {clients: 1, think_ms: 50}
   sets: {clients: 2, think_ms: 50}

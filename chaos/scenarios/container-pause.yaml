@@ -1,8 +1,10 @@
 name: container-pause
-about: The container that leads partition 3 is frozen with its connections open and wakes up deposed, twice; a light load.
+about: >-
+  The container of partition 3's leader is paused twice under a light workload. Its connections stay open, and it
+  resumes after a new leader has been elected.
 seconds: 28
 workload:
-  # As much as three nodes and two routers of a small machine serve with time to spare: what is measured is the fault.
+  # Light enough for three nodes and two routers on a small machine, so that the results reflect only the fault.
   registers: {clients: 4, think_ms: 50}
   counters: {clients: 1, think_ms: 50}
   sets: {clients: 2, think_ms: 50}

@@ -1,7 +1,7 @@
 name: corrupted-journal
 about: >-
-  Bytes in the middle of the write-ahead log of one node are changed while it is down: entries that it had
-  acknowledged are gone, so it must be rebuilt instead of voting with what is left.
+  The middle of a node's write-ahead log is corrupted while the node is down. The node has lost entries that it
+  acknowledged, so it must be rebuilt instead of voting with an incomplete log.
 seconds: 40
 workload:
   registers: {}

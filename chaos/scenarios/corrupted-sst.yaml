@@ -1,9 +1,9 @@
 name: corrupted-sst
 about: >-
-  Bytes of a table file of one node are changed while it is down: it must notice, may serve nothing from
-  it, and is rebuilt by its peers.
+  An SST file is corrupted while its node is down. The node must detect the corruption, serve no data from the file and
+  be rebuilt from its peers.
 seconds: 40
-# Small memtables, so that there are tables after seconds of load.
+# Memtables are small, so that SST files exist after a few seconds of writes.
 settings:
   storage: {memtable_bytes: 1048576}
 workload:

@@ -1,6 +1,7 @@
 name: cut-one-link
 about: >-
-  The link between the leader of partition 3 and one follower is cut in both directions: the third node is enough, so nobody stands for election and no request fails.
+  The link between the leader of partition 3 and one follower is cut in both directions. The leader still has a majority
+  with the third node, so there must be no elections and no failed requests.
 seconds: 22
 workload:
   registers: {}

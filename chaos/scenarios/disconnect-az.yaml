@@ -1,8 +1,10 @@
 name: disconnect-az
-about: The networks of the AZ whose node leads partition 3 are disconnected twice (containers only); its node must step down unheard, and the two other AZs go on.
+about: >-
+  The AZ of partition 3's leader is disconnected from the network twice (containers only). The isolated leader must step
+  down, and the other two AZs must keep serving.
 seconds: 40
 workload:
-  # As much as three nodes and two routers of a small machine serve with time to spare: what is measured is the fault.
+  # Light enough for three nodes and two routers on a small machine, so that the results reflect only the fault.
   registers: {clients: 4, think_ms: 50}
   counters: {clients: 1, think_ms: 50}
   sets: {clients: 2, think_ms: 50}

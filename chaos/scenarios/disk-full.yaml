@@ -1,6 +1,7 @@
 name: disk-full
 about: >-
-  The disk of the node that leads partition 3 is full (a real limit of the operating system on its files): it ends itself with status 1, and comes back when there is room.
+  The leader of partition 3 runs out of disk space, enforced by an operating system limit on file size. It must exit
+  with status 1, and is restarted when space is available again.
 seconds: 35
 workload:
   registers: {}

@@ -1,7 +1,8 @@
 name: everything-at-once
 about: >-
   One table has indexes, a stream, a function, point-in-time recovery, time to live, transactions and a replica. Nodes,
-  workers and the other region are killed, the archive is unavailable, and every process restarts. Each feature is checked.
+  workers and the other region are killed, the archive is unavailable, and every process restarts. Each feature is
+  checked.
 seconds: 60
 settings:
   partitions: {count: 3}

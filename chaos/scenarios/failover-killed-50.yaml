@@ -1,7 +1,7 @@
 name: failover-killed-50
 about: >-
-  Measures: fifty times the AZ of a leader dies (its node and router are killed), with default settings. How long is
-  nothing written in the partitions it led, and do eventual reads ever stop?
+  Measures failover with default settings by killing the node and router in a leader's AZ 50 times. Reports how long
+  writes stop in the partitions that it led, and whether eventually consistent reads stop.
 seconds: 450
 workload:
   registers: {clients: 3, think_ms: 100}

@@ -1,7 +1,7 @@
 name: failover-silent-50
 about: >-
-  Measures: fifty times the AZ of a leader falls silent (its streams to the other AZs are cut, nothing is closed), with
-  default settings. How long is nothing written in the partitions it led, and do eventual reads ever stop?
+  Measures failover with default settings by isolating a leader's AZ 50 times, without closing its connections. Reports
+  how long writes stop in the partitions that it led, and whether eventually consistent reads stop.
 seconds: 450
 workload:
   registers: {clients: 3, think_ms: 100}

@@ -1,6 +1,8 @@
 name: isolate-leader
 about: >-
-  The node that leads partition 3 is cut off and keeps running: first from every other process, then from the nodes only, so that routers can still ask it; it may serve nothing stale, and its clients are answered by its successor.
+  The leader of partition 3 is isolated but keeps running: first from all other processes, then only from the other
+  nodes, so that routers can still reach it. It must not serve stale strong reads, and the new leader must serve its
+  clients.
 seconds: 30
 workload:
   registers: {}
@@ -15,7 +17,7 @@ faults:
     victim: leader of partition 3
     at: 3
     for: 5
-  # Who cannot hear its followers is still asked: only so can it answer what it may not know any more.
+  # Routers can still reach the isolated leader here, which gives it the chance to return stale data.
   - fault: isolate
     name: asked
     victim: leader of partition 3
@@ -23,7 +25,7 @@ faults:
     at: 15
     for: 5
 expect:
-  # Followers wait for replication.election_timeout_min_ms (500) of silence, counted from the last heartbeat (100).
+  # Followers wait replication.election_timeout_min_ms (500) after the last heartbeat, which is sent every 100 ms.
   effects: {alone: {write_gap_ms: 300}, asked: {write_gap_ms: 300}}
   write_gap_ms: {max: 4000}
   eventual_gap_ms: {max: 2000}

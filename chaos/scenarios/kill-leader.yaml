@@ -1,5 +1,5 @@
 name: kill-leader
-about: The node that leads partition 3 is killed again and again and comes back each time; nothing acknowledged is lost.
+about: The leader of partition 3 is killed and restarted three times. No acknowledged write may be lost.
 seconds: 30
 workload:
   registers: {}

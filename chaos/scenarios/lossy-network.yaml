@@ -1,6 +1,7 @@
 name: lossy-network
 about: >-
-  All links of two nodes lose packets and jitter, so frames wait for repeats as they do on TCP; slower, and nothing else.
+  All links of two nodes have packet loss and jitter, so frames are delayed as by TCP retransmissions. Requests become
+  slower but must stay correct.
 seconds: 30
 workload:
   registers: {}
@@ -25,6 +26,6 @@ faults:
     at: 5
     for: 15
 expect:
-  # Router to leader, leader to follower and both ways back: four times the latency.
+  # A write crosses a slow link four times: router to leader, leader to follower, and both responses.
   effects: {leader: {write_p99_ms: 20}}
   write_gap_ms: {max: 6000}

@@ -1,7 +1,7 @@
 name: lost-disk
 about: >-
-  All files of the node that leads partition 3 are lost: it is rebuilt by its peers under load, and counts
-  for nothing before it can deny nothing that it promised.
+  The leader of partition 3 loses all its files and is rebuilt from its peers under load. It must not count towards a
+  majority until it has recovered everything that it acknowledged.
 seconds: 40
 workload:
   registers: {}

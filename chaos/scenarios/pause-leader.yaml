@@ -1,5 +1,7 @@
 name: pause-leader
-about: The leader of partition 3 is stopped with SIGSTOP, silent with all its connections open, and wakes up deposed.
+about: >-
+  The leader of partition 3 is paused with SIGSTOP. Its connections stay open, and it resumes after a new leader has
+  been elected.
 seconds: 25
 workload:
   registers: {}
@@ -17,7 +19,7 @@ faults:
     every: 11
     times: 2
 expect:
-  # Followers wait for replication.election_timeout_min_ms (500) of silence, counted from the last heartbeat (100).
+  # Followers wait replication.election_timeout_min_ms (500) after the last heartbeat, which is sent every 100 ms.
   effects: {silent: {write_gap_ms: 300}}
   write_gap_ms: {max: 4000}
   eventual_gap_ms: {max: 2000}

@@ -1,6 +1,7 @@
 name: random-mix
 about: >-
-  A minute of faults that the seed chooses: kills, pauses, cuts, slow links and disks, stalls, one after the other and sometimes two at once.
+  Random faults are injected for one minute, sometimes two at once: kills, pauses, cut links, slow links, slow disks and
+  stalls. The seed determines the sequence.
 seconds: 60
 workload:
   registers: {}

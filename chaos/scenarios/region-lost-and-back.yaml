@@ -1,11 +1,11 @@
 name: region-lost-and-back
 about: >-
-  Three regions put and delete the same items of a global table. One dies with writes that it has not sent, and comes
-  back far behind: the others go on, all are equal in the end, and nothing that was deleted is back.
+  Three regions put and delete the same items in a global table. One region fails with unreplicated writes and returns
+  far behind. The others must keep serving, all regions must converge, and no deleted item may reappear.
 seconds: 40
 settings:
   partitions: {count: 3}
-  # What is kept of deleted items is dropped as early as it may be.
+  # Tombstones are removed as early as possible.
   regions: {horizon_interval_ms: 2000}
 workload:
   regions: {names: [us-east-1, us-west-1, eu-west-1], delay_ms: 100}

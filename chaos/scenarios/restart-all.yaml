@@ -1,6 +1,7 @@
 name: restart-all
 about: >-
-  A power cut: every process is killed at the same moment under load, then all start again; whatever was acknowledged is there.
+  A simulated power outage kills all processes at once under load, and they are then restarted. No acknowledged write
+  may be lost.
 seconds: 30
 workload:
   registers: {}
@@ -17,5 +18,5 @@ faults:
     times: 2
 expect:
   converged_s: 60
-  # Nobody serves anything before three nodes have started and elected leaders.
+  # No request succeeds until the nodes have restarted and elected leaders.
   effects: {dark: {write_gap_ms: 500}}

@@ -1,7 +1,7 @@
 name: rolling-restart
 about: >-
-  Every node is stopped gracefully and started again, one after the other, while 64 connections keep it busy:
-  leaderships are transferred first, so no request fails.
+  The nodes are gracefully restarted one at a time while 64 clients send requests. Each node transfers leadership before
+  it stops, so no request may fail.
 seconds: 25
 workload:
   registers: {clients: 24, keys_each: 4, think_ms: 5}

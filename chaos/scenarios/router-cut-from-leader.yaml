@@ -1,6 +1,7 @@
 name: router-cut-from-leader
 about: >-
-  One router cannot reach the leader of partition 3, and only that one: the cluster is whole, so nobody stands for election, and through the other routers everything works.
+  One router cannot reach the leader of partition 3. All other links work, so there must be no elections, and requests
+  through the other routers must succeed.
 seconds: 22
 workload:
   registers: {}

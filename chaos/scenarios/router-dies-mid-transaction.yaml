@@ -1,6 +1,7 @@
 name: router-dies-mid-transaction
 about: >-
-  Routers are killed again and again while they carry transfers; leaders bring to an end what they leave behind, and clients repeat theirs through another router under the same token, so that each happens once.
+  Routers are repeatedly killed while they coordinate transfers. Leaders finish the abandoned transactions, and clients
+  retry through another router with the same token. Each transfer must be applied only once.
 seconds: 32
 workload:
   transfers: {clients: 12, think_ms: 5}

@@ -1,6 +1,7 @@
 name: slow-disk
 about: >-
-  Every sync of one node takes up to a quarter of a second longer: what it leads becomes slow, and nobody takes it for dead.
+  Every disk sync on one node takes up to 250 ms longer. The partitions that it leads become slow, but there must be no
+  elections.
 seconds: 25
 workload:
   registers: {}
@@ -17,7 +18,7 @@ faults:
     at: 3
     for: 12
 expect:
-  # A write waits for a sync of its leader.
+  # Every write waits for a disk sync on the leader.
   effects: {slow: {write_p99_ms: 100}}
   elections: 0
   failed_requests: 0

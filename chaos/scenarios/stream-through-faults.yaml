@@ -1,7 +1,7 @@
 name: stream-through-faults
 about: >-
-  A consumer reads a stream whose shards roll over while leaders are killed, a disk is lost and every process
-  restarts: it gets every change once and in order.
+  A consumer reads a stream whose shards roll over while leaders are killed, a disk is lost and all processes restart.
+  It must receive every change exactly once and in order.
 seconds: 45
 settings: {streams: {shard_ms: 5000}}
 workload:

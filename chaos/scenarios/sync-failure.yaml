@@ -1,6 +1,7 @@
 name: sync-failure
 about: >-
-  A sync fails on the node that leads partition 3: it must end itself with status 1 instead of going on, and comes back with its disk mended.
+  A disk sync fails on the leader of partition 3. The node must exit with status 1 instead of continuing, and is then
+  restarted with a working disk.
 seconds: 25
 workload:
   registers: {}

@@ -106,7 +106,7 @@ class ComposeTarget:
         """Build the image when the engine has none of this source, start everything and wait until it serves."""
         reason = reason_without_engine()
         if reason:
-            raise TargetError(f"{reason}. `make test-compose` starts an engine of its own where it can")
+            raise TargetError(f"{reason}. `make test-compose` starts its own container engine where possible")
         with _translated():
             image = self._image or ensure_image(self._say)
             self._project = Project(
@@ -119,11 +119,11 @@ class ComposeTarget:
             )
             self._project.up()
             self._deaths = Deaths(self.name)
-            self._await("the cluster serves", lambda: self._is_whole(lags=True), START_TIMEOUT_S)
+            self._await("the cluster is ready", lambda: self._is_whole(lags=True), START_TIMEOUT_S)
 
     def wait_whole(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
-        self._await("all processes serve and all replicas have caught up", self._is_whole, timeout_s)
+        self._await("all processes are ready and all replicas have caught up", self._is_whole, timeout_s)
 
     def _await(self, what: str, look: Callable[[], bool], timeout_s: float) -> None:
         try:
@@ -256,7 +256,11 @@ class ComposeTarget:
         with _translated():
             containers = self._running.containers()
             docker("start", *(containers[name] for name in names))
-        self._await(f"{', '.join(names)} answer", lambda: all(map(self._answers, names)), START_TIMEOUT_S)
+        self._await(
+            f"the restarted processes respond ({', '.join(names)})",
+            lambda: all(map(self._answers, names)),
+            START_TIMEOUT_S,
+        )
 
     def _answers(self, name: str) -> bool:
         routers = [router for router in self._outside.routers if router.id == name]
@@ -266,7 +270,7 @@ class ComposeTarget:
 
     def rebuild(self, node: str) -> None:
         """The entry point of a container takes no further options."""
-        raise NotSupported(f"{node}: containers are not rebuilt from here")
+        raise NotSupported(f"cannot rebuild {node}: rebuilding is not supported for containers")
 
     def pause(self, name: str) -> None:
         """Freeze all its threads: alive, connections open, silent."""
@@ -293,7 +297,7 @@ class ComposeTarget:
     def _in_az(self, az: str) -> list[str]:
         names = [member.name for member in self.members if member.az == az]
         if not names:
-            raise TargetError(f"nobody is in {az!r}")
+            raise TargetError(f"there are no nodes or routers in AZ {az!r}")
         return names
 
     # --- what lies on disk ------------------------------------------------------------------------------------------
@@ -303,12 +307,12 @@ class ComposeTarget:
         with _translated():
             first = int(self._running.inspect(name, "{{.State.Pid}}"))
         if first == 0:
-            raise TargetError(f"{name} does not run")
+            raise TargetError(f"{name} is not running")
         try:
             # The container's first process only reaps and forwards signals (`init: true`).
             return psutil.Process(first).children()[0].pid
         except (psutil.Error, IndexError) as error:
-            raise NotSupported("the engine's processes cannot be seen from here") from error
+            raise NotSupported("the container engine's processes are not visible from this process") from error
 
     def data_folder(self, node: str) -> Path:
         """Where a node's files lie. Raises NotSupported where the engine keeps them out of reach."""
@@ -319,7 +323,7 @@ class ComposeTarget:
                 return folder
         except OSError:
             pass
-        raise NotSupported("the engine's volumes cannot be reached from here: that takes its own machine, and root")
+        raise NotSupported("cannot access the container volumes; run this as root on the container engine's host")
 
     def log_text(self, name: str) -> str:
         """All that the process has logged."""

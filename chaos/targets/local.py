@@ -69,7 +69,7 @@ class LocalTarget:
             raise TargetError(str(error)) from error
         left = processes_below(self._cluster.data)
         if left:
-            raise TargetError(f"left behind: {left}")
+            raise TargetError(f"processes are still running after cleanup: {left}")
 
     # --- who is there -----------------------------------------------------------------------------------------------
 
@@ -178,13 +178,13 @@ class LocalTarget:
             except TargetError as error:
                 failures.append(str(error))
         if failures:
-            raise TargetError(f"ended as soon as started: {'; '.join(failures)}")
+            raise TargetError(f"a process exited right after it started: {'; '.join(failures)}")
 
     # --- networks ---------------------------------------------------------------------------------------------------
 
     def cut_az(self, az: str) -> None:
         """Not possible: all processes share this machine's network."""
-        raise NotSupported(f"the networks of {az} cannot be disconnected: local processes have none of their own")
+        raise NotSupported(f"cannot disconnect the networks of {az}: local processes share this machine's network")
 
     def join_az(self, az: str) -> None:
         """There is nothing to connect: it can never have been cut."""
@@ -195,7 +195,7 @@ class LocalTarget:
         """The process id."""
         record = self._records.get(name)
         if record is None or not record.is_alive:
-            raise TargetError(f"{name} does not run")
+            raise TargetError(f"{name} is not running")
         return record.pid
 
     @property
@@ -210,7 +210,7 @@ class LocalTarget:
     def archive_folder(self) -> Path:
         """Where backups lie. Raises NotSupported when that is not a folder of this run."""
         if self._names_archive:
-            raise NotSupported("only an archive in the data folder is touched: leave archive.url out")
+            raise NotSupported("faults can only affect an archive in the data directory; remove archive.url")
         return self._cluster.data / "archive"
 
     def log_text(self, name: str) -> str:

@@ -67,14 +67,14 @@ class RegionsTarget(LocalTarget):
                 if missed := api.post("links", {"first": first, "second": second, "delay_ms": delay_ms})["missed"]:
                     raise Unanswered("; ".join(missed.values()))
         except (Refused, Unanswered) as error:
-            raise TargetError(f"the links between regions could not be delayed: {error}") from error
+            raise TargetError(f"cannot set the delay between regions: {error}") from error
 
     def kill_region(self, name: str) -> None:
         """SIGKILL for all its processes. Raises TargetError."""
         region = self.regions[name]
         running = [member.name for member in region.members if region.is_running(member.name)]
         if not running:
-            raise TargetError(f"nobody to kill: {name} does not run")
+            raise TargetError(f"no process to kill: {name} is not running")
         region.kill(running)
         self._killed_s[name] = time.monotonic()
 
@@ -89,7 +89,7 @@ class RegionsTarget(LocalTarget):
 def regions_of(target: Target) -> RegionsTarget:
     """The same target. Raises NotSupported when it is one region."""
     if not isinstance(target, RegionsTarget):
-        raise NotSupported("this needs a cluster for each region")
+        raise NotSupported("this fault or workload requires a cluster with several regions")
     return target
 
 

@@ -29,7 +29,7 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
             seen.add(answer.served_by)
             if answer.item != expected:
                 where = f"{answer.served_by or '?'} (through {pool.name})"
-                wrong.append(f"{key}: {where} holds {answer.item}, a strong read says {expected}")
+                wrong.append(f"{key}: {where} has {answer.item}, but a strong read returned {expected}")
     return agreement(wrong, len(keys), seen, nodes, {pool.az for pool in session.pools})
 
 
@@ -41,7 +41,7 @@ def agreement(
     detail = f"{counted(items, 'item')} compared on {', '.join(compared) or 'no node'}"
     unreached = sorted(name for name, az in nodes.items() if name not in seen and az not in zones)
     if unreached:
-        detail += f"; not on {', '.join(unreached)}: there is no router in the AZ"
+        detail += f"; skipped {', '.join(unreached)} (no router in the same AZ)"
     found = verdict("replicas agree", wrong, detail)
     missing = sorted(name for name, az in nodes.items() if name not in seen and az in zones)
     if wrong or (items and len(compared) > 1 and not missing):
@@ -56,4 +56,4 @@ async def _nearest(session: Session, key: str, number: int) -> Answer:
         if answer.told is Told.OK:
             return answer
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"{key} cannot be read through {session.pools[number].name}")
+    raise Unreadable(f"cannot read {key} through {session.pools[number].name}")

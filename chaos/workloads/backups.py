@@ -60,7 +60,7 @@ class Backups:
                 await self._ask("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=wanted)
                 await self._until_restorable(time.time())
         except (_Refused, TimeoutError) as error:
-            raise Unreadable(f"recovery could not be switched on before the load: {error!r}") from error
+            raise Unreadable(f"cannot enable point-in-time recovery during setup: {error!r}") from error
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         """The one. What it has begun goes on behind the load, until `check`."""
@@ -70,7 +70,7 @@ class Backups:
         """Wait for what is under way."""
         under_load = self._counts.total()
         await asyncio.wait(self._tasks, timeout=FINISH_S_MAX)
-        problems = self._problems + [f"{name} still waits for {what}" for name, what in self._waits_for.items()]
+        problems = self._problems + [f"{name} is still waiting for {what}" for name, what in self._waits_for.items()]
         for task in self._tasks:
             if not task.cancel():
                 task.result()
@@ -88,11 +88,11 @@ class Backups:
                 return
 
     async def _prove(self, kind: str, name: str) -> None:
-        title = f"{name}, begun at {self._session.now_s():.1f} s"
+        title = f"{name}, started at {self._session.now_s():.1f} s"
         least = self.transfers.acknowledged()
         try:
             time_s, most = await (self._from_backup(name) if kind == "backup" else self._from_instant(name))
-            self._waits_for[name] = "its table to be ACTIVE"
+            self._waits_for[name] = "its table to become ACTIVE"
             while True:
                 if (await self._ask("DescribeTable", TableName=name))["Table"]["TableStatus"] == "ACTIVE":
                     break
@@ -111,7 +111,7 @@ class Backups:
 
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
         """Begin the restore. Returns its point in time if known, and the most transfers that each account may have."""
-        self._waits_for[name] = "its backup to be AVAILABLE"
+        self._waits_for[name] = "its backup to become AVAILABLE"
         details = (await self._ask("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]
         while details["BackupStatus"] != "AVAILABLE":
@@ -123,7 +123,7 @@ class Backups:
 
     async def _from_instant(self, name: str) -> tuple[float | None, Mapping[str, int]]:
         """As `_from_backup`."""
-        self._waits_for[name] = "its time to be restorable"
+        self._waits_for[name] = "its point in time to become restorable"
         await asyncio.sleep(MARGIN_S)
         time_s = round(time.time(), 3)
         await asyncio.sleep(MARGIN_S)
@@ -133,7 +133,7 @@ class Backups:
         return time_s, most
 
     async def _restore(self, operation: str, name: str, **source: object) -> None:
-        self._waits_for[name] = f"an answer to {operation}"
+        self._waits_for[name] = f"a response to {operation}"
         await self._ask(operation, ("TableAlreadyExists", "TableInUse"), TargetTableName=name, **source)
 
     async def _until_restorable(self, time_s: float) -> None:

@@ -72,7 +72,7 @@ async def put_surely(session: Session, key: str, attributes: Mapping[str, Any]) 
         if (await put(session, key, attributes, client=attempt)).ok:
             return
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"{key} could not be written before the load")
+    raise Unreadable(f"cannot write {key} during setup")
 
 
 async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
@@ -82,7 +82,7 @@ async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
         if answer.told is Told.OK:
             return answer.item
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"{key} cannot be read after all faults were healed")
+    raise Unreadable(f"cannot read {key} after all faults were healed")
 
 
 async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:

@@ -74,7 +74,7 @@ class Everything:
         try:
             await self._features.enable()
         except GaveUp as error:
-            raise Unreadable(f"a feature could not be enabled before the load: {error}") from error
+            raise Unreadable(f"cannot enable a feature during setup: {error}") from error
         self._session.log.stream_records = self._table.consumers[self._table.home].records
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
@@ -91,7 +91,7 @@ class Everything:
         try:
             findings = await self._features.check()
         except GaveUp as error:
-            raise Unreadable(f"the table cannot be read after all faults were healed: {error}") from error
+            raise Unreadable(f"cannot read the table after all faults were healed: {error}") from error
         return [verdict_of(finding) for finding in findings]
 
 

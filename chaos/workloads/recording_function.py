@@ -14,7 +14,7 @@ FAILURE_PROBABILITY = 0.05
 def handler(event: dict[str, Any], _context: object) -> None:
     """Append the event's records to a file beside this one, or fail so that the trigger has to retry."""
     if random.SystemRandom().random() < FAILURE_PROBABILITY:
-        raise RuntimeError("this function fails now and then on purpose")
+        raise RuntimeError("intentional random failure, to test retries")
     # One write, because several processes append. It starts a new line, in case the last writer was killed halfway.
     with Path(__file__).with_name(CALLS_FILE).open("ab", buffering=0) as file:
         file.write(b"\n" + json.dumps(event["Records"]).encode())

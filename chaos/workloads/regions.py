@@ -115,7 +115,7 @@ class Regions:
     async def check(self) -> list[Verdict]:
         """Whole tables are compared, with the items of other workloads too."""
         try:
-            await until(self._are_equal, "a region cannot be read after all faults were healed")
+            await until(self._are_equal, "cannot read from a region after all faults were healed")
         except Unreadable:
             # That they differ is a verdict.
             if len(self._final) < len(self._sessions):

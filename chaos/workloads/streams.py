@@ -48,7 +48,7 @@ class Streams:
 
     async def setup(self) -> None:
         """Enable the stream."""
-        await until(self._enable, "the stream could not be enabled before the load")
+        await until(self._enable, "cannot enable the stream during setup")
         self._session.log.stream_records = self._consumer.records
 
     async def _enable(self) -> bool:
@@ -79,19 +79,19 @@ class Streams:
         """Disable the stream, so that its shards have an end; read up to there, and all once more."""
         live, writes = self._consumer, self._writer.writes
         under_load = len(live.records)
-        await until(self._disable, "the stream cannot be disabled after all faults were healed")
+        await until(self._disable, "cannot disable the stream after all faults were healed")
         late = StreamConsumer(live.arn, self._ask, asyncio.gather, self._draw)
         for consumer in (live, late):
-            await until(consumer.poll, "the stream cannot be read to its end after all faults were healed")
+            await until(consumer.poll, "cannot read the stream to its end after all faults were healed")
         items = {}
         for key in self._keys:
             item = await final_item(self._session, key)
             items[item_text(key_of(key))] = item_text(item) if item else None
         broken = live.problems + late.problems + check_chains(live.changes)
         if live.changes != late.changes:
-            broken.append(f"read again, the stream has other records: {len(late.records)} for {len(live.records)}")
+            broken.append(f"a second read returned different records ({len(late.records)}; first: {len(live.records)})")
         if not under_load:
-            broken.append("nothing was read under load")
+            broken.append("no records were read while the workload was running")
         own = [change for change in live.changes if change.key in items]
         wrong = self._writer.problems + check_writes(own, writes) + check_ends(own, items)
         done, unknown = (sum(write.outcome is one for write in writes) for one in (Outcome.OK, Outcome.UNKNOWN))

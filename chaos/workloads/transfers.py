@@ -188,15 +188,15 @@ class Transfers:
                 return _accounts(self.banks[bank], answer)
             # Stopping: `Session.pause` would return at once.
             await asyncio.sleep(FINAL_READ_PAUSE_S)
-        raise Unreadable(f"bank {bank} cannot be read after all faults were healed")
+        raise Unreadable(f"cannot read bank {bank} after all faults were healed")
 
 
 def account_problems(key: str, known: Ledger, balance: int, transfers: int) -> list[str]:
     """What is wrong with one account at the end. Pure."""
     if transfers < known.transfers:
-        return [f"{key} has {transfers} transfers, {known.transfers} were acknowledged"]
+        return [f"{key} has {transfers} transfers, but {known.transfers} were acknowledged"]
     if transfers > known.transfers + known.unknown:
-        return [f"{key} has {transfers} transfers, {known.transfers} were acknowledged and {known.unknown} unknown"]
+        return [f"{key} has {transfers} transfers, but {known.transfers} were acknowledged and {known.unknown} unknown"]
     if not known.unknown and balance != known.balance:
         return [f"{key} has a balance of {balance} instead of {known.balance}"]
     return []

@@ -44,9 +44,9 @@ def address_of(url: str) -> Address:
     parts = urlsplit(url)
     port = parts.port  # raises for one that is no number
     if parts.scheme not in PORTS or not parts.hostname:
-        raise ValueError(f"{url!r} is no endpoint: one looks like http://127.0.0.1:8000")
+        raise ValueError(f"invalid endpoint {url!r}; expected a URL such as http://127.0.0.1:8000")
     if parts.path not in ("", "/") or parts.query:
-        raise ValueError(f"{url!r} has a path: an endpoint is a host and a port")
+        raise ValueError(f"invalid endpoint {url!r}; expected a URL without a path or query")
     return Address(parts.scheme, parts.hostname, port or PORTS[parts.scheme])
 
 

@@ -30,7 +30,7 @@ class SdkDriver:
         try:
             module = importlib.import_module(MODULE)
         except ImportError as error:
-            reason = f"Trizone's client is not installed here ({error}): pip install ./client, or use --via http"
+            reason = f"the Trizone SDK is not installed ({error}); run `pip install ./client` or use --via http"
             raise DriverUnavailable(reason) from error
         client = module.AsyncClient(list(endpoints), region=region)
         return cls(await client.__aenter__(), module.errors)

@@ -18,7 +18,7 @@ def signing_writer(endpoint: str, region: str) -> Writer:
     """Writes signed requests. Raises DriverUnavailable when there are no credentials."""
     credentials = Session().get_credentials()
     if credentials is None:
-        reason = "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+        reason = "no AWS credentials found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
         raise DriverUnavailable(reason)
     address = address_of(endpoint)
     url = f"{address.scheme}://{address.header}/"

@@ -114,7 +114,7 @@ def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Fi
         "hovermode": "closest",
         "xaxis": {
             "type": "log",
-            "title": {"text": "share of operations that are faster"},
+            "title": {"text": "percentile"},
             "tickvals": list(TICKS.values()),
             "ticktext": list(TICKS),
             "zeroline": False,

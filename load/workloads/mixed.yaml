@@ -1,6 +1,6 @@
-# What an application of DynamoDB sends: everything besides transactions.
+# A typical DynamoDB application, without transactions.
 name: mixed
-about: Reads, queries and batches, with updates of which some hold only if nobody else was faster.
+about: Reads, queries, inserts, batches and updates. Some updates use optimistic locking.
 items_per_partition: 20
 consistent: 0.2
 keys: {distribution: zipfian}

@@ -1,6 +1,6 @@
-# Money between accounts, and how many transfers are cancelled the more of them are about the same accounts.
+# Bank transfers. The report shows how the cancellation rate grows as transfers concentrate on fewer accounts.
 name: transfer
-about: Transfers between two accounts and looks at two, each a transaction; a few accounts get most of them.
+about: Transactions that transfer money between two accounts or read two balances. A few hot accounts get most of them.
 keys:
   distribution: hotspot
   hot_operations: 0.9

@@ -1,5 +1,5 @@
 # YCSB core workload A.
 name: ycsb-a
-about: Half reads, half updates, as a store of sessions sees them.
+about: Half reads and half updates, like a session store.
 keys: {distribution: zipfian}
 operations: {read: 50, update: 50}

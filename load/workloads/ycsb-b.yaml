@@ -1,5 +1,5 @@
 # YCSB core workload B.
 name: ycsb-b
-about: Reads with a few updates, as tags of photos see them.
+about: Mostly reads with a few updates, like photo tagging.
 keys: {distribution: zipfian}
 operations: {read: 95, update: 5}

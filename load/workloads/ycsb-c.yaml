@@ -1,5 +1,5 @@
 # YCSB core workload C.
 name: ycsb-c
-about: Only reads, as a cache of profiles sees them.
+about: Only reads, like a user profile cache.
 keys: {distribution: zipfian}
 operations: {read: 100}

@@ -1,5 +1,5 @@
 # YCSB core workload D.
 name: ycsb-d
-about: New items come in, and the latest are read most, as with status updates.
+about: Inserts, and reads that favor the newest items, like status updates.
 keys: {distribution: latest}
 operations: {read: 95, insert: 5}

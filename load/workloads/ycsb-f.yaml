@@ -1,5 +1,5 @@
 # YCSB core workload F.
 name: ycsb-f
-about: Half reads, half read-modify-write, as a store of user records sees them.
+about: Half reads and half read-modify-writes, like a user database.
 keys: {distribution: zipfian}
 operations: {read: 50, read_modify_write: 50}

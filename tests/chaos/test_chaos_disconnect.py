@@ -75,7 +75,7 @@ def test_a_cut_that_failed_half_way_is_healed_and_one_that_never_began_is_not() 
 
 def test_local_processes_have_no_networks_of_their_own(tmp_path: Path) -> None:
     target = LocalTarget(tmp_path)
-    with pytest.raises(NotSupported, match="local processes have none"):
+    with pytest.raises(NotSupported, match="local processes share this machine's network"):
         target.cut_az("az-a")
 
 

@@ -46,7 +46,7 @@ def test_the_example_of_a_scenario_loads() -> None:
 def test_at_least_twelve_scenarios_and_three_stories_of_a_lost_az_use_every_fault() -> None:
     loaded = [scenario.load_file(scenario.FOLDER / f"{name}.yaml") for name in scenario.names()]
     assert len(loaded) >= 12
-    assert sum(one.about.startswith("The story of ") for one in loaded) >= 3
+    assert {one.name for one in loaded} >= {"az-flapping-then-second-node", "az-lost-and-back", "az-lost-during-deploy"}
     used = {word for one in loaded for fault in one.faults for word in words(fault)}
     assert not set(FAULTS) - used, "no scenario shows how it is used"
 

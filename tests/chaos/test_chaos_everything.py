@@ -25,7 +25,7 @@ FAULTS = [
 @pytest.mark.unit
 @pytest.mark.parametrize("workload", ["regions", "backups"])
 def test_it_needs_the_workloads_that_add_replicas_and_restores(workload: str) -> None:
-    with pytest.raises(scenario.ScenarioError, match="needs `regions:` and `backups:`"):
+    with pytest.raises(scenario.ScenarioError, match="requires `regions:` and `backups:`"):
         scenario.load(FILE.read_text().replace(f"  {workload}: {{c", "  #").replace(f"  {workload}: {{e", "  #"), "it")
 
 

@@ -118,7 +118,7 @@ def inject(stand: Stand, word: str, state: State | None = None, **values: Any) -
 @pytest.mark.parametrize("word", ["kill", "pause", "stop"])
 def test_a_fault_of_processes_that_do_not_run_is_no_fault(stand: Stand, word: str) -> None:
     stand.running -= {"n2"}
-    with pytest.raises(TargetError, match=r"nobody to .*: n2 does not run"):
+    with pytest.raises(TargetError, match=r"no process to .*: n2 is not running"):
         inject(stand, word, victim="n2")
     assert stand.story == []
 
@@ -127,16 +127,16 @@ def test_a_fault_of_processes_that_do_not_run_is_no_fault(stand: Stand, word: st
     ("word", "more"), [("slow_sync", {"ms": 50}), ("sync_failure", {}), ("disk_full", {}), ("damage", {"file": "sst"})]
 )
 def test_a_fault_of_a_disk_has_no_router_as_its_victim(stand: Stand, word: str, more: dict[str, Any]) -> None:
-    with pytest.raises(TargetError, match="no node is among r1"):
+    with pytest.raises(TargetError, match="applies only to nodes, not to r1"):
         inject(stand, word, victim="r1", **more)
     assert stand.story == []
 
 
 def test_a_link_fault_without_another_side_or_without_a_living_end_is_no_fault(stand: Stand) -> None:
-    with pytest.raises(TargetError, match="nobody to part n1 from"):
+    with pytest.raises(TargetError, match="no other process to separate n1 from"):
         inject(stand, "cut", victim="n1", to="n1")
     stand.running -= {"n1", "n2"}
-    with pytest.raises(TargetError, match="nothing was set"):
+    with pytest.raises(TargetError, match="no rule was set"):
         inject(stand, "cut", victim="n1", to="n2")
     assert stand.story == []
     inject(stand, "cut", victim="n1", to="n3")

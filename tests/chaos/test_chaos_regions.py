@@ -38,11 +38,11 @@ def look(source: str, target: str, seen: int, *, is_answered: bool = True) -> Re
 @pytest.mark.parametrize(
     ("right", "wrong", "reason"),
     [
-        ("region: us-west-1", "region: mars", "short:8: .*'mars' is not among"),
-        ("eu-west-1, ", "", "short:6: .*2 to 8 different"),
-        ("eu-west-1", "us-west-1", "2 to 8 different"),
+        ("region: us-west-1", "region: mars", "short:8: .*'mars' is not listed"),
+        ("eu-west-1, ", "", "short:6: .*2 to 8 distinct"),
+        ("eu-west-1", "us-west-1", "2 to 8 distinct"),
         ("eu-west-1", "a/b", "1 to 32 characters"),
-        ("workload:", "workload:\n  streams: {}", "leave one of them out"),
+        ("workload:", "workload:\n  streams: {}", "remove one of the two"),
     ],
 )
 def test_what_cannot_run_is_refused(right: str, wrong: str, reason: str) -> None:
@@ -61,8 +61,8 @@ def test_a_region_is_behind_since_the_first_acknowledged_write_that_it_lacks() -
     ("beats", "seen", "violations"),
     [
         (BEATS, 2, ()),
-        (BEATS[:1], 1, ("a took no write while c was lost",)),
-        (BEATS, 1, ("b got no write of a while c was lost",)),
+        (BEATS[:1], 1, ("a accepted no writes while c was down",)),
+        (BEATS, 1, ("b received no writes from a while c was down",)),
     ],
 )
 def test_the_others_must_write_and_hear_each_other(beats: list[Beat], seen: int, violations: tuple[str, ...]) -> None:

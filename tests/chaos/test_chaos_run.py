@@ -98,7 +98,7 @@ def test_transfers_happen_once_and_banks_keep_their_total(tmp_path: Path) -> Non
     assert found.locks is not None
     assert found.locks.seen > 20
     assert found.locks.open_at_end == 0
-    assert "How long transactions locked items" in (folder / Saved.REPORT).read_text()
+    assert "Transaction lock duration" in (folder / Saved.REPORT).read_text()
 
 
 def test_a_promise_that_is_not_kept_fails_the_run_and_keeps_the_logs(tmp_path: Path) -> None:
@@ -147,7 +147,7 @@ def test_an_interrupted_run_heals_and_leaves_nothing(tmp_path: Path, number: sig
         log.close()
     text = (tmp_path / "output").read_text()
     assert status == 130, text
-    assert "interrupted; what was seen so far is in" in text
+    assert "interrupted; partial results are in" in text
     assert "Task was destroyed" not in text
     found = json.loads((tmp_path / "report" / Saved.RESULT).read_bytes())
     assert found["broke"] == "interrupted"

@@ -58,14 +58,22 @@ def test_a_good_file_loads_with_defaults() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("fault: kill", "fault: kil", "mine.yaml:8: faults[0]: there is no fault 'kil'; did you mean kill?"),
-        ("fault: kill", "fault: {a: 1}", "mine.yaml:8: faults[0]: there is no fault {'a': 1}"),
-        ("victim: leader of partition 3", "victim: the leader", "mine.yaml:9: faults[0].victim: 'the leader' names"),
+        ("fault: kill", "fault: kil", "mine.yaml:8: faults[0]: unknown fault 'kil'; did you mean kill?"),
+        ("fault: kill", "fault: {a: 1}", "mine.yaml:8: faults[0]: unknown fault {'a': 1}"),
+        (
+            "victim: leader of partition 3",
+            "victim: the leader",
+            "mine.yaml:9: faults[0].victim: invalid victim 'the leader'",
+        ),
         ("    for: 1..2\n", "", "mine.yaml:8: faults[0]: `for:` is required"),
-        ("    every: 5\n", "", "mine.yaml:8: faults[0]: `times:` needs `every:`"),
-        ("at: 12", "at: 120", "mine.yaml:15: faults[1]: it may begin after 120 s, when the scenario is over (20 s)"),
+        ("    every: 5\n", "", "mine.yaml:8: faults[0]: `times:` requires `every:`"),
+        (
+            "at: 12",
+            "at: 120",
+            "mine.yaml:15: faults[1]: the fault can start as late as 120 s, but the scenario ends at 20 s",
+        ),
         ("at: 2\n", "at: soon\n", "mine.yaml:10: faults[0].at: must be a number or a range such as 2..5, not 'soon'"),
-        ("other than first", "other than nobody", "mine.yaml:15: faults[1]: no fault before is called 'nobody'"),
+        ("other than first", "other than nobody", "mine.yaml:15: faults[1]: no earlier fault is named 'nobody'"),
         (
             "eventual: {each: 1}",
             "eventual: {each: 0}",
@@ -78,8 +86,12 @@ def test_a_good_file_loads_with_defaults() -> None:
             "  effects: {nobody: {write_gap_ms: 9}}",
             "mine.yaml:20: expect.effects: no fault is",
         ),
-        ("seconds: 20\n", "", "mine.yaml:1: seconds: required, but not given"),
-        ("seconds: 20\n", "seconds: 20\nsettings: {nodes: []}\n", "mine.yaml:4: settings.nodes: known here: "),
+        ("seconds: 20\n", "", "mine.yaml:1: seconds: required key is missing"),
+        (
+            "seconds: 20\n",
+            "seconds: 20\nsettings: {nodes: []}\n",
+            "mine.yaml:4: settings.nodes: unknown key; expected one of: ",
+        ),
         (
             "seconds: 20\n",
             "seconds: 20\nsettings: {partitions: 3}\n",
@@ -95,7 +107,7 @@ def test_a_mistake_is_named_with_its_line(old: str, new: str, expected: str) -> 
 
 def test_what_is_no_yaml_is_refused() -> None:
     assert problems("name: [")[0].startswith("mine.yaml:")
-    assert problems("") == ["mine.yaml:1: a mapping is expected: name, about, seconds, workload, faults, expect"]
+    assert problems("") == ["mine.yaml:1: expected a mapping of name, about, seconds, workload, faults, expect"]
 
 
 @pytest.mark.parametrize("name", scenario.names())

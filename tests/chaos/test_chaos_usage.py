@@ -38,25 +38,25 @@ def refused(what: str, **more: object) -> str:
 
 @pytest.mark.parametrize("name", ["disk-full", "lost-disk", "corrupted-sst", "corrupted-journal"])
 def test_a_scenario_that_needs_local_processes_is_refused_for_containers(name: str, tmp_path: Path) -> None:
-    assert "containers keep" in refused(name, against="compose", report=tmp_path / "r")
+    assert "accesses their files" in refused(name, against="compose", report=tmp_path / "r")
     assert not (tmp_path / "r").exists()
 
 
 def test_a_mix_with_a_fault_of_containers_needs_containers() -> None:
     mixed = SCENARIO + "  - {fault: mix, at: 2, for: 1, of: [{fault: disconnect, victim: any az}]}\n"
     assert scenario.load(mixed, "mine.yaml").needs_containers
-    with pytest.raises(ScenarioError, match="nothing has both"):
+    with pytest.raises(ScenarioError, match="cannot combine faults"):
         scenario.load(mixed + "  - {fault: disk_full, victim: any node, at: 3, for: 1}\n", "mine.yaml")
 
 
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("{fault: cut, victim: n1, to: same as nosuch, at: 2, for: 1}", "no fault before is called 'nosuch'"),
-        ("{fault: mix, at: 2, for: 1, of: [{fault: kill, victim: other than nosuch}]}", "is called 'nosuch'"),
-        ("{fault: slow_sync, victim: any router, ms: 5, at: 2, for: 1}", "slow_sync has nodes as its victims"),
-        ("{fault: damage, victim: r1, file: sst, at: 2}", "damage has nodes as its victims, and r1 is a router"),
-        ("{fault: mix, at: 2, for: 1, of: [{fault: stall, victim: r2, ms: 9}]}", "stall has nodes as its victims"),
+        ("{fault: cut, victim: n1, to: same as nosuch, at: 2, for: 1}", "no earlier fault is named 'nosuch'"),
+        ("{fault: mix, at: 2, for: 1, of: [{fault: kill, victim: other than nosuch}]}", "is named 'nosuch'"),
+        ("{fault: slow_sync, victim: any router, ms: 5, at: 2, for: 1}", "slow_sync applies only to nodes"),
+        ("{fault: damage, victim: r1, file: sst, at: 2}", "damage applies only to nodes, but r1 is a router"),
+        ("{fault: mix, at: 2, for: 1, of: [{fault: stall, victim: r2, ms: 9}]}", "stall applies only to nodes"),
     ],
 )
 def test_victims_that_cannot_be_are_refused_with_their_line(line: str, expected: str) -> None:
@@ -81,8 +81,8 @@ def test_a_file_that_cannot_be_read_or_is_no_text_is_refused(tmp_path: Path) -> 
 
 def test_a_folder_that_cannot_be_made_is_refused_before_the_run(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
-    assert "no result can be saved" in refused("kill-leader", report=tmp_path / "file")
-    assert "no result can be saved" in refused("kill-leader", report=tmp_path / "file" / "below")
+    assert "cannot save the results" in refused("kill-leader", report=tmp_path / "file")
+    assert "cannot save the results" in refused("kill-leader", report=tmp_path / "file" / "below")
 
 
 def test_what_is_no_result_is_refused_in_words_of_ours(tmp_path: Path) -> None:
@@ -166,6 +166,6 @@ def test_a_measurement_that_is_ended_or_fails_leaves_nothing(
             catch_up.app(["--writes", "1"])
         assert caught.value.code == 1
         assert os.listdir(tmp_path) == []
-        assert "not measured: it does not start" in capsys.readouterr().err
+        assert "measurement failed: it does not start" in capsys.readouterr().err
     finally:
         signal.signal(signal.SIGTERM, before)

@@ -192,7 +192,7 @@ def test_the_chaos_command_that_is_run_exists_whatever_is_installed() -> None:
     # `trizone chaos` is found through the installed distribution, which may be older than this tree.
     command = [sys.executable, "-m", "chaos", "run", "no-such-scenario", "--against", "compose"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=60)
-    assert "there is no scenario" in done.stderr
+    assert "scenario 'no-such-scenario' not found" in done.stderr
     assert set(SCENARIOS) <= set(scenario.names())
 
 

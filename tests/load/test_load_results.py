@@ -77,7 +77,7 @@ def test_a_result_is_read_as_it_was_saved_and_anything_else_is_refused(tmp_path:
     assert lines[0] == "second,kind,done,failed,p50_ms,p99_ms,max_ms"
     assert len(lines) == 1 + 5 * 3
     document = json.loads((tmp_path / saved.RESULT).read_text())
-    for change, reason in (({"format": 2}, "reads format 1"), ({"seed": "x"}, "seed: "), ({"totals": []}, "format")):
+    for change, reason in (({"format": 2}, "expected format 1"), ({"seed": "x"}, "seed: "), ({"totals": []}, "format")):
         (tmp_path / "other.json").write_text(json.dumps(document | change))
         with pytest.raises(ResultUnreadable, match=reason):
             load(tmp_path / "other.json")
@@ -124,8 +124,8 @@ def test_short_runs_know_nothing_of_their_noise_and_other_settings_are_told() ->
         ({}, "MEASURED"),
         ({"verification": verified()}, "NOTHING MISSING"),
         ({"verification": verified(missing_updates=1)}, "WRITES MISSING"),
-        ({"verification": verified(unread=5)}, "NOT COMPLETE"),
-        ({"interrupted": True}, "NOT COMPLETE"),
+        ({"verification": verified(unread=5)}, "INCOMPLETE"),
+        ({"interrupted": True}, "INCOMPLETE"),
     ],
 )
 def test_the_page_says_first_what_came_of_the_run(change: dict[str, object], word: str) -> None:
@@ -189,7 +189,7 @@ def test_what_the_clients_could_not_do_is_not_blamed_on_the_endpoint(
     show_result(result, tmp_path)
     shown = " ".join(capsys.readouterr().out.split())
     assert re.search("errors not sent .* 3 42 ", shown)
-    assert "verified NOT COMPLETE" in shown
+    assert "verified INCOMPLETE" in shown
     assert "overloaded: the CPUs were 100% busy." in shown
 
 
@@ -215,8 +215,8 @@ def test_cancelled_transactions_are_told_by_contention(tmp_path: Path) -> None:
     plotly.graph_objects.Figure(figures.contention(result))
     assert figures.contention(result)["data"][0]["y"] == [50.0, 10.0, 0.0]
     assert figures.contention(result)["layout"]["xaxis"]["ticktext"] == ["0.1", "1", "10"]
-    assert "Cancelled transactions against contention" in render(result)
-    assert "Cancelled transactions" not in render(measured(1, seconds=3))
+    assert "Transaction cancellations under contention" in render(result)
+    assert "Transaction cancellations" not in render(measured(1, seconds=3))
     saved.save(tmp_path, result)
     assert load(tmp_path / saved.RESULT) == result
 

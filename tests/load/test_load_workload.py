@@ -61,25 +61,29 @@ def test_the_file_in_the_documentation_loads() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("read: 3", "raed: 3", "mine.yaml:6: operations.raed: unknown key; known here: read, update"),
+        ("read: 3", "raed: 3", "mine.yaml:6: operations.raed: unknown key; expected one of: read, update"),
         ("records: 500", "records: 0", "mine.yaml:2: records: must be at least 1, not 0"),
         ("hotspot,", "hot,", "mine.yaml:4: keys.distribution: 'hot' is not one of"),
         ("items_per_partition: 10", "fields: {bytes: 3}", "mine.yaml:3: fields.bytes: must be at least 16, not 3"),
-        ("items_per_partition: 10\n", "", "mine.yaml:4: operations: a query needs a sort key"),
-        ("  read: 3\n  query: 1", "  read: 0", "mine.yaml:5: operations: no operation has a weight above 0"),
+        ("items_per_partition: 10\n", "", "mine.yaml:4: operations: queries require a sort key"),
+        (
+            "  read: 3\n  query: 1",
+            "  read: 0",
+            "mine.yaml:5: operations: at least one operation must have a weight above 0",
+        ),
         (
             "records: 500",
             "records: 1\noperations: {transfer: 1}",
-            "mine.yaml:2: records: a transaction is about two items",
+            "mine.yaml:2: records: must be at least 2, because each transaction uses two items",
         ),
         (
             "{distribution: hotspot, hot_items: 0.1}",
             "{hot_items_steps: [0.1]}",
-            "mine.yaml:4: keys: hot_items_steps needs",
+            "mine.yaml:4: keys: hot_items_steps requires",
         ),
-        ("name: mine\n", "", "mine.yaml:1: name: required, but not given"),
+        ("name: mine\n", "", "mine.yaml:1: name: required key is missing"),
         ("records: 500", "name: again", "mine.yaml:2: name: duplicate key, first given on line 1"),
-        (GOOD, "- read", "mine.yaml:1: a mapping is expected"),
+        (GOOD, "- read", "mine.yaml:1: expected a mapping"),
         (GOOD, "a: [", "mine.yaml:1: not valid YAML"),
     ],
 )
