@@ -1,7 +1,7 @@
-"""Copies all tables with their items from one cluster into another, reading what any live replica has.
+"""Copies all tables and their items from one cluster to another, reading from any live replica.
 
-Run by people: to save what is left when most replicas are lost (docs/guides/operating.md), or to move to a new cluster.
-Law: reads are eventual, so one live node of three is enough; what it had not heard of is not in the copy.
+Use it to salvage data when most replicas are lost (docs/guides/operating.md), or to migrate to a new cluster. Reads are
+eventually consistent, so one live node out of three is enough. Writes that did not reach that node are not copied.
 
     .venv/bin/python examples/copy_tables.py http://127.0.0.1:8000 http://127.0.0.1:8001
 """
@@ -18,20 +18,20 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 BATCH_ITEMS = 25
-# What DescribeTable says and CreateTable takes.
+# Fields that are copied from the DescribeTable response to the CreateTable request.
 KEPT = ("TableName", "KeySchema", "AttributeDefinitions")
 KEPT_OF_INDEX = ("IndexName", "KeySchema", "Projection")
 
 
 def connect(endpoint: str) -> Any:
-    """A boto3 client. Any credentials do: signatures are not checked."""
+    """Create a boto3 client. Any credentials work, because signatures are not checked."""
     keys = {"aws_access_key_id": "local", "aws_secret_access_key": "local"}
     config = Config(retries={"mode": "standard", "max_attempts": 10})
     return boto3.client("dynamodb", endpoint_url=endpoint, region_name="us-east-1", config=config, **keys)
 
 
 def description_to_request(table: dict[str, Any]) -> dict[str, Any]:
-    """The CreateTable that makes a table of the same keys and indexes, paid for by request."""
+    """Build a CreateTable request for an on-demand table with the same keys and indexes."""
     request = {name: table[name] for name in KEPT} | {"BillingMode": "PAY_PER_REQUEST"}
     for kind in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes"):
         if kind in table:
@@ -40,14 +40,14 @@ def description_to_request(table: dict[str, Any]) -> dict[str, Any]:
 
 
 def pages(source: Any, name: str) -> Iterator[list[dict[str, Any]]]:
-    """All items, in lists that fit a batch."""
+    """Yield all items of the table in lists that fit into one batch."""
     for page in source.get_paginator("scan").paginate(TableName=name):
         items = page["Items"]
         yield from (items[first : first + BATCH_ITEMS] for first in range(0, len(items), BATCH_ITEMS))
 
 
 def copy(source: Any, target: Any, name: str) -> int:
-    """Make the table in `target` and fill it; how many items it has."""
+    """Create the table in `target`, copy the items, and return their number."""
     target.create_table(**description_to_request(source.describe_table(TableName=name)["Table"]))
     target.get_waiter("table_exists").wait(TableName=name)
     count = 0
@@ -60,10 +60,10 @@ def copy(source: Any, target: Any, name: str) -> int:
 
 
 def main() -> int:
-    """Copy everything; the exit status."""
+    """Copy all tables and return the exit status."""
     parser = argparse.ArgumentParser(description="Copy all tables and items from one endpoint to another.")
-    parser.add_argument("source", metavar="FROM")
-    parser.add_argument("target", metavar="TO")
+    parser.add_argument("source", metavar="FROM", help="URL of the source endpoint")
+    parser.add_argument("target", metavar="TO", help="URL of the target endpoint")
     options = parser.parse_args()
     source, target = connect(options.source), connect(options.target)
     try:

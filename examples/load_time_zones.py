@@ -1,15 +1,15 @@
-"""Loads a real data set into a table with boto3, then reads, updates and deletes: a tour of what the cluster does.
+"""Loads a real data set into a table with boto3, and then reads, updates and deletes items.
 
-Run by people, against a cluster that `make up` started. Law: uses nothing of this repository but the data file, so it
-shows what any program with an AWS SDK sees.
+Run it against a cluster started with `make up`. It uses nothing from this repository except the data file, so it
+behaves like any other program that uses an AWS SDK.
 
-The data, time_zones.csv, says for 312 time zones which offset from UTC holds from which second on, from 2015 to 2030,
-decided changes still to come included. make_time_zones.py made it from release 2025b of the IANA time zone database,
+time_zones.csv lists the UTC offsets of 312 time zones from 2015 to 2030, with the second at which each takes effect. It
+includes scheduled future changes. make_time_zones.py generated it from release 2025b of the IANA time zone database,
 which is in the public domain.
 
     .venv/bin/python examples/load_time_zones.py [--endpoint http://127.0.0.1:8000] [--keep]
 
-Exit status: 0 when every answer was as it must be, 1 otherwise.
+The exit status is 0 if every response was correct, and 1 otherwise.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Result = TypeVar("Result")
 
 
 def read_items(path: Path) -> list[Item]:
-    """The rows as DynamoDB items: partition key `zone`, sort key `from` (UTC), and four attributes of four types."""
+    """Read the rows as items with partition key `zone`, sort key `from` (UTC) and four attributes of four types."""
     with path.open(newline="", encoding="utf-8") as file:
         return [
             {
@@ -50,19 +50,19 @@ def read_items(path: Path) -> list[Item]:
 
 
 def key_of(item: Item) -> Item:
-    """The primary key of an item."""
+    """Return the primary key of an item."""
     return {"zone": item["zone"], "from": item["from"]}
 
 
 def comparable(item: Item | None) -> Item | None:
-    """An item with its set in order: sets have none of their own."""
+    """Return the item with its set sorted, because sets are returned in no particular order."""
     if item is None:
         return None
     return item | {"countries": {"SS": sorted(item["countries"]["SS"])}} if "countries" in item else item
 
 
 class Tour:
-    """The steps, each of which says what it found."""
+    """The steps of the example. Each step adds its result to the summary."""
 
     def __init__(self, client: Any, table: str, threads: int) -> None:
         self._client = client
@@ -72,7 +72,7 @@ class Tour:
         self.failures = 0
 
     def create_table(self) -> None:
-        """A table with a partition and a sort key; the waiter returns when every router and node serves it."""
+        """Create a table with a partition key and a sort key, and wait until every router and node serves it."""
         began = time.perf_counter()
         self._client.create_table(
             TableName=self._table,
@@ -87,13 +87,13 @@ class Tour:
         self._note("create table", f"ACTIVE after {time.perf_counter() - began:.2f} s")
 
     def load(self, items: Sequence[Item]) -> None:
-        """One PutItem for each item, several at a time."""
+        """Write each item with PutItem, from several threads."""
         began = time.perf_counter()
         self._each(items, "PutItem", lambda item: self._client.put_item(TableName=self._table, Item=item))
         self._note_rate("PutItem", len(items), began)
 
     def read(self, items: Sequence[Item], *, strong: bool) -> None:
-        """Every item back. A strong read must show what was written; an eventual one may lag behind."""
+        """Read every item back. Strong reads must match the file, but eventually consistent reads may be stale."""
         began = time.perf_counter()
         name = f"{'strong' if strong else 'eventual'} GetItem"
 
@@ -109,7 +109,7 @@ class Tour:
             self._note(f"{name}, stale", f"{different} of {len(items)}")
 
     def update(self, item: Item) -> None:
-        """A conditional update that holds, then the same one again, which must fail and show the item in the way."""
+        """Run a conditional update twice. The second attempt must fail and return the existing item."""
         request = {
             "TableName": self._table,
             "Key": key_of(item),
@@ -129,26 +129,26 @@ class Tour:
         try:
             self._client.update_item(**request)
         except self._client.exceptions.ConditionalCheckFailedException as error:
-            in_the_way = error.response.get("Item", {})
-            self._check(in_the_way.get("checks") == {"N": "1"}, "the same again", "refused, with the item in the way")
+            existing = error.response.get("Item", {})
+            self._check(existing.get("checks") == {"N": "1"}, "repeated UpdateItem", "rejected; returned the item")
         else:
-            self._check(False, "the same again", "was not refused")
+            self._check(False, "repeated UpdateItem", "was not rejected")
 
     def delete(self, item: Item) -> None:
-        """Delete an item and look for it."""
+        """Delete an item and check that it is gone."""
         old = self._client.delete_item(TableName=self._table, Key=key_of(item), ReturnValues="ALL_OLD")["Attributes"]
         self._check(comparable(old) == comparable(item), "DeleteItem", "returned the old item")
         left = self._client.get_item(TableName=self._table, Key=key_of(item), ConsistentRead=True)
-        self._check("Item" not in left, "GetItem after it", "finds nothing")
+        self._check("Item" not in left, "GetItem after DeleteItem", "found no item")
 
     def drop_table(self) -> None:
-        """Delete the table with everything in it."""
+        """Delete the table and all its items."""
         self._client.delete_table(TableName=self._table)
         self._client.get_waiter("table_not_exists").wait(TableName=self._table)
-        self._note("delete table", "gone")
+        self._note("delete table", "deleted")
 
     def summary(self) -> None:
-        """What was found, one line each."""
+        """Print one line per result."""
         print()
         for name, text in self._lines:
             print(f"  {name:<28}{text}")
@@ -171,25 +171,25 @@ class Tour:
 
 
 def connect(endpoint: str, threads: int) -> Any:
-    """A boto3 client for the cluster. Any credentials do: signatures are not checked yet."""
+    """Create a boto3 client for the cluster. Any credentials work, because signatures are not checked yet."""
     return boto3.client(
         "dynamodb",
         endpoint_url=endpoint,
         region_name="us-east-1",
         aws_access_key_id="local",
         aws_secret_access_key="local",
-        # PutItem and GetItem may be repeated without harm: a killed node is then seen as a short pause.
+        # PutItem and GetItem are safe to retry, so a killed node causes only a short pause.
         config=Config(max_pool_connections=threads, retries={"mode": "standard", "max_attempts": 10}),
     )
 
 
 def main() -> int:
-    """Run the tour; the exit status."""
-    parser = argparse.ArgumentParser(description="Load 4,044 items with boto3, read them back, update, delete.")
-    parser.add_argument("--endpoint", default="http://127.0.0.1:8000")
-    parser.add_argument("--table", default="TimeZones")
-    parser.add_argument("--threads", type=int, default=16)
-    parser.add_argument("--keep", action="store_true", help="leave the table there at the end")
+    """Run all steps and return the exit status."""
+    parser = argparse.ArgumentParser(description="Load 4,044 items with boto3, then read, update and delete items.")
+    parser.add_argument("--endpoint", default="http://127.0.0.1:8000", help="endpoint URL (default %(default)s)")
+    parser.add_argument("--table", default="TimeZones", help="name of the table to create (default %(default)s)")
+    parser.add_argument("--threads", type=int, default=16, help="number of client threads (default %(default)s)")
+    parser.add_argument("--keep", action="store_true", help="keep the table instead of deleting it at the end")
     options = parser.parse_args()
     items = read_items(DATA)
     tour = Tour(connect(options.endpoint, options.threads), options.table, options.threads)
@@ -204,7 +204,7 @@ def main() -> int:
             tour.drop_table()
     except ClientError as error:
         if error.response["Error"]["Code"] == "ResourceInUseException":
-            print(f"{options.table} exists already: choose another --table, or delete it first", file=sys.stderr)
+            print(f"table {options.table} already exists; delete it or choose another --table", file=sys.stderr)
         else:
             print(error, file=sys.stderr)
         return 1

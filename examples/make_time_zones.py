@@ -1,7 +1,7 @@
-"""Makes time_zones.csv from the machine's copy of the IANA time zone database, which is in the public domain.
+"""Generate time_zones.csv from this machine's copy of the IANA time zone database, which is in the public domain.
 
-Run by hand when the data set is to be renewed; the repository ships the file that load_time_zones.py reads. Law: every
-row is what the database says, found by asking it, and the same database gives the same file.
+The repository includes the generated file, which load_time_zones.py reads. Run this script only to update it. Every row
+comes from a lookup in the database, and the same database always produces the same file.
 
     python examples/make_time_zones.py [--zoneinfo /usr/share/zoneinfo] > examples/time_zones.csv
 """
@@ -18,13 +18,13 @@ from pathlib import Path
 
 BEGIN = datetime(2015, 1, 1, tzinfo=UTC)
 END = datetime(2031, 1, 1, tzinfo=UTC)
-# No zone changes its clocks twice within so short a time and comes back to what it had.
+# No zone changes its clocks and changes them back within this interval.
 STEP = timedelta(days=1)
 COLUMNS = ("zone", "from", "utc_offset_s", "abbreviation", "daylight_saving", "countries")
 
 
 def zones_with_countries(table: Path) -> Iterator[tuple[str, str]]:
-    """(zone, countries separated by spaces) of each line of zone1970.tab, by name."""
+    """Return (zone, space-separated countries) for each line of zone1970.tab, sorted by zone."""
     found = []
     for line in table.read_text(encoding="utf-8").splitlines():
         if line and not line.startswith("#"):
@@ -34,7 +34,7 @@ def zones_with_countries(table: Path) -> Iterator[tuple[str, str]]:
 
 
 def rules_at(zone: zoneinfo.ZoneInfo, moment: datetime) -> tuple[int, str, bool]:
-    """Offset in seconds, abbreviation and whether daylight saving time holds in `zone` at `moment`."""
+    """Return the offset in seconds, the abbreviation and the daylight saving flag of `zone` at `moment`."""
     local = moment.astimezone(zone)
     offset, saving = local.utcoffset(), local.dst()
     assert offset is not None, "a zone of the database always has an offset"
@@ -42,7 +42,7 @@ def rules_at(zone: zoneinfo.ZoneInfo, moment: datetime) -> tuple[int, str, bool]
 
 
 def periods(zone: zoneinfo.ZoneInfo) -> Iterator[tuple[datetime, tuple[int, str, bool]]]:
-    """The rules at BEGIN, then each change until END with the second from which it holds."""
+    """Yield the rules at BEGIN, and then each change until END with the second at which it takes effect."""
     low, rules = BEGIN, rules_at(zone, BEGIN)
     yield low, rules
     while low < END:
@@ -55,7 +55,7 @@ def periods(zone: zoneinfo.ZoneInfo) -> Iterator[tuple[datetime, tuple[int, str,
 
 
 def _first_second(zone: zoneinfo.ZoneInfo, low: datetime, high: datetime, before: tuple[int, str, bool]) -> datetime:
-    """The first second after `low`, up to `high`, at which the rules are no longer `before`."""
+    """Find the first second after `low`, up to `high`, at which the rules differ from `before`."""
     while high - low > timedelta(seconds=1):
         middle = (low + (high - low) / 2).replace(microsecond=0)
         if rules_at(zone, middle) == before:
@@ -68,9 +68,14 @@ def _first_second(zone: zoneinfo.ZoneInfo, low: datetime, high: datetime, before
 def main() -> None:
     """Write the file to standard output."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--zoneinfo", type=Path, default=Path("/usr/share/zoneinfo"), help="the compiled database")
+    parser.add_argument(
+        "--zoneinfo",
+        type=Path,
+        default=Path("/usr/share/zoneinfo"),
+        help="directory of the compiled time zone database (default %(default)s)",
+    )
     folder: Path = parser.parse_args().zoneinfo
-    # Only this copy: another one on the search path may be of another version.
+    # Use only this copy, because others on the search path may be different versions.
     zoneinfo.reset_tzpath([folder.resolve()])
     writer = csv.writer(sys.stdout, lineterminator="\n")
     writer.writerow(COLUMNS)

@@ -1,7 +1,8 @@
-"""A running total for each customer: `trizone trigger add Orders examples/totals.py:handler`.
+"""Keeps a running total for each customer: `trizone trigger add Orders examples/totals.py:handler`.
 
-Orders have a `customer` and an `amount`; the table Totals has the text key `pk`. A record may come twice, so the total
-changes in one transaction with a mark of the order's last counted change. An item's sequence numbers only grow.
+Each order has a `customer` and an `amount`. The Totals table has the string key `pk`. A record may be delivered twice,
+so one transaction updates both the total and a marker that stores the sequence number of the order's last counted
+change. This works because an item's sequence numbers always increase.
 """
 
 from __future__ import annotations
@@ -14,26 +15,26 @@ from typing import Any
 import boto3
 
 TOTALS = "Totals"
-# Endpoint, region and credentials are in a function's environment.
+# Trizone sets the endpoint, region and credentials in the function's environment.
 dynamodb = boto3.client("dynamodb")
 
 
 def handler(event: dict[str, Any], _context: object) -> None:
-    """Count new, changed and deleted orders."""
+    """Apply new, changed and deleted orders to the totals."""
     for record in event["Records"]:
         change = record["dynamodb"]
         additions = [addition(customer, amount) for customer, amount in differences(change).items()]
         try:
             dynamodb.transact_write_items(TransactItems=[mark(change), *additions])
         except dynamodb.exceptions.TransactionCanceledException as error:
-            # A failed condition: counted before. Anything else fails the batch, which then comes again.
+            # A failed condition means that the change was already counted. Other errors cause a retry of the batch.
             if error.response["CancellationReasons"][0]["Code"] != "ConditionalCheckFailed":
                 raise
     print(f"changes counted: {len(event['Records'])}")
 
 
 def differences(change: dict[str, Any]) -> dict[str, Decimal]:
-    """By customer; there are two when an order goes to another."""
+    """Return the change in each customer's total. An order that moves to another customer affects two totals."""
     found: dict[str, Decimal] = defaultdict(Decimal)
     for image, sign in (("OldImage", -1), ("NewImage", 1)):
         match change.get(image):
@@ -43,7 +44,7 @@ def differences(change: dict[str, Any]) -> dict[str, Decimal]:
 
 
 def mark(change: dict[str, Any]) -> dict[str, Any]:
-    """The action that fails when this change was counted."""
+    """Build the action that updates the marker. It fails if this change has already been counted."""
     number = {"N": change["SequenceNumber"]}
     return {
         "Put": {
@@ -56,7 +57,7 @@ def mark(change: dict[str, Any]) -> dict[str, Any]:
 
 
 def addition(customer: str, amount: Decimal) -> dict[str, Any]:
-    """The action that changes a total."""
+    """Build the action that adds an amount to a customer's total."""
     return {
         "Update": {
             "TableName": TOTALS,

@@ -1,13 +1,13 @@
-"""Counts through a router in each AZ and prints every second what the clients saw: to be run while things are broken.
+"""Increments counters through a router in each AZ, and prints the clients' results every second.
 
-Run by people, against a running cluster (docs/guides/lose_an_az.md). Laws: uses nothing of this repository, so it shows
-what any program with an AWS SDK sees; no request is ever repeated by the client, so what counts twice was repeated
-wrongly by the cluster.
+Run it against a cluster while you inject faults (docs/guides/lose_an_az.md). It uses nothing from this repository, so
+it behaves like any other program that uses an AWS SDK. The client never retries, so an increment that is counted twice
+indicates a bug in the cluster.
 
     .venv/bin/python examples/watch_clients.py az-a=http://127.0.0.1:8000 az-b=http://127.0.0.1:8001
 
-Ctrl-C ends it: then every counter is read once more and compared with the increments that were acknowledged. Exit
-status: 0 when all of them are there, once; 1 otherwise.
+Press Ctrl-C to stop. The program then reads every counter and compares it with the acknowledged increments. The exit
+status is 0 if each of them was applied exactly once, and 1 otherwise.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 TABLE = "Counters"
 COUNTERS = [f"counter {number:02}" for number in range(48)]
-# Enough to see every partition several times a second, little enough to leave the machine to the cluster.
+# Short enough to reach every partition several times per second, and long enough to leave CPU time for the cluster.
 PAUSE_S = 0.03
 CELL_WIDTH = 40
 
 
 @dataclass
 class Seen:
-    """What the clients of one AZ saw since the last line: writes and strong reads, and stale eventual reads."""
+    """The results in one AZ since the last output line: writes, strong reads and stale eventually consistent reads."""
 
     done: int = 0
     slowest_s: float = 0.0
@@ -53,7 +53,7 @@ class Seen:
 
 @dataclass
 class Count:
-    """The increments of all clients, by counter: when each was acknowledged."""
+    """The increments of all clients by counter, with the time at which each was acknowledged."""
 
     acknowledged_at_s: dict[str, list[float]] = field(default_factory=lambda: {name: [] for name in COUNTERS})
     unknown: dict[str, int] = field(default_factory=lambda: dict.fromkeys(COUNTERS, 0))
@@ -61,7 +61,7 @@ class Count:
 
 
 class Clients:
-    """One writer, one strong reader and one eventual reader, all through the router of one AZ."""
+    """A writer, a strong reader and an eventually consistent reader that all use the router of one AZ."""
 
     def __init__(self, endpoint: str, count: Count, lock: threading.Lock, end: threading.Event) -> None:
         self.client = connect(endpoint)
@@ -75,7 +75,7 @@ class Clients:
         ]
 
     def take(self) -> Seen:
-        """What was seen since the last call."""
+        """Return the results since the last call, and reset them."""
         with self._lock:
             seen, self._seen = self._seen, Seen()
         return seen
@@ -120,7 +120,9 @@ class Clients:
             return
         with self._lock:
             if strong:
-                self._count.wrong.append(f"{name}: a strong read shows {plays}, {known} were acknowledged before it")
+                self._count.wrong.append(
+                    f"{name}: a strong read returned {plays} after {known} acknowledged increments"
+                )
                 return
             self._seen.stale += 1
             age_s = began - self._count.acknowledged_at_s[name][plays]
@@ -128,17 +130,17 @@ class Clients:
 
 
 def plays_of(client: Any, name: str, *, strong: bool) -> int:
-    """The value of a counter."""
+    """Read the value of a counter."""
     answer = client.get_item(TableName=TABLE, Key={"name": {"S": name}}, ConsistentRead=strong)
     return int(answer.get("Item", {}).get("plays", {"N": "0"})["N"])
 
 
 def outcome(request: Any) -> str:
-    """Do it; "" when it was done, "refused" when it surely was not, else "unknown"."""
+    """Run the request. Return "" on success, "refused" if it certainly had no effect, and "unknown" otherwise."""
     try:
         request()
     except ClientError as error:
-        # 500: Trizone cannot know; everything else was refused before anything happened.
+        # Status 500 means that the outcome is unknown. Any other error means that the request had no effect.
         return "unknown" if error.response["ResponseMetadata"]["HTTPStatusCode"] == 500 else "refused"
     except BotoCoreError:
         return "unknown"
@@ -146,14 +148,14 @@ def outcome(request: Any) -> str:
 
 
 def connect(endpoint: str) -> Any:
-    """A boto3 client that never repeats a request."""
+    """Create a boto3 client that never retries."""
     config = Config(retries={"total_max_attempts": 1}, read_timeout=10, connect_timeout=2)
     keys = {"aws_access_key_id": "local", "aws_secret_access_key": "local"}
     return boto3.client("dynamodb", endpoint_url=endpoint, region_name="us-east-1", config=config, **keys)
 
 
 def make_table(client: Any) -> None:
-    """An empty table: counters of an earlier run would spoil the sum."""
+    """Create an empty table, because counters from an earlier run would make the totals wrong."""
     if TABLE in client.list_tables()["TableNames"]:
         client.delete_table(TableName=TABLE)
         client.get_waiter("table_not_exists").wait(TableName=TABLE)
@@ -167,7 +169,7 @@ def make_table(client: Any) -> None:
 
 
 def judge(client: Any, count: Count) -> bool:
-    """Compare every counter with its acknowledged increments, and say what was found."""
+    """Compare every counter with its acknowledged increments, and print the result."""
     wrong = count.wrong
     total = 0
     for name in COUNTERS:
@@ -177,14 +179,14 @@ def judge(client: Any, count: Count) -> bool:
             wrong.append(f"{name}: {plays} counted, {acknowledged} acknowledged, {count.unknown[name]} unknown")
     acknowledged = sum(len(times) for times in count.acknowledged_at_s.values())
     print(f"\n{acknowledged} increments acknowledged, {sum(count.unknown.values())} unknown, {total} counted")
-    print("\n".join(["WRONG", *wrong]) if wrong else "every acknowledged increment is there, and none is there twice")
+    print("\n".join(["WRONG", *wrong]) if wrong else "every acknowledged increment was applied exactly once")
     return not wrong
 
 
 def main() -> int:
-    """Watch until Ctrl-C, then judge; the exit status."""
-    parser = argparse.ArgumentParser(description="Count through a router in each AZ and print what the clients see.")
-    parser.add_argument("routers", nargs="+", metavar="AZ=URL")
+    """Run the clients until Ctrl-C, check the counters, and return the exit status."""
+    parser = argparse.ArgumentParser(description="Increment counters through each AZ and print the clients' results.")
+    parser.add_argument("routers", nargs="+", metavar="AZ=URL", help="an availability zone and the URL of its router")
     routers = dict(router.split("=", 1) for router in parser.parse_args().routers)
     end, lock, count = threading.Event(), threading.Lock(), Count()
     signal.signal(signal.SIGINT, lambda *_: end.set())

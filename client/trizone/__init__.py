@@ -1,4 +1,7 @@
-"""The client of Trizone: `async with trizone.AsyncClient("127.0.0.1:8100") as db`; trizone.Client is without async."""
+"""Python client for Trizone.
+
+Use `with trizone.Client("127.0.0.1:8100") as db`, or `async with trizone.AsyncClient(...) as db` in asyncio programs.
+"""
 
 from trizone import actions, errors
 from trizone.aio import AsyncClient

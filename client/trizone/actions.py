@@ -1,6 +1,6 @@
-"""What a transaction is made of: `db.transact_write([put("Seats", seat), delete("Holds", key)])`.
+"""Actions for transactions: `db.transact_write([put("Seats", seat), delete("Holds", key)])`.
 
-Each function takes the arguments of the client's method for a single write. Pure.
+Each function takes the same arguments as the client method for a single write. The functions do no I/O.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from trizone.requests import Key, Names, Values
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One member of TransactItems."""
+    """One element of TransactItems."""
 
     name: str
     request: dict[str, Any]
@@ -24,24 +24,24 @@ class Action:
 def put(
     table: str, item: Mapping[str, Any], *, condition: str | None = None, names: Names = None, values: Values = None
 ) -> Action:
-    """Store a whole item."""
+    """Build an action that creates or replaces an item."""
     return Action("Put", requests.put_item(table, item, condition=condition, names=names, values=values).request)
 
 
 def update(
     table: str, key: Key, update: str, *, condition: str | None = None, names: Names = None, values: Values = None
 ) -> Action:
-    """Change an item by an update expression, or make it."""
+    """Build an action that applies an update expression to an item, creating the item if necessary."""
     prepared = requests.update_item(table, key, update, condition=condition, names=names, values=values)
     return Action("Update", prepared.request)
 
 
 def delete(table: str, key: Key, *, condition: str | None = None, names: Names = None, values: Values = None) -> Action:
-    """Remove an item, if there is one."""
+    """Build an action that deletes an item if it exists."""
     return Action("Delete", requests.delete_item(table, key, condition=condition, names=names, values=values).request)
 
 
 def check(table: str, key: Key, condition: str, *, names: Names = None, values: Values = None) -> Action:
-    """Only look: the transaction is cancelled unless the condition holds."""
+    """Build an action that writes nothing, but cancels the transaction if the condition is false."""
     prepared = requests.delete_item(table, key, condition=condition, names=names, values=values)
     return Action("ConditionCheck", prepared.request)

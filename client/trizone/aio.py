@@ -1,6 +1,6 @@
-"""The asynchronous client. Its typed methods are the functions of trizone.requests, sent and awaited.
+"""The asynchronous client. Its typed methods send the requests built by trizone.requests.
 
-Law: a client and everything under way belong to one event loop; `close` leaves nothing behind.
+Invariant: a client and all its calls belong to one event loop, and `close` releases all its resources.
 """
 
 from __future__ import annotations
@@ -58,11 +58,12 @@ def _ranged(build: Callable[P, PreparedRange]) -> Callable[Concatenate[AsyncClie
 
 
 class AsyncClient:
-    """A Trizone cluster: `async with trizone.AsyncClient(["127.0.0.1:8100"]) as db: ...`
+    """Asynchronous client for a Trizone cluster: `async with trizone.AsyncClient(["127.0.0.1:8100"]) as db: ...`
 
-    `routers` are `host:port` of their doors for the SDK (`trizone status` shows them). `az`: the availability zone this
-    program runs in, by default $TRIZONE_AZ; routers there are preferred. `timeout_s`: the deadline of every call, with
-    its retries; `within` gives another one. `hedge`: ask a second router when an eventual read is slow.
+    - `routers`: the `host:port` SDK addresses of one or more routers, as shown by `trizone status`.
+    - `az`: the availability zone in which this program runs (default $TRIZONE_AZ). Routers in that zone are preferred.
+    - `timeout_s`: the timeout of each call in seconds, including retries. Use `within` to override it.
+    - `hedge`: whether to send a slow eventually consistent read to a second router as well.
     """
 
     def __init__(
@@ -77,7 +78,7 @@ class AsyncClient:
     ) -> None:
         self._addresses = [routers] if isinstance(routers, str) else list(routers)
         if not self._addresses:
-            raise ValueError("name at least one router, as host:port")
+            raise ValueError("no router address given; expected at least one HOST:PORT")
         self._az = az if az is not None else os.environ.get("TRIZONE_AZ", "")
         self._region = region
         self._timeout_s = timeout_s
@@ -101,13 +102,13 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """End every session. Calls under way end as if their router were lost."""
+        """Close all sessions. Calls in flight fail as if their router had become unreachable."""
         if self._routers is not None and not forks.is_spoilt():
             await self._routers.close()
             self._routers = self._caller = None
 
     def within(self, timeout_s: float) -> Self:
-        """The same client with another deadline: `await db.within(0.2).get_item(...)`."""
+        """Return a view of this client with a different timeout: `await db.within(0.2).get_item(...)`."""
         other = copy.copy(self)
         other._timeout_s = timeout_s
         return other
@@ -115,14 +116,14 @@ class AsyncClient:
     # --- any operation ------------------------------------------------------------------------------------------------
 
     async def call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Any operation by its name, with DynamoDB's JSON in and out."""
+        """Call any operation by name. The request and the response are DynamoDB JSON."""
         return await self._ask(operation, request, kind_of(operation, request))
 
     async def _ask(self, operation: str, request: dict[str, Any], kind: Kind) -> dict[str, Any]:
         forks.check()
         caller = self._caller
         if caller is None:
-            raise RuntimeError("the client is not open: use `async with`")
+            raise RuntimeError("the client is not open; use it in an `async with` block")
         if kind is Kind.TRANSACTION and "ClientRequestToken" not in request:
             # One for all tries of this call: whatever router they reach, it happens once.
             request = request | {"ClientRequestToken": uuid.uuid4().hex}
@@ -168,7 +169,7 @@ class AsyncClient:
     list_tables = _sent(requests.list_tables)
 
     async def wait_active(self, table: str, timeout_s: float = 30.0) -> None:
-        """Until a table takes items. Raises DeadlineExceeded."""
+        """Wait until the table is ACTIVE. Raises DeadlineExceeded after `timeout_s` seconds."""
         try:
             async with asyncio.timeout(timeout_s):
                 while True:
@@ -176,7 +177,7 @@ class AsyncClient:
                         return
                     await asyncio.sleep(_ACTIVE_LOOK_S)
         except TimeoutError:
-            raise DeadlineExceeded(f"table {table} was not ACTIVE within {timeout_s:g} s") from None
+            raise DeadlineExceeded(f"table {table} did not become ACTIVE within {timeout_s:g} s") from None
 
     async def _is_active(self, table: str) -> bool:
         try:
@@ -193,25 +194,37 @@ class AsyncClient:
         follow: bool = True,
         patience_s: float = PATIENCE_S,
     ) -> Changes:
-        """Each change in the stream of a table (or in the stream with this ARN) once, those of one item in order.
+        """Read the stream of a table, or the stream with the given ARN.
 
-        `start`: "oldest", "latest" or a datetime; a `checkpoint` of an earlier reader overrides it. Without `follow`
-        it ends behind what is there when the loop begins. `patience_s`: how long an outage is waited out.
-        Raises TrimmedDataAccessException rather than skip changes.
+        Each change is yielded once, and changes to the same item arrive in order.
+
+        - `start`: "oldest", "latest" or a datetime.
+        - `checkpoint`: a checkpoint from an earlier reader. Overrides `start`.
+        - `follow`: whether to wait for new changes. If False, the loop ends after the changes that existed when it
+          started.
+        - `patience_s`: how long to keep retrying during an outage, in seconds.
+
+        The reader raises TrimmedDataAccessException instead of skipping changes.
         """
         return Changes(self.call, table, start=start, checkpoint=checkpoint, follow=follow, patience_s=patience_s)
 
     # --- many items ---------------------------------------------------------------------------------------------------
 
     async def batch_get(self, table: str, keys: Iterable[Key], *, consistent: bool = False) -> list[Item | None]:
-        """Any number of items, in the order of their keys; None where there is none."""
+        """Read any number of items and return them in the order of `keys`, with None for each missing item."""
         return await in_parallel(self.get_item(table, key, consistent=consistent) for key in keys)
 
     async def batch_write(self, table: str, put: Iterable[Mapping[str, Any]] = (), delete: Iterable[Key] = ()) -> None:
-        """Any number of puts and deletes, each of which happens once. Name each item once: they run side by side."""
+        """Put and delete any number of items, applying each write only once.
+
+        The writes run concurrently, so do not list an item more than once.
+        """
         await in_parallel(self.put_item(table, item) for item in put)
         await in_parallel(self.delete_item(table, key) for key in delete)
 
     def batch_writer(self, table: str) -> BatchWriter:
-        """`async with db.batch_writer("Music") as batch: await batch.put(item)`: written while the program goes on."""
+        """Return a context manager that writes items in the background.
+
+        Example: `async with db.batch_writer("Music") as batch: await batch.put(item)`
+        """
         return BatchWriter(lambda item: self.put_item(table, item), lambda key: self.delete_item(table, key))

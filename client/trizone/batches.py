@@ -1,7 +1,7 @@
-"""Many operations side by side: each is a call of its own, for calls share their frames anyway.
+"""Runs many operations concurrently. Each is a separate call, because calls already share frames.
 
-Used by trizone.aio. So an item of a batch has what every write has: its own request id, retries and error. Law: at most
-AT_ONCE_MAX are under way, and all of them have ended before an error is raised.
+Used by trizone.aio. Like any other write, each item in a batch has its own request id, retries and error. Invariant: at
+most AT_ONCE_MAX operations are in flight, and all of them finish before an error is raised.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ AT_ONCE_MAX = 256
 
 
 async def in_parallel(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """The results in order. After an error nothing more begins; it is raised when nothing is under way any more."""
+    """Return the results in order. After an error, start no more work, and raise it when all running work is done."""
     results: dict[int, T] = {}
     todo = enumerate(work)
     errors: list[BaseException] = []
@@ -43,7 +43,7 @@ async def in_parallel(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
 
 
 class BatchWriter:
-    """Writes while the program makes the next item. Name each item once: they run side by side."""
+    """Writes items in the background. The writes run concurrently, so do not write an item more than once."""
 
     def __init__(
         self, put: Callable[[Mapping[str, Any]], Awaitable[Any]], delete: Callable[[Mapping[str, Any]], Awaitable[Any]]
@@ -55,11 +55,11 @@ class BatchWriter:
         self._error: Exception | None = None
 
     async def put(self, item: Mapping[str, Any]) -> None:
-        """Write an item; waits only when too many are under way. Raises the error of an earlier one."""
+        """Start writing an item, waiting only if too many writes are in flight. Raises an earlier write's error."""
         await self._begin(self._put(item))
 
     async def delete(self, key: Mapping[str, Any]) -> None:
-        """Remove an item."""
+        """Start deleting an item, waiting only if too many writes are in flight. Raises an earlier write's error."""
         await self._begin(self._delete(key))
 
     async def _begin(self, write: Awaitable[Any]) -> None:

@@ -143,7 +143,7 @@ class Caller:
             async with asyncio.timeout_at(until_s):
                 await self._room.acquire()
         except TimeoutError:
-            raise NoRouter(f"not sent: {IN_FLIGHT_MAX} calls of this client were under way all the time") from None
+            raise NoRouter(f"not sent: the client had {IN_FLIGHT_MAX} calls in flight until the timeout") from None
 
     async def _read(self, operation: str, request: bytes, kind: Kind, until_s: float) -> bytes:
         """A read, or an operation without a request id."""
@@ -200,7 +200,7 @@ class Caller:
                     identity, is_known = None, True
                 elif error.status < 500 and not is_known:
                     if identity and error.code not in VERDICTS:
-                        raise OutcomeUnknown(f"the write was in doubt, and is refused now: {error}") from error
+                        raise OutcomeUnknown(f"{operation} outcome unknown; a retry was rejected: {error}") from error
                     raise error
             except NotAnswered as lost:
                 error, is_known = lost, not lost.was_sent
@@ -210,7 +210,7 @@ class Caller:
             avoid = connection
             if not await self._may_retry(attempt, until_s, error):
                 if identity:
-                    raise OutcomeUnknown(f"nobody knows whether this {operation} happened: {error}") from error
+                    raise OutcomeUnknown(f"{operation} outcome unknown: {error}") from error
                 raise NoRouter(str(error)) if isinstance(error, NotAnswered) else error
 
     async def _transact(self, operation: str, request: bytes, until_s: float) -> bytes:
@@ -243,7 +243,7 @@ class Caller:
                     if doubt_until_s is None or (error.code == _CANCELED and asked_at_s >= doubt_until_s):
                         raise error
                     if error.code != _CANCELED:
-                        raise OutcomeUnknown(f"the transaction was in doubt, and is refused now: {error}") from error
+                        raise OutcomeUnknown(f"{operation} outcome unknown; a retry was rejected: {error}") from error
             except NotAnswered as lost:
                 error, is_known = lost, not lost.was_sent
             if not is_known:
@@ -251,7 +251,7 @@ class Caller:
             avoid = connection
             if not await self._may_retry(attempt, until_s, error):
                 if doubt_until_s is not None:
-                    raise OutcomeUnknown(f"nobody knows whether this {operation} happened: {error}") from error
+                    raise OutcomeUnknown(f"{operation} outcome unknown: {error}") from error
                 raise NoRouter(str(error)) if isinstance(error, NotAnswered) else error
 
     def _try_until(self, connection: Session, until_s: float) -> float:

@@ -1,6 +1,6 @@
-"""The changes of a table, one by one or in batches, with and without async.
+"""Iterators over the changes to a table, individually or in batches, for both clients.
 
-Made by the clients. Law: the checkpoint stands behind what the program was given, never behind what was read ahead.
+Invariant: the checkpoint covers the changes delivered to the program, never those that were only prefetched.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ PATIENCE_S = 300.0
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What one write did to one item. `record` is as GetRecords gives it; values are decoded on demand."""
+    """A change to one item. `record` is the raw record from GetRecords, and values are decoded on demand."""
 
     record: Record
     shard_id: str
 
     @property
     def event(self) -> Event:
-        """INSERT, MODIFY or REMOVE."""
+        """The type of the change: INSERT, MODIFY or REMOVE."""
         event: Event = self.record["eventName"]
         return event
 
@@ -44,12 +44,12 @@ class Change:
 
     @property
     def new(self) -> Item | None:
-        """The item afterwards; None when it was removed, or the stream's view lacks it."""
+        """The item after the change, or None if it was removed or the stream has no new images."""
         return self._image("NewImage")
 
     @property
     def old(self) -> Item | None:
-        """The item before; None when there was none, or the stream's view lacks it."""
+        """The item before the change, or None if it did not exist or the stream has no old images."""
         return self._image("OldImage")
 
     def _image(self, name: str) -> Item | None:
@@ -58,12 +58,12 @@ class Change:
 
     @property
     def time(self) -> datetime:
-        """When it happened, rounded down to seconds."""
+        """The time of the change, rounded down to seconds."""
         return datetime.fromtimestamp(self.record["dynamodb"]["ApproximateCreationDateTime"], UTC)
 
     @property
     def sequence_number(self) -> int:
-        """Grows from each change of an item to its next."""
+        """The sequence number, which increases with each change to the same item."""
         return number_of(self.record)
 
     @property
@@ -73,18 +73,18 @@ class Change:
 
 
 class Changes:
-    """`async for change in changes`, or `async for batch in changes.batches()`.
+    """A stream reader. Use `async for change in changes` or `async for batch in changes.batches()`.
 
-    One loop at a time; the next one goes on where the last one stopped.
+    Run only one loop at a time. Each loop resumes where the previous one stopped.
     """
 
     def __init__(
         self, ask: Ask, table: str, *, start: Start, checkpoint: str | None, follow: bool, patience_s: float
     ) -> None:
         if not isinstance(start, datetime) and start not in ("oldest", "latest"):
-            raise ValueError(f'start is "oldest", "latest" or a datetime, not {start!r:.80}')
+            raise ValueError(f'invalid start {start!r:.80}; expected "oldest", "latest" or a datetime')
         if not patience_s >= 0:
-            raise ValueError(f"patience_s is 0 or more, not {patience_s!r}")
+            raise ValueError(f"invalid patience_s {patience_s!r}; expected 0 or more seconds")
         self._ask = ask
         self._table = table
         self._start = start
@@ -94,7 +94,10 @@ class Changes:
         self._skips_trimmed = checkpoint is None and start != "latest"
 
     async def open(self) -> Self:
-        """Fix the start now; else the first loop does. Raises ResourceNotFoundException without a stream."""
+        """Resolve the start position now instead of in the first loop.
+
+        Raises ResourceNotFoundException if the table has no stream.
+        """
         if self._given is None:
             arn = await find_stream(self._ask, self._table)
             self._given = Checkpoint(arn, await Stream(self._ask, arn).positions_at(self._start))
@@ -102,13 +105,13 @@ class Changes:
 
     @property
     def checkpoint(self) -> str:
-        """Text to be stored: `changes(table, checkpoint=...)` goes on behind the last change or batch given so far."""
+        """A string to store and pass to `changes(table, checkpoint=...)` to resume after the last yielded change."""
         return self._opened.encode()
 
     @property
     def _opened(self) -> Checkpoint:
         if self._given is None:
-            raise RuntimeError("there is no checkpoint before `open` or the first loop")
+            raise RuntimeError("no checkpoint is available yet; call `open` or start iterating first")
         return self._given
 
     async def __aiter__(self) -> AsyncGenerator[Change, None]:
@@ -121,7 +124,10 @@ class Changes:
             await reader.cancel()
 
     async def batches(self) -> AsyncGenerator[list[Change], None]:
-        """Up to 1,000 changes of one shard at a time; none when only the checkpoint has moved to a new shard."""
+        """Yield lists of up to 1,000 changes from one shard.
+
+        An empty list means that the checkpoint has moved to a new shard.
+        """
         reader = await self._reader()
         try:
             while page := await reader.next_page():
@@ -147,20 +153,26 @@ class Changes:
 
 
 class SyncChanges:
-    """Changes without async. Whole pages cross from the client's thread to the program's."""
+    """A synchronous stream reader. Use `for change in changes` or `for batch in changes.batches()`.
+
+    Run only one loop at a time. The client's background thread passes whole pages to the calling thread.
+    """
 
     def __init__(self, run: Run, changes: Changes) -> None:
         self._run = run
         self._changes = changes
 
     def open(self) -> Self:
-        """As Changes.open."""
+        """Resolve the start position now instead of in the first loop.
+
+        Raises ResourceNotFoundException if the table has no stream.
+        """
         self._run(self._changes.open())
         return self
 
     @property
     def checkpoint(self) -> str:
-        """As Changes.checkpoint."""
+        """A string to store and pass to `changes(table, checkpoint=...)` to resume after the last yielded change."""
         return self._changes.checkpoint
 
     def __iter__(self) -> Generator[Change, None, None]:
@@ -168,7 +180,10 @@ class SyncChanges:
             yield from self._changes._give(page)
 
     def batches(self) -> Generator[list[Change], None, None]:
-        """As Changes.batches."""
+        """Yield lists of up to 1,000 changes from one shard.
+
+        An empty list means that the checkpoint has moved to a new shard.
+        """
         for page in self._pages():
             yield list(self._changes._give(page))
 

@@ -114,7 +114,7 @@ class Connection:
         late = [number for number, (_, until_s) in self._calls.items() if until_s <= now_s]
         for number in late:
             # Perhaps it waits in a frame that is yet to leave.
-            self._end(number, f"router {self.router_id} did not answer in time", was_sent=True)
+            self._end(number, f"router {self.router_id} did not respond in time", was_sent=True)
         self.is_silent = bool(self._calls) and now_s - self._heard_at_s > SILENCE_S_MAX
         if self._calls:
             self._sweeper = self._loop.call_later(SWEEP_S, self._sweep)
@@ -131,7 +131,7 @@ class Connection:
         writer = asyncio.create_task(self._write(), name=f"trizone-write:{self.address}")
         # A reader that waits learns of a failed write only from its stream.
         writer.add_done_callback(lambda _: self._stream.cancel())
-        reason = "the router ended the session"
+        reason = "the router closed the session"
         try:
             await self._read()
         except BROKEN as error:
@@ -147,7 +147,9 @@ class Connection:
             if self._sweeper is not None:
                 self._sweeper.cancel()
             for number in list(self._calls):
-                self._end(number, f"lost router {self.router_id}: {reason}", was_sent=number <= self._sent_id)
+                self._end(
+                    number, f"disconnected from router {self.router_id}: {reason}", was_sent=number <= self._sent_id
+                )
 
     async def _write(self) -> None:
         while True:
@@ -180,7 +182,7 @@ class Connection:
 
 
 def _too_large(size: int, size_max: int) -> pb.Answer:
-    message = f"The request has {size} bytes; the router takes {size_max}"
+    message = f"The request is {size} bytes, which exceeds the router's limit of {size_max} bytes"
     return pb.Answer(failure=pb.Failure(code="RequestEntityTooLargeException", message=message, status=413))
 
 
@@ -204,5 +206,5 @@ async def open_session(channel: grpc.aio.Channel, address: str, hello: pb.Client
         stream.cancel()
         raise
     if not isinstance(greeting, pb.AnswerFrame):
-        raise EOFError(f"the router at {address} ended the session at once")
+        raise EOFError(f"the router at {address} closed the session during the handshake")
     return Connection(address, greeting, stream)

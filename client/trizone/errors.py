@@ -1,7 +1,7 @@
-"""Every error that a program can see, as a class.
+"""The exceptions that the client raises.
 
-Raised by trizone.caller. Law: DynamoDB's errors have DynamoDB's names; whether a write may have happened is told by the
-class: only OutcomeUnknown leaves it open.
+DynamoDB's errors have the same names as in DynamoDB. The class indicates whether a write may have been applied: only
+OutcomeUnknown leaves that open.
 """
 
 from __future__ import annotations
@@ -11,27 +11,27 @@ from typing import Any, NamedTuple
 
 
 class TrizoneError(Exception):
-    """The base of all."""
+    """Base class of all errors in this module."""
 
 
 class NoRouter(TrizoneError):
-    """No router could be given the call in time; nothing happened."""
+    """The call could not be sent to any router before the timeout. It had no effect."""
 
 
 class ForkedProcess(TrizoneError):
-    """This process was forked from one that had opened a client; nothing happened."""
+    """This process was forked from one that had opened a client. The call had no effect."""
 
 
 class DeadlineExceeded(TrizoneError):
-    """No answer to a read in time."""
+    """A read received no response before the timeout, or a wait for a table or stream timed out."""
 
 
 class OutcomeUnknown(TrizoneError):
-    """A write that may have happened, may still happen, or may not have: nobody said until the deadline."""
+    """The outcome of a write is unknown. It may have been applied, may still be applied, or may never be."""
 
 
 class ServiceError(TrizoneError):
-    """An error that the cluster answered. `code` is its name, `members` what came with it."""
+    """An error returned by the cluster. `code` is the error's name, and `members` holds its additional fields."""
 
     def __init__(self, message: str, *, code: str = "", status: int = 400, members: Mapping[str, Any] | None = None):
         super().__init__(message)
@@ -45,11 +45,11 @@ class ServiceError(TrizoneError):
 
 
 class ConditionalCheckFailedException(ServiceError):
-    """The condition of a write does not hold. `item` is the item in the way, if it was asked for."""
+    """The condition of a write was false. `item` is the existing item, if the request asked for it."""
 
     @property
     def item(self) -> dict[str, Any] | None:
-        """The item as plain values."""
+        """The existing item as plain Python values, or None."""
         from trizone.values import decode_item
 
         encoded = self.members.get("Item")
@@ -57,51 +57,51 @@ class ConditionalCheckFailedException(ServiceError):
 
 
 class ResourceNotFoundException(ServiceError):
-    """There is no such table, index or other resource."""
+    """The table, index or other resource does not exist."""
 
 
 class ResourceInUseException(ServiceError):
-    """The table exists already, or is being changed."""
+    """The table already exists or is being modified."""
 
 
 class ThrottlingException(ServiceError):
-    """Too much at once, or no room for the record of a stream; nothing happened."""
+    """The cluster is overloaded, or has no space for a stream record. The request had no effect."""
 
 
 class ProvisionedThroughputExceededException(ServiceError):
-    """More than the table's throughput; nothing happened."""
+    """The table's throughput was exceeded. The request had no effect."""
 
 
 class RequestLimitExceeded(ServiceError):
-    """More than the account's throughput; nothing happened."""
+    """The account's throughput was exceeded. The request had no effect."""
 
 
 class ServiceUnavailable(ServiceError):
-    """No leader or no quorum in time; nothing happened."""
+    """No leader or quorum was available in time. The request had no effect."""
 
 
 class InternalServerError(ServiceError):
-    """The cluster cannot say what became of the request."""
+    """The cluster could not determine the outcome of the request."""
 
 
 class ValidationException(ServiceError):
-    """The request is wrong."""
+    """The request is invalid."""
 
 
 class RequestEntityTooLargeException(ServiceError):
-    """The request is larger than a router takes; it was not sent."""
+    """The request exceeds the router's size limit and was not sent."""
 
 
 class SerializationException(ServiceError):
-    """The request has a member of a wrong type."""
+    """A field of the request has the wrong type."""
 
 
 class UnknownOperationException(ServiceError):
-    """There is no such operation, or it is not built yet."""
+    """The operation does not exist or is not implemented."""
 
 
 class AccessDeniedException(ServiceError):
-    """The caller may not do this."""
+    """The caller is not allowed to perform this operation."""
 
 
 class ItemCollectionSizeLimitExceededException(ServiceError):
@@ -109,23 +109,23 @@ class ItemCollectionSizeLimitExceededException(ServiceError):
 
 
 class LimitExceededException(ServiceError):
-    """Too many tables, or too many changes of tables at once."""
+    """There are too many tables, or too many concurrent table operations."""
 
 
 class DuplicateItemException(ServiceError):
-    """A PartiQL INSERT of an item that exists."""
+    """A PartiQL INSERT specified an item that already exists."""
 
 
 class TrimmedDataAccessException(ServiceError):
-    """Records of a stream were deleted before they were read."""
+    """Stream records were deleted before they were read."""
 
 
 class ExpiredIteratorException(ServiceError):
-    """A shard iterator is older than 15 minutes. `changes` gets a new one by itself."""
+    """The shard iterator is older than 15 minutes. `changes` renews its iterators automatically."""
 
 
 class CancellationReason(NamedTuple):
-    """What was wrong with one action; `item` is the one in the way of its condition."""
+    """The result of one action in a cancelled transaction. `item` is the existing item if a condition failed."""
 
     code: str | None
     message: str
@@ -133,11 +133,11 @@ class CancellationReason(NamedTuple):
 
 
 class TransactionCanceledException(ServiceError):
-    """A transaction was refused as a whole. `reasons` say why, in the order of its actions."""
+    """The whole transaction was cancelled. `reasons` gives the cause for each action, in order."""
 
     @property
     def reasons(self) -> list[CancellationReason]:
-        """One for each action; of those that nothing was wrong with the code is None."""
+        """One reason per action. The code is None for actions that did not cause the cancellation."""
         from trizone.values import decode_item
 
         return [
@@ -151,7 +151,7 @@ class TransactionCanceledException(ServiceError):
 
 
 class TransactionConflictException(ServiceError):
-    """Another transaction holds the item."""
+    """Another transaction has locked the item."""
 
 
 class ReplicatedWriteConflictException(ServiceError):
@@ -159,15 +159,15 @@ class ReplicatedWriteConflictException(ServiceError):
 
 
 class TransactionInProgressException(ServiceError):
-    """The transaction with this token is under way."""
+    """A transaction with this token is still in progress."""
 
 
 class IdempotentParameterMismatchException(ServiceError):
-    """The token was used for another transaction."""
+    """The token was already used for a different transaction."""
 
 
 def error_of(code: str, message: str, status: int, members: Mapping[str, Any]) -> ServiceError:
-    """The error of a code; a ServiceError itself for a name that has no class here."""
+    """Build the exception for an error code, or a plain ServiceError if the code has no class here."""
     kind = globals().get(code)
     if not (isinstance(kind, type) and issubclass(kind, ServiceError)):
         kind = ServiceError

@@ -29,8 +29,8 @@ def check() -> None:
     """Raises ForkedProcess where gRPC cannot work. Hot path."""
     if _Process.is_spoilt:
         raise ForkedProcess(
-            "this process was forked from one that had opened a client, and gRPC does not survive that: start it with "
-            'multiprocessing.get_context("spawn"), or fork before the first client is opened'
+            "this process was forked from one that had opened a client, and gRPC does not work after a fork; "
+            'start the process with multiprocessing.get_context("spawn"), or fork before the first client is opened'
         )
 
 

@@ -1,7 +1,7 @@
-"""What a program can watch of its calls, and OpenTelemetry spans and metrics made of it.
+"""Hooks for observing calls, and an implementation that records OpenTelemetry spans and metrics.
 
-Given to a client as `hooks`. OpenTelemetry is optional: `pip install 'trizone[opentelemetry]'`. Law: without hooks a
-call pays nothing.
+Pass an instance to a client as `hooks`. OpenTelemetry is optional: `pip install 'trizone[opentelemetry]'`. A client
+without hooks has no added overhead.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ if TYPE_CHECKING:
 
 
 class Hooks(Protocol):
-    """Told of every call."""
+    """Callbacks that the client invokes for every call."""
 
     def began(self, operation: str, request: dict[str, Any]) -> Any:
-        """A call begins; what is returned comes back with its end."""
+        """Called when a call starts. The return value is passed to `ended` as `begun`."""
         ...
 
     def ended(self, begun: Any, seconds: float, error: Exception | None) -> None:
-        """A call has ended, with its retries."""
+        """Called when a call has finished, including all its retries. `error` is None on success."""
         ...
 
 
 class OpenTelemetryHooks:
-    """A client span for each call and a histogram of their durations, by the conventions for databases.
+    """Records a client span for each call and a histogram of call durations.
 
-    Without providers the global ones are used.
+    Both follow the OpenTelemetry conventions for databases. The providers default to the global ones.
     """
 
     def __init__(
@@ -44,7 +44,7 @@ class OpenTelemetryHooks:
         )
 
     def began(self, operation: str, request: dict[str, Any]) -> Any:
-        """Start a span below the current one."""
+        """Start a span as a child of the current span."""
         attributes = {"db.system.name": "trizone", "db.operation.name": operation}
         table = request.get("TableName")
         if isinstance(table, str):
@@ -53,7 +53,7 @@ class OpenTelemetryHooks:
         return self._tracer.start_span(name, kind=self._kind, attributes=attributes), attributes
 
     def ended(self, begun: Any, seconds: float, error: Exception | None) -> None:
-        """End it, with the error's name."""
+        """End the span and record the duration, with the error type if the call failed."""
         span, attributes = begun
         if error is not None:
             attributes = attributes | {"error.type": type(error).__name__}

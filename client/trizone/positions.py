@@ -30,7 +30,7 @@ def number_of_iterator(iterator: str) -> int:
     """
     _, version, state = iterator.rsplit("|", 2)
     if version != _ITERATOR_VERSION:
-        raise TrizoneError(f"the cluster's shard iterators have version {version}: upgrade this client")
+        raise TrizoneError(f"the cluster uses unsupported shard iterator version {version}; upgrade this client")
     row: int = _ITERATOR_ROW.unpack_from(base64.b64decode(state))[0]
     return row * PLACES
 
@@ -101,9 +101,9 @@ def decode_checkpoint(text: str, source: str) -> Checkpoint:
         table = arn.split("/")[1]
         positions = {shard: int(number) for shard, number in stored["shards"].items()}
     except (ValueError, LookupError, TypeError, AttributeError):
-        raise ValueError(f"not a checkpoint of `changes`: {text!r:.80}") from None
+        raise ValueError(f"invalid checkpoint {text!r:.80}; expected a value of `changes.checkpoint`") from None
     if version != _CHECKPOINT_VERSION:
-        raise ValueError(f"the checkpoint has version {version!r}: upgrade this client")
+        raise ValueError(f"unsupported checkpoint version {version!r}; upgrade this client")
     if source not in (table, arn):
-        raise ValueError(f"the checkpoint is of {arn}, not of {source}")
+        raise ValueError(f"the checkpoint belongs to {arn}, not to {source}")
     return Checkpoint(arn, positions)

@@ -1,7 +1,6 @@
-"""Items of a Query or Scan as they arrive: while the program looks at one page the next one is on its way.
+"""Iterates over the results of a Query or Scan, and prefetches the next page.
 
-Made by the clients. Law: at most one page of each segment waits in memory, and nothing is left under way when the
-program stops early.
+Invariant: at most one page per segment is buffered, and no request stays in flight when the program stops early.
 """
 
 from __future__ import annotations
@@ -19,14 +18,17 @@ Ask = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Some items, perhaps none. `last_key`: give it as `start` to go on behind them; None: that was all."""
+    """One page of items, possibly empty. Pass `last_key` as `start` to resume after it. It is None on the last page."""
 
     items: list[Item]
     last_key: Item | None
 
 
 class Items:
-    """`async for item in items`; or `async for page in items.pages()`; or `await items.all()`."""
+    """The result of a query or scan.
+
+    Use `async for item in items`, `async for page in items.pages()` or `await items.all()`.
+    """
 
     def __init__(self, ask: Ask, prepared: PreparedRange) -> None:
         self._ask = ask
@@ -42,11 +44,11 @@ class Items:
             await pages.aclose()
 
     async def all(self) -> list[Item]:
-        """Every item in one list."""
+        """Return all items as a list."""
         return [item async for item in self]
 
     async def pages(self) -> AsyncGenerator[Page, None]:
-        """The pages as they arrive."""
+        """Yield the pages as they arrive."""
         prepared = self._prepared
         left = prepared.limit
         reads: set[asyncio.Task[tuple[dict[str, Any], dict[str, Any]]]] = set()

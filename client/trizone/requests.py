@@ -1,7 +1,7 @@
-"""The typed operations: plain Python arguments to a DynamoDB request, its answer to plain values. Pure.
+"""The typed operations, which convert Python arguments to DynamoDB requests and responses to Python values.
 
-Both clients are made of these functions (trizone.aio, trizone.sync), so they take the same arguments. Names in `names`
-may be given without their `#`, those in `values` without their `:`.
+These functions do no I/O. Both clients (trizone.aio, trizone.sync) are built from them, so they take the same
+arguments. The `#` is optional in the keys of `names`, and the `:` is optional in the keys of `values`.
 """
 
 from __future__ import annotations
@@ -95,7 +95,10 @@ def _nothing(_: dict[str, Any]) -> None:
 def get_item(
     table: str, key: Key, *, consistent: bool = False, projection: str | None = None, names: Names = None
 ) -> Prepared[Item | None]:
-    """The item with this key, None if there is none. `consistent`: the newest; else the nearest replica's."""
+    """Return the item with this key, or None if it does not exist.
+
+    With `consistent`, the read returns the latest value. By default it returns the value on the nearest replica.
+    """
     request: dict[str, Any] = {"TableName": table, "Key": encode_item(key)}
     if consistent:
         request["ConsistentRead"] = True
@@ -112,9 +115,9 @@ def put_item(
     values: Values = None,
     returns: Literal["NONE", "ALL_OLD"] = "NONE",
 ) -> Prepared[Item | None]:
-    """Store a whole item; what was there before if `returns` asks for it.
+    """Create or replace an item. Return the previous item if `returns` is "ALL_OLD".
 
-    Raises ConditionalCheckFailedException, whose `item` is the one in the way.
+    Raises ConditionalCheckFailedException, with the existing item as `item`, if `condition` is false.
     """
     request = {"TableName": table, "Item": encode_item(item)}
     return _write("PutItem", request, returns, condition, names, values)
@@ -130,7 +133,10 @@ def update_item(
     values: Values = None,
     returns: Literal["NONE", "ALL_OLD", "ALL_NEW", "UPDATED_OLD", "UPDATED_NEW"] = "NONE",
 ) -> Prepared[Item | None]:
-    """Change an item by an update expression, `ADD plays :one`; the attributes that `returns` asks for."""
+    """Apply an update expression, such as `ADD plays :one`. Return the attributes selected by `returns`.
+
+    Raises ConditionalCheckFailedException, with the existing item as `item`, if `condition` is false.
+    """
     request = {"TableName": table, "Key": encode_item(key), "UpdateExpression": update}
     return _write("UpdateItem", request, returns, condition, names, values)
 
@@ -144,7 +150,10 @@ def delete_item(
     values: Values = None,
     returns: Literal["NONE", "ALL_OLD"] = "NONE",
 ) -> Prepared[Item | None]:
-    """Remove an item, if there is one; what it was if `returns` asks for it."""
+    """Delete an item if it exists. Return the deleted item if `returns` is "ALL_OLD".
+
+    Raises ConditionalCheckFailedException, with the existing item as `item`, if `condition` is false.
+    """
     return _write("DeleteItem", {"TableName": table, "Key": encode_item(key)}, returns, condition, names, values)
 
 
@@ -164,17 +173,19 @@ def _write(
 
 
 def transact_write(actions: Iterable[Action], *, token: str | None = None) -> Prepared[None]:
-    """Do up to 100 actions (trizone.actions), each on another item, all of them or none.
+    """Apply up to 100 actions (see trizone.actions) atomically. Each must refer to a different item.
 
-    The same again with the same `token` happens once within ten minutes; without one the client makes its own for its
-    retries. Raises TransactionCanceledException, whose `reasons` stand in the order of the actions.
+    A transaction that is repeated with the same `token` within ten minutes is applied only once. If you pass no token,
+    the client generates one for its own retries.
+
+    Raises TransactionCanceledException, whose `reasons` are in the order of the actions.
     """
     request: dict[str, Any] = {"TransactItems": [{action.name: action.request} for action in actions]}
     return Prepared("TransactWriteItems", _with_token(request, token), Kind.TRANSACTION, _nothing)
 
 
 def transact_get(keys: Iterable[tuple[str, Key]]) -> Prepared[list[Item | None]]:
-    """Up to 100 items by (table, key) as they were at one moment; None where there is none."""
+    """Read a consistent snapshot of up to 100 items, given as (table, key) pairs. Missing items are None."""
     gets = [{"Get": {"TableName": table, "Key": encode_item(key)}} for table, key in keys]
     return Prepared("TransactGetItems", {"TransactItems": gets}, Kind.READ, _responses)
 
@@ -182,9 +193,10 @@ def transact_get(keys: Iterable[tuple[str, Key]]) -> Prepared[list[Item | None]]
 def execute_transaction(
     statements: Iterable[str | tuple[str, Sequence[Any]]], *, token: str | None = None
 ) -> Prepared[list[Item | None]]:
-    """Run up to 100 PartiQL statements that all read, or all write, together; what was read.
+    """Run up to 100 PartiQL statements as one transaction, and return the items that they read.
 
-    A statement with parameters is a pair: ("DELETE FROM Seats WHERE id = ?", [5]). Else as transact_write.
+    The statements must be either all reads or all writes. Pass a statement with parameters as a pair:
+    `("DELETE FROM Seats WHERE id = ?", [5])`. Tokens and errors work as in `transact_write`.
     """
     given = [(one, ()) if isinstance(one, str) else one for one in statements]
     request: dict[str, Any] = {
@@ -222,9 +234,12 @@ def query(
     page_size: int | None = None,
     start: Key | None = None,
 ) -> PreparedRange:
-    """Items of one partition key in order: `async for item in db.query("Music", "artist = :a", values={"a": "Nina"})`.
+    """Yield the items with one partition key, in sort key order.
 
-    At most `limit` items; `page_size` are read at a time. `start`: go on behind a page's `last_key`.
+    Example: `db.query("Music", "artist = :a", values={"a": "Nina"})`
+
+    `limit` is the maximum number of items to return, and `page_size` is the number to read per request. To resume after
+    a page, pass its `last_key` as `start`.
     """
     request = _range(table, index, consistent, page_size, start)
     if not forward:
@@ -247,9 +262,13 @@ def scan(
     start: Key | None = None,
     segments: int = 1,
 ) -> PreparedRange:
-    """All items of a table or an index, in no order that means anything. `segments`: parts that are read at once."""
+    """Yield all items of a table or an index, in no particular order.
+
+    `segments` is the number of segments to read in parallel. `limit`, `page_size` and `start` work as in `query`, but
+    `start` requires a single segment.
+    """
     if segments > 1 and start is not None:
-        raise ValueError("a scan of several segments has no one place to go on from")
+        raise ValueError("a parallel scan has no single resume key; omit `start` or use segments=1")
     request = _range(table, index, consistent, page_size, start)
     texts = {"FilterExpression": filter, "ProjectionExpression": projection}
     return PreparedRange("Scan", _expressions(request, names, values, **texts), limit, segments)
@@ -279,9 +298,10 @@ def create_table(
     types: Mapping[str, KeyType] | None = None,
     stream: StreamView | None = None,
 ) -> Prepared[None]:
-    """Make a table; it takes items as soon as `wait_active` returns. Keys are text unless `types` says else.
+    """Create a table. Call `wait_active` to wait until it accepts items.
 
-    `stream`: record its changes with these images. For indexes and other settings use `call("CreateTable", {...})`.
+    Key attributes are strings unless `types` gives another type. `stream` enables a stream with that view type. For
+    indexes and other settings, use `call("CreateTable", {...})`.
     """
     keys = {partition_key: "HASH"} | ({sort_key: "RANGE"} if sort_key is not None else {})
     request: dict[str, Any] = {
@@ -298,12 +318,12 @@ def create_table(
 
 
 def delete_table(table: str) -> Prepared[None]:
-    """Remove a table with all its items."""
+    """Delete a table and all its items."""
     return Prepared("DeleteTable", {"TableName": table}, Kind.OTHER, _nothing)
 
 
 def describe_table(table: str) -> Prepared[dict[str, Any]]:
-    """What DescribeTable says of a table, as DynamoDB's JSON."""
+    """Return the table's description from DescribeTable, as DynamoDB JSON."""
 
     def described(answer: dict[str, Any]) -> dict[str, Any]:
         found: dict[str, Any] = answer["Table"]
@@ -313,7 +333,7 @@ def describe_table(table: str) -> Prepared[dict[str, Any]]:
 
 
 def list_tables(*, start: str | None = None, limit: int | None = None) -> Prepared[Sequence[str]]:
-    """Names of tables in order, at most a hundred; `start`: those behind this name."""
+    """Return up to 100 table names in sorted order. With `start`, return only the names after that one."""
     request: dict[str, Any] = {}
     if start is not None:
         request["ExclusiveStartTableName"] = start

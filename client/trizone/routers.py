@@ -72,16 +72,16 @@ class Routers:
                     if self._is_closed:
                         raise NoRouter("the client is closed")
                     if self._strangers.issuperset(self._order):
-                        raise NoRouter(f"no router is there ({self._told})")
+                        raise NoRouter(f"not the SDK address of a router; check `trizone status` ({self._told})")
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
-            raise NoRouter(f"no router answers ({self._told})") from None
+            raise NoRouter(f"no router is reachable ({self._told})") from None
         return connection
 
     @property
     def _told(self) -> str:
-        return "; ".join(f"{address}: {self._reasons.get(address, 'no answer')}" for address in self._order)
+        return "; ".join(f"{address}: {self._reasons.get(address, 'no response')}" for address in self._order)
 
     async def _keep(self, address: str) -> None:
         attempt = 0

@@ -44,7 +44,7 @@ async def find_stream(ask: Ask, source: str) -> str:
 
 def shard_trimmed(shard_id: str) -> TrimmedDataAccessException:
     """The error for a position in a shard that is gone."""
-    return TrimmedDataAccessException(f"{shard_id} is past the stream's retention: changes may have been missed")
+    return TrimmedDataAccessException(f"{shard_id} is past the stream's retention period; changes may have been missed")
 
 
 class Stream:
@@ -121,4 +121,4 @@ class Stream:
                         return
                     await asyncio.sleep(_ENABLING_LOOK_S)
         except TimeoutError:
-            raise DeadlineExceeded(f"{self._arn} was not ENABLED within {ENABLING_S_MAX:g} s") from None
+            raise DeadlineExceeded(f"{self._arn} did not become ENABLED within {ENABLING_S_MAX:g} s") from None

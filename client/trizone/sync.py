@@ -1,7 +1,7 @@
-"""The client without async: an AsyncClient on an event loop in a thread of its own.
+"""The synchronous client, which runs an AsyncClient on an event loop in a background thread.
 
-Any number of threads may use one client; their calls share its frames. Law: its methods are those of AsyncClient, with
-the same arguments, and `close` ends the thread.
+Any number of threads can share one client, and their calls share its frames. Invariant: its methods take the same
+arguments as those of AsyncClient, and `close` stops the thread.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _ranged(build: Callable[P, PreparedRange]) -> Callable[Concatenate[Client, P
 
 
 class SyncItems:
-    """`for item in items`; or `for page in items.pages()`; or `items.all()`."""
+    """The result of a query or scan. Use `for item in items`, `for page in items.pages()` or `items.all()`."""
 
     def __init__(self, run: Run, items: Items) -> None:
         self._run = run
@@ -57,11 +57,11 @@ class SyncItems:
             yield from page.items
 
     def all(self) -> list[Item]:
-        """Every item in one list."""
+        """Return all items as a list."""
         return list(self)
 
     def pages(self) -> Iterator[Page]:
-        """The pages as they arrive."""
+        """Yield the pages as they arrive."""
         pages = self._items.pages()
 
         async def following() -> Page | None:
@@ -75,7 +75,13 @@ class SyncItems:
 
 
 class Client:
-    """A Trizone cluster: `with trizone.Client("127.0.0.1:8100") as db: ...`. The arguments are AsyncClient's."""
+    """Thread-safe client for a Trizone cluster: `with trizone.Client("127.0.0.1:8100") as db: ...`
+
+    - `routers`: the `host:port` SDK addresses of one or more routers, as shown by `trizone status`.
+    - `az`: the availability zone in which this program runs (default $TRIZONE_AZ). Routers in that zone are preferred.
+    - `timeout_s`: the timeout of each call in seconds, including retries. Use `within` to override it.
+    - `hedge`: whether to send a slow eventually consistent read to a second router as well.
+    """
 
     def __init__(
         self,
@@ -117,7 +123,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """End every session and the thread."""
+        """Close all sessions and stop the background thread."""
         loop, thread, is_over = self._loop, self._thread, self._is_over
         if loop is None or thread is None or is_over is None:
             return
@@ -128,7 +134,7 @@ class Client:
             thread.join()
 
     def within(self, timeout_s: float) -> Self:
-        """The same client with another deadline."""
+        """Return a view of this client with a different timeout: `db.within(0.2).get_item(...)`."""
         other = copy.copy(self)
         other._client = self._client.within(timeout_s)
         return other
@@ -137,7 +143,7 @@ class Client:
         if self._loop is None or forks.is_spoilt():
             work.close()
             forks.check()
-            raise RuntimeError("the client is not open: use `with`")
+            raise RuntimeError("the client is not open; use it in a `with` block")
         # Not run_coroutine_threadsafe: Ctrl-C can leave the lock of its future taken, and the loop then waits for ever.
         ended: SimpleQueue[asyncio.Task[T]] = SimpleQueue()
         self._loop.call_soon_threadsafe(self._begin, work, ended)
@@ -159,7 +165,7 @@ class Client:
         task.add_done_callback(end)
 
     def call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Any operation by its name, with DynamoDB's JSON in and out."""
+        """Call any operation by name. The request and the response are DynamoDB JSON."""
         return self._run(self._client.call(operation, request))
 
     get_item = _sent(requests.get_item)
@@ -177,7 +183,7 @@ class Client:
     list_tables = _sent(requests.list_tables)
 
     def wait_active(self, table: str, timeout_s: float = 30.0) -> None:
-        """Until a table takes items. Raises DeadlineExceeded."""
+        """Wait until the table is ACTIVE. Raises DeadlineExceeded after `timeout_s` seconds."""
         self._run(self._client.wait_active(table, timeout_s))
 
     def changes(
@@ -189,14 +195,28 @@ class Client:
         follow: bool = True,
         patience_s: float = PATIENCE_S,
     ) -> SyncChanges:
-        """`for change in db.changes("Orders")`: see AsyncClient.changes."""
+        """Read the stream of a table, or the stream with the given ARN.
+
+        Each change is yielded once, and changes to the same item arrive in order.
+
+        - `start`: "oldest", "latest" or a datetime.
+        - `checkpoint`: a checkpoint from an earlier reader. Overrides `start`.
+        - `follow`: whether to wait for new changes. If False, the loop ends after the changes that existed when it
+          started.
+        - `patience_s`: how long to keep retrying during an outage, in seconds.
+
+        The reader raises TrimmedDataAccessException instead of skipping changes.
+        """
         changes = self._client.changes(table, start=start, checkpoint=checkpoint, follow=follow, patience_s=patience_s)
         return SyncChanges(self._run, changes)
 
     def batch_get(self, table: str, keys: Iterable[Key], *, consistent: bool = False) -> list[Item | None]:
-        """Any number of items, in the order of their keys; None where there is none."""
+        """Read any number of items and return them in the order of `keys`, with None for each missing item."""
         return self._run(self._client.batch_get(table, keys, consistent=consistent))
 
     def batch_write(self, table: str, put: Iterable[Mapping[str, Any]] = (), delete: Iterable[Key] = ()) -> None:
-        """Any number of puts and deletes, each of which happens once. Name each item once: they run side by side."""
+        """Put and delete any number of items, applying each write only once.
+
+        The writes run concurrently, so do not list an item more than once.
+        """
         self._run(self._client.batch_write(table, put, delete))

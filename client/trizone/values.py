@@ -1,12 +1,12 @@
-"""Plain Python values to DynamoDB's JSON and back. Pure.
+"""Converts plain Python values to and from DynamoDB JSON.
 
-Used by every typed method. Law: what was stored comes back as an equal value of the same kind; what DynamoDB cannot
-hold exactly (a float) is refused here, not rounded.
+Invariant: a stored value is read back as an equal value of the same kind. Floats, which DynamoDB cannot store exactly,
+are rejected instead of rounded.
 
 | Python | DynamoDB |
 |---|---|
 | str, bytes, bool, None | S, B, BOOL, NULL |
-| int, Decimal | N; comes back as int when it is whole |
+| int, Decimal | N; whole numbers are read back as int |
 | list or tuple, dict | L, M |
 | set of str, of numbers, of bytes | SS, NS, BS |
 """
@@ -24,17 +24,17 @@ Item = dict[str, Any]
 
 
 def encode_item(item: Mapping[str, Any]) -> dict[str, Encoded]:
-    """An item or a key. Raises TypeError for a value that DynamoDB does not have."""
+    """Encode an item or a key. Raises TypeError for a value that DynamoDB cannot store."""
     return {name: encode(value) for name, value in item.items()}
 
 
 def decode_item(encoded: Mapping[str, Encoded]) -> Item:
-    """The item as plain values."""
+    """Decode an item to plain Python values."""
     return {name: decode(value) for name, value in encoded.items()}
 
 
 def encode(value: Any) -> Encoded:
-    """One value. Raises TypeError for one that DynamoDB does not have. Hot path."""
+    """Encode one value. Raises TypeError if DynamoDB cannot store it. Hot path."""
     encoder = _ENCODERS.get(type(value))
     if encoder is not None:
         return encoder(value)
@@ -42,12 +42,12 @@ def encode(value: Any) -> Encoded:
         if isinstance(value, kind):
             return encoder(value)
     if isinstance(value, float):
-        raise TypeError(f"{value!r} is a float, which is not exact: use decimal.Decimal({str(value)!r})")
-    raise TypeError(f"DynamoDB has no value for {type(value).__name__} {value!r}")
+        raise TypeError(f"{value!r} is a float, which is not exact; use decimal.Decimal({str(value)!r})")
+    raise TypeError(f"DynamoDB does not support the type {type(value).__name__}: {value!r}")
 
 
 def decode(encoded: Encoded) -> Any:
-    """One value. Hot path."""
+    """Decode one value. Hot path."""
     ((kind, value),) = encoded.items()
     if kind == "S" or kind == "BOOL":
         return value
@@ -58,9 +58,9 @@ def _encode_set(members: set[Any] | frozenset[Any]) -> Encoded:
     encoded = [encode(member) for member in members]
     kinds = {kind for member in encoded for kind in member}
     if not encoded:
-        raise TypeError("DynamoDB has no empty set: leave the attribute out")
+        raise TypeError("DynamoDB does not support empty sets; omit the attribute instead")
     if len(kinds) > 1 or not kinds <= {"S", "N", "B"}:
-        raise TypeError("the members of a set must be all text, all numbers or all bytes")
+        raise TypeError("the members of a set must be all strings, all numbers or all bytes")
     (kind,) = kinds
     return {f"{kind}S": [member[kind] for member in encoded]}
 

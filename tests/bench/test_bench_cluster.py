@@ -56,6 +56,6 @@ def test_answers_that_are_errors_are_counted_as_errors_and_the_example_passes(tm
         command += ["--endpoint", f"http://{target.host}:{target.port}"]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=150)
         assert done.returncode == 0, done.stdout + done.stderr
-        assert "refused, with the item in the way" in done.stdout
+        assert "rejected; returned the item" in done.stdout
         assert "0 items differ from the file" in done.stdout
     assert list(tmp_path.iterdir()) == []

@@ -94,7 +94,7 @@ def test_a_checkpoint_goes_on_behind_any_change_through_generations_of_shards(ta
     first, second, _ = (change for change in seen if change.key == {"pk": "0"})
     assert (first.event, first.old, second.event, second.old) == ("INSERT", None, "MODIFY", first.new)
     assert first.sequence_number < second.sequence_number
-    with pytest.raises(ValueError, match="not of other"):
+    with pytest.raises(ValueError, match="not to other"):
         table.db.changes("other", checkpoint=checkpoint)
 
 
