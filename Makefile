@@ -9,7 +9,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 TESTS := $(VENV)/.installed-tests
 BUILD := $(VENV)/.installed-build
-INSTALL = $(BIN)/python -P tools/setup_packages.py --use-pep517 --constraint requirements.lock
+INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
 .PHONY: up down status test test-slow npm-packages test-programs test-unit test-python test-compose check format stubs sim bench bench-sdk bench-reads bench-peers bench-goals setup clean
 
@@ -40,7 +40,7 @@ $(BUILD): $(STAMP)
 # The hot modules as C extensions (docs/decisions/0031): again after every change of a source, or the sources run.
 .PHONY: compile wheel test-compiled bench-paired
 compile: $(BUILD)
-	@$(BIN)/python -m tools.compile
+	@$(BIN)/python -m scripts.compile
 
 # A compiled wheel for this Python and this kind of machine, in dist/.
 wheel: compile
@@ -70,17 +70,17 @@ test-slow: npm-packages test-programs
 
 # For the tests of JavaScript clients and of the console. Tests themselves download nothing.
 npm-packages: $(TESTS)
-	@$(BIN)/python -m harness.npm tests/clients/dynamodb_admin tests/clients/javascript tests/console/browser
+	@$(BIN)/python tests/support/npm_packages.py tests/clients/dynamodb_admin tests/clients/javascript tests/console/browser
 
 # OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is installed.
 test-programs: $(TESTS)
-	@$(BIN)/python -m harness.programs
+	@$(BIN)/python tests/support/third_party_programs.py
 
 test-unit: $(TESTS)
 	$(PARALLEL) -m unit $(ARGS)
 
 # Both forms behave alike: the tests of the hot modules against their extensions, and equal digests of simulated runs.
-HOT_TESTS := tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire
+HOT_TESTS := tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
@@ -88,29 +88,29 @@ test-compiled: $(TESTS) compile
 test-python: test-compiled
 	$(PARALLEL) -m "unit and interpreted" $(HOT_TESTS)
 	$(PARALLEL) -m unit $(addprefix --ignore=,$(HOT_TESTS))
-	$(PARALLEL) tests/tools/test_tools_installed.py tests/cluster/test_cluster_kills.py
+	$(PARALLEL) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py
 
 # Real containers, apart from both tiers: it needs a docker engine, or root and Debian's docker.io to start one.
 # TRIZONE_PULL=1 lets it pull images.
 test-compose: $(TESTS)
-	$(BIN)/python -m deploy.prove
+	$(BIN)/python -m scripts.compose.prove
 
 # A docker engine in the foreground, where none runs (root): it says what the next command needs in its environment.
 .PHONY: engine
 engine: $(STAMP)
-	@$(BIN)/python -m deploy.foreground
+	@$(BIN)/python -m scripts.compose.foreground
 
 # The containers of deploy/compose.yaml, with images built here where no registry has them. ARGS: of `docker compose up`.
 .PHONY: up-compose
 up-compose: $(STAMP)
-	@$(BIN)/python -m deploy.up $(ARGS)
+	@$(BIN)/python -m scripts.compose.up $(ARGS)
 
 check: $(TESTS)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
-	$(BIN)/python tools/generate_stubs.py --check
+	$(BIN)/python scripts/generate_stubs.py --check
 	$(PYTEST) -q tests/tidy
 
 format: $(TESTS)
@@ -118,17 +118,17 @@ format: $(TESTS)
 	$(BIN)/ruff check --fix .
 
 stubs: $(TESTS)
-	$(BIN)/python tools/generate_stubs.py
+	$(BIN)/python scripts/generate_stubs.py
 
 # docs/reference/api_support.md, from what the router serves.
 .PHONY: api-support
 api-support: $(TESTS)
-	$(BIN)/python -m tools.generate_api_support
+	$(BIN)/python -m scripts.generate_api_support
 
 # docs/reference/settings.md, the reference of cluster.yaml, from its schema.
 .PHONY: settings
 settings: $(TESTS)
-	$(BIN)/python -m tools.generate_settings
+	$(BIN)/python -m scripts.generate_settings
 
 # SEEDS=N runs N seeds from FIRST on, on all cores; SECONDS=S begins none after S seconds. SEED=K runs one again and tells
 # its story, KEY=... or GROUP=... only that of one key or partition (GROUP on the command line: some shells set it).
@@ -194,7 +194,7 @@ chaos-page: $(TESTS)
 	for name in $(SCENARIOS); do \
 		rm -rf chaos-reports/page; \
 		$(BIN)/trizone chaos run $$name --seed 2 --report chaos-reports/page || [ $$? = 1 ] || exit 1; \
-		$(BIN)/python -m chaos.report.manual chaos-reports/page || exit 1; \
+		$(BIN)/python -m scripts.generate_chaos_page chaos-reports/page || exit 1; \
 	done
 
 clean:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from chaos.cli import app
-from tools.cli import run
+from cli.chaos.commands import app
+from cli.main import run
 
 if __name__ == "__main__":
     run(lambda: app(prog_name="trizone chaos"))

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from chaos.targets.base import Target, TargetError
-from tools.errors import CommandError
-from tools.faults import FaultClient
+from local.errors import CommandError
+from local.faults import FaultClient
 from topology.settings import join_address
 from wire import faults_pb2
 

@@ -33,8 +33,8 @@ from chaos.workloads.registers import Registers
 from chaos.workloads.sets import Sets
 from chaos.workloads.streams import Streams
 from chaos.workloads.transfers import Transfers
-from harness.connection import Pool
-from harness.http import ConnectionLost, HttpConnection
+from local.harness.connection import Pool
+from local.harness.http import ConnectionLost, HttpConnection
 from router.http.authorization import DEFAULT_REGION
 
 SETUP_TIMEOUT_S = 120.0

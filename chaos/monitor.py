@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from chaos.result import LeaderChange
 from chaos.targets.base import Target
-from tools.status import ClusterStatus
+from local.status import ClusterStatus
 
 LOOK_INTERVAL_S = 0.15
 # A paused node must not hold up what is seen of the others for long.

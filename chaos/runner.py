@@ -33,10 +33,10 @@ from chaos.schedule import plan
 from chaos.staleness import by_zone
 from chaos.targets.base import Target, TargetError, behind
 from chaos.targets.local import LocalTarget
-from harness.machine_watch import MachineWatch
+from local.errors import CommandError
+from local.harness.machine_watch import MachineWatch
 from reports.machine_load import MachineLoad
 from runtime.plurals import counted
-from tools.errors import CommandError
 
 WHOLE_TIMEOUT_S = 60.0
 # Load before the first fault's time begins to count: caches and connections are warm.

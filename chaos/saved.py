@@ -17,7 +17,7 @@ from histories import files as histories
 from histories.files import Header
 from histories.records import Call
 from reports.results import ResultUnreadable
-from tools.folder import write_whole
+from runtime.files import write_whole
 
 LOG_BYTES_MAX = 8 * 1024 * 1024
 

@@ -17,8 +17,8 @@ from chaos import victims
 from chaos.faults.base import Fault
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
-from harness.settings import settings_text
-from tools.region_layout import REGIONS_MAX
+from local.harness.settings import settings_text
+from local.region_layout import REGIONS_MAX
 from topology.function_settings import must_be
 from topology.region_settings import REGION_NAME, REGION_NAME_RULE
 from topology.sections import Section

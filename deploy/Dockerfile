@@ -35,7 +35,7 @@ use \`make up-compose\`, which brings the wheels along."; \
 # ours and their extensions (trizone_server/path.py). amazon.ion brings numpy along for a JSON encoder that we do not use.
 COPY . .
 RUN set -eu; \
-    /opt/build/bin/python -m tools.compile || [ $? = 3 ]; \
+    /opt/build/bin/python -m scripts.compile || [ $? = 3 ]; \
     /opt/build/bin/python -m hatchling build --target wheel; \
     pip=/opt/trizone/bin/pip; \
     $pip install --quiet --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl; \

@@ -51,8 +51,8 @@ def source_files(root: Path = ROOT) -> list[Path]:
         raise EngineError(f"the image is built from the source tree, and {root} is none: {error.strerror}") from error
     packages: list[str] = project["tool"]["hatch"]["build"]["targets"]["wheel"]["only-include"]
     found = [Path("pyproject.toml"), Path("requirements.lock"), Path("cluster.yaml")]
-    # The compiler reads the types of the engines.
-    for package in (*packages, "typings"):
+    # The build needs its scripts, and the compiler reads the type stubs of the engines.
+    for package in (*packages, "scripts", "typings"):
         for path in (root / package).rglob("*"):
             if path.is_file() and "__pycache__" not in path.parts and path.suffix not in (".pyc", ".whl"):
                 found.append(path.relative_to(root))

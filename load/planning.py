@@ -13,10 +13,10 @@ from load import saved, workload
 from load.drivers.http import address_of
 from load.result import LoadResult
 from load.workload import Keys, Workload, WorkloadError
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
 from reports.results import ResultUnreadable
-from tools.errors import EXIT_USAGE, CommandError
-from tools.folder import ClusterFolder
-from tools.invocation import TRIZONE
 
 
 def workload_of(what: str) -> Workload:

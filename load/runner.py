@@ -17,7 +17,6 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from harness.machine_watch import MachineWatch
 from load import tables
 from load.drivers import make_driver
 from load.drivers.base import Driver, DriverUnavailable
@@ -32,6 +31,7 @@ from load.verify import Reader
 from load.worker_config import WorkerConfig
 from load.worker_pool import PoolFailed, WorkerPool
 from load.workload import Workload
+from local.harness.machine_watch import MachineWatch
 from reports.machine_load import MachineLoad
 from runtime.clock import SystemClock
 from runtime.plurals import counted

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from load.report import render
 from load.result import LoadResult, to_csv, to_json
-from tools.folder import write_whole
+from runtime.files import write_whole
 
 RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
 

@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from load.worker_config import LINE_BYTES_MAX, WorkerConfig, to_line
-from tools.processes import module_command
+from local.processes import module_command
 
 END_TIMEOUT_S = 5.0
 Listener = Callable[[int, dict[str, Any]], None]

@@ -1,71 +1,11 @@
-"""`python -m router --config DIR/cluster.yaml --id r1`: the entry point of a router process.
+"""`python -m router --config DIR/cluster.yaml --id r1`.
 
-Started by `trizone up`. Exit status: 0 after SIGTERM, 1 when it cannot run (the reason is the last line on standard
-error), 2 for wrong arguments.
+Containers and `trizone up` start routers under this name.
 """
 
-from __future__ import annotations
-
-import argparse
 import sys
-from pathlib import Path
 
-import uvloop
-
-from router.admin.console import Identity
-from router.process import run
-from runtime import logs
-from runtime.fault_token import NoToken, read_token
-from topology.settings import ClusterSettings, SettingsError, load_settings
-
-CLUSTER_ID_FILE = "cluster-id"
-TAKE_OVER_OPTION = "--take-over"
-
-
-def load_cluster(config: Path, router_id: str) -> tuple[ClusterSettings, str]:
-    """Settings and cluster id. Raises OSError, SettingsError, KeyError, ValueError with texts for people."""
-    settings = load_settings(config.read_bytes(), config.name)
-    settings.router(router_id)
-    cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
-    if not cluster_id:
-        raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")
-    return settings, cluster_id
-
-
-def _fault_token(folder: Path, *, is_enabled: bool) -> str:
-    """What the console's fault buttons need. Without it the person at the page is asked."""
-    try:
-        return read_token(folder) if is_enabled else ""
-    except NoToken as error:
-        logs.get_logger().warning("no_fault_token", reason=str(error))
-        return ""
-
-
-def main(arguments: list[str] | None = None) -> int:
-    """Run the router; the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m router", description="The Trizone router: HTTP front door.")
-    parser.add_argument(
-        "--config", type=Path, required=True, help="the resolved cluster.yaml; cluster-id lies beside it"
-    )
-    parser.add_argument("--id", required=True, help="which router of the file this process is")
-    # For `trizone upgrade`, not for people: connect, say so on this file descriptor, take the ports when they are free.
-    parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
-    options = parser.parse_args(arguments)
-    try:
-        settings, cluster_id = load_cluster(options.config, options.id)
-    except (OSError, SettingsError, ValueError, KeyError) as error:
-        sys.stderr.write(f"router {options.id}: {error.args[0] if isinstance(error, KeyError) else error}\n")
-        return 1
-    logs.configure(component=f"router:{options.id}", level=settings.logging.level)
-    folder = options.config.resolve().parent
-    fault_token = _fault_token(folder, is_enabled=settings.fault_injection.enabled)
-    identity = Identity(options.id, cluster_id, folder, fault_token)
-    try:
-        return uvloop.run(run(settings, identity, options.ready_descriptor))
-    except OSError as error:
-        logs.get_logger().error("router_failed", reason=str(error))
-        return 1
-
+from server.router_main import main
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -1,1 +1,1 @@
-"""The worker process: work that goes on without a client, such as triggers."""
+"""Features that need background work, one folder each. See OVERVIEW.md."""

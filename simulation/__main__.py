@@ -12,6 +12,7 @@ from collections import Counter
 
 from rich.console import Console
 
+from local.processes import usable_cores
 from runtime import compiled, logs
 from runtime.clock import SystemClock
 from runtime.plurals import counted
@@ -22,7 +23,6 @@ from simulation.progress import Bar, Lines, Shown
 from simulation.report import Report
 from simulation.run import run_seed
 from simulation.story import Story
-from tools.processes import usable_cores
 
 EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130

@@ -13,11 +13,13 @@ from pathlib import Path
 
 from archive.stores import StoreUnavailable
 from dynamo.errors import DynamoError
-from router.jobs.supervisor import RESTART_PAUSE_S_MIN, signs_of_work
 from runtime.tasks import TaskOwner
-from services.kinds import KINDS
-from services.leases import Lease, LeaseLost
-from services.worker import Context, Kind, Worker
+from server.features import job_kinds
+from services.jobs.context import Context
+from services.jobs.kinds import Kind
+from services.jobs.leases import Lease, LeaseLost
+from services.jobs.supervisor import RESTART_PAUSE_S_MIN, signs_of_work
+from services.jobs.worker import Worker
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, Fault
 from simulation.router import RouterMachine, RouterProcess
@@ -78,7 +80,7 @@ class Workers:
         """`kinds` are the kinds of fault. `jobs` are the kinds of job, if not those of backups or of global tables."""
         # Each kind of job costs a query a second: only those that such a run can have.
         has_regions = bool(cluster.settings.regions.own)
-        self._jobs = jobs or {name: kind for name, kind in KINDS.items() if (name == REPLICATION) == has_regions}
+        self._jobs = jobs or {name: kind for name, kind in job_kinds().items() if (name == REPLICATION) == has_regions}
         self.faults: dict[str, int] = {}
         self._cluster = cluster
         self._world = cluster.world

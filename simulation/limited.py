@@ -13,9 +13,8 @@ from node import base_pages
 from node.indexing import backfill, feeder, leader
 from node.machine import requests, transactions
 from router import limits
-from router.regions.strong import receipts
 from services.backups import copying, shipping
-from services.regions import strong_trimming
+from services.global_tables.strong import receipts, trimming
 from simulation.knobs import Knobs
 
 
@@ -39,7 +38,7 @@ def limited(knobs: Knobs) -> Iterator[None]:
             (copying, "OBJECT_BYTES"): knobs.object_bytes,
             (shipping, "RUN_BYTES"): 4 * knobs.object_bytes,
             (base_pages, "PAGE_ITEMS_MAX"): 3,
-            (strong_trimming, "AWAY_BYTES_MAX"): knobs.object_bytes,
+            (trimming, "AWAY_BYTES_MAX"): knobs.object_bytes,
             (receipts, "ENTRIES_MAX"): 4,
             (chain, "MERGED_RUNS"): 3,
         }

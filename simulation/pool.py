@@ -11,8 +11,8 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 
+from local.processes import module_command
 from simulation.outcome import Outcome, parse_outcome
-from tools.processes import module_command
 
 END_BOUND_S = 5.0
 # What a worker process runs.

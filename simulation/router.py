@@ -12,13 +12,13 @@ from functools import partial
 from typing import Any, TypeVar
 
 from dynamo.errors import DynamoError
-from router.backups.recordings import OPENING_MS_MAX
-from router.core import build_core
-from router.jobs.table import ACTIVATION_S_MAX
 from router.operations.call import Call, ClientWrite
 from router.operations.registry import target_of
 from router.regions.calls import RegionCall, RegionUnreachable
 from runtime.tasks import TaskOwner
+from server.core import build_core
+from services.backups.start_recording import OPENING_MS_MAX
+from services.jobs.table import ACTIVATION_S_MAX
 from simulation.clock import DriftingClock
 from simulation.knobs import Knobs
 from simulation.life import Life

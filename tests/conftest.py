@@ -20,7 +20,7 @@ from hypothesis import HealthCheck, settings
 from runtime import compiled
 
 if TYPE_CHECKING:
-    from harness.cluster import LocalCluster
+    from local.harness.cluster import LocalCluster
 
 # Processes that tests start run compiled whenever they can; the tests' own only when asked to, for some put stand-ins
 # where compiled code takes none.
@@ -49,7 +49,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def _no_process_left_behind(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Set up first, so torn down last: whatever a test started below its temporary folder has ended by now."""
     yield
-    from harness.cluster import processes_below
+    from local.harness.cluster import processes_below
 
     left = processes_below(tmp_path_factory.getbasetemp())
     for process in left:
@@ -73,7 +73,7 @@ def pytest_collection_finish() -> None:
 @pytest.fixture(scope="module")
 def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., LocalCluster]]:
     """Makes started clusters (arguments of harness.cluster.LocalCluster) that end with the module."""
-    from harness.cluster import LocalCluster
+    from local.harness.cluster import LocalCluster
 
     with ExitStack() as made:
 
@@ -89,7 +89,7 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """One cluster with two routers (az-a, az-b) for every test that does no harm."""
-    from harness.cluster import LocalCluster
+    from local.harness.cluster import LocalCluster
 
     cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2)
     try:
@@ -103,7 +103,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
 @pytest.fixture(scope="session")
 def npm_packages() -> Callable[[Path], Path]:
     """Gives the folder with the installed packages of a folder's lock file; skips the test without them."""
-    from harness.npm import NoPackages, installed_packages
+    from npm_packages import NoPackages, installed_packages
 
     def find(source: Path) -> Path:
         try:
@@ -117,7 +117,7 @@ def npm_packages() -> Callable[[Path], Path]:
 @pytest.fixture(scope="session")
 def program() -> Callable[[str], Path]:
     """Returns the path of a third-party program of harness.programs, such as `nginx`; skips the test without it."""
-    from harness.programs import NoProgram, find_program
+    from third_party_programs import NoProgram, find_program
 
     def find(name: str) -> Path:
         try:

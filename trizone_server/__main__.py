@@ -8,10 +8,10 @@ from trizone_server import path
 def main() -> None:
     """Run it."""
     path.prepare()
-    # Only now: before, another project's `tools` may be found.
-    from tools import cli
+    # Only now: before, another project's `cli` may be found.
+    from cli.main import main as run_command
 
-    cli.main()
+    run_command()
 
 
 if __name__ == "__main__":

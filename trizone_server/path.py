@@ -1,4 +1,4 @@
-"""Where Python looks for modules, so that `tools`, `node` or `router` are those of Trizone.
+"""Where Python looks for modules, so that `cli`, `node` or `router` are those of Trizone.
 
 Used by trizone_server.__main__ and trizone_server.run before anything else is imported. Any project may have folders or
 files with these names: what is installed has them inside this package, and only processes of ours see them. Law: no
@@ -15,8 +15,8 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def root() -> str:
-    """The folder that holds `tools`, `node` and the others: this package, or in the repository the one around it."""
-    return HERE if os.path.isdir(os.path.join(HERE, "tools")) else os.path.dirname(HERE)
+    """The folder that holds `cli`, `node` and the others: this package, or in the repository the one around it."""
+    return HERE if os.path.isdir(os.path.join(HERE, "runtime")) else os.path.dirname(HERE)
 
 
 def ordered(path: Sequence[str], first: str, asked: Sequence[str], home: str) -> list[str]:

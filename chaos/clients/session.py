@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from chaos.clients.log import ClientLog, Operation, Told
-from harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
-from harness.http import request_bytes
-from harness.load import partition_of_key
+from chaos.clients.registers import partition_of_key
 from histories import stream_writer
 from histories.records import Outcome
+from local.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
+from local.harness.http import request_bytes
 from router.http.authorization import DEFAULT_REGION
 
 TABLE = "chaos"

@@ -17,7 +17,7 @@ from chaos import victims
 from chaos.spans import SpanField
 from chaos.targets.base import Target, TargetError
 from chaos.victims import View
-from tools.errors import CommandError
+from local.errors import CommandError
 from topology.sections import Section
 
 # A step of a fault that takes long: others may act in between.

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from tools.probe import PROBE_TIMEOUT_S
-from tools.status import ClusterStatus
+from local.probe import PROBE_TIMEOUT_S
+from local.status import ClusterStatus
 
 # Under load the newest entries are always on their way.
 LAG_ENTRIES_MAX = 50

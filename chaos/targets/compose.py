@@ -23,11 +23,11 @@ from deploy.beside import Beside
 from deploy.docker import EngineError, docker, reason_without_engine
 from deploy.image import ensure_image
 from deploy.project import SETTINGS_FILE, Ports, Project
-from harness.settings import HOST, free_http_port, with_leaders_spread
-from harness.waiting import NeverHappened, wait_until
-from tools.folder import write_whole
-from tools.probe import PROBE_TIMEOUT_S, NodeProbe, ask_routers
-from tools.status import ClusterStatus, collect
+from local.harness.settings import HOST, free_http_port, with_leaders_spread
+from local.harness.waiting import NeverHappened, wait_until
+from local.probe import PROBE_TIMEOUT_S, NodeProbe, ask_routers
+from local.status import ClusterStatus, collect
+from runtime.files import write_whole
 from topology.settings import ClusterSettings, load_settings
 
 START_TIMEOUT_S = 90.0

@@ -11,13 +11,13 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from chaos.targets.base import Ended, Member, NotSupported, TargetError
-from harness.cluster import LocalCluster, processes_below
-from harness.settings import HOST
-from harness.waiting import NeverHappened
-from tools.errors import CommandError
-from tools.probe import PROBE_TIMEOUT_S, NodeProbe
-from tools.processes import ProcessRecord
-from tools.status import ClusterStatus, collect
+from local.errors import CommandError
+from local.harness.cluster import LocalCluster, processes_below
+from local.harness.settings import HOST
+from local.harness.waiting import NeverHappened
+from local.probe import PROBE_TIMEOUT_S, NodeProbe
+from local.processes import ProcessRecord
+from local.status import ClusterStatus, collect
 from topology.archive_settings import ArchiveSettings
 
 ROUTERS = 3

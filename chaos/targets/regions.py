@@ -14,8 +14,8 @@ from pathlib import Path
 
 from chaos.targets.base import Ended, NotSupported, Target, TargetError
 from chaos.targets.local import LocalTarget
-from harness.regions import LocalRegions
-from tools.console_api import Refused, Unanswered, best_api
+from local.console_api import Refused, Unanswered, best_api
+from local.harness.regions import LocalRegions
 
 ANSWER_TIMEOUT_S = 30.0
 

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from chaos.clients.log import Told
+from chaos.clients.registers import keys_for_partitions
 from chaos.clients.session import Answer, Session
 from chaos.result import Verdict
-from harness.load import keys_for_partitions
 
 # After a refusal or an unknown outcome: clients that all try again at once would only measure themselves.
 BACKOFF_S = 0.02

@@ -31,8 +31,8 @@ from histories.features.base import Finding, Step
 from histories.features.table import GaveUp, SharedTable
 from histories.stream_records import item_text
 from histories.stream_writer import Json, Reply
+from local.processes import module_command
 from runtime.plurals import counted
-from tools.processes import module_command
 
 # Long enough for a killed worker's lease to run out, and for its successor to catch up.
 PATIENCE_S = 45.0
@@ -118,7 +118,7 @@ class PythonFunction:
         self._folder.mkdir(exist_ok=True)
         file = shutil.copy(recording_function.__file__, self._folder)
         options = "--from-start", "--lanes", "2", "--region", self._region, "--data", str(self._data)
-        command = module_command("tools.cli", "trigger", "add", TABLE, f"{file}:handler", *options)
+        command = module_command("cli.main", "trigger", "add", TABLE, f"{file}:handler", *options)
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise GaveUp(f"trizone trigger add: {done.stderr.strip()}")

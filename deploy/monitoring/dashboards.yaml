@@ -1,4 +1,4 @@
-# What Grafana shows. `python -m deploy.dashboards` makes dashboards/*.json of it. A query is found under its legend; `unit` is
+# What Grafana shows. `python -m scripts.generate_dashboards` makes dashboards/*.json of it. A query is found under its legend; `unit` is
 # one of Grafana's. Every process has the labels `process` (n1, r1) and `az` from prometheus.yml.
 
 # Marked in every panel. A query gives 1 while it is so: Grafana draws that as a span.

@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
-from harness.http import request_bytes
 from load.drivers.base import CallFailed
+from local.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
+from local.harness.http import request_bytes
 
 # Longer than timeouts.operation_ms: a router that lives answers before.
 ANSWER_TIMEOUT_S = 6.0

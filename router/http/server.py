@@ -14,14 +14,14 @@ from typing import Final, Protocol
 
 from dynamo.errors import DynamoError, internal_server_error
 from router import limits
+from router.counts import Counts
 from router.http import kms, refusals, sts
 from router.http.answers import TEXT_TYPE, XML_TYPE, AnswerWriter
 from router.http.codings import decompress, request_codings
 from router.http.exchange import Exchange
 from router.http.protocol import HttpConnection
-from router.metrics import Counts
 from router.operations.call import Call
-from router.operations.registry import METRIC_NAMES
+from router.operations.registry import CORE_OPERATIONS
 from runtime import compiled
 from runtime.clock import Clock
 from runtime.compression import TooLarge
@@ -34,7 +34,7 @@ log = get_logger()
 
 # Operations that one node answers.
 _TRACED_METRICS: Final = frozenset(
-    METRIC_NAMES.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
+    CORE_OPERATIONS.metric_names.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
 )
 
 

@@ -137,7 +137,7 @@ class Services:
     # Whether the settings name an endpoint of Kinesis.
     has_kinesis: bool = False
     # Runs an operation of router.backups, by its name; None: this process serves none.
-    run_with_jobs: Callable[[str, Call, dict[str, Any]], None] | None = None
+    run_task: Callable[[str, Call, dict[str, Any]], None] | None = None
 
 
 class NeedsCatalog(Exception):

@@ -17,8 +17,8 @@ from dynamo.errors import DynamoError, internal_server_error, resource_in_use, r
 from router import limits
 from router.operations.call import Call, Services
 from router.operations.catalog_command import submit_command
+from router.operations.replicas.table_settings import sharing
 from router.operations.tables import denied, find_any
-from router.regions.table_settings import sharing
 from topology.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 

@@ -13,14 +13,14 @@ import orjson
 
 from dynamo.errors import DynamoError, internal_server_error, resource_in_use, resource_not_found, validation
 from router import limits
-from router.backups.kinds import TAKE_BACKUP
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.catalog_command import submit_command
 from router.operations.change_table import info_of, still_in_use
 from router.operations.index_updates import IN_USE
+from router.operations.replicas.rules import check_leaving
 from router.operations.table_description import describe_deleted
 from router.operations.tables import find_any
-from router.regions.replica_rules import check_leaving
+from topology.job_kinds import TAKE_BACKUP
 from topology.tables import ACTIVE, TableInfo
 from wire import catalog_pb2 as pb
 

@@ -6,7 +6,7 @@ logged and answered 500, and never reaches the event loop.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol
@@ -17,8 +17,7 @@ from dynamo.errors import DynamoError, internal_server_error, serialization, unk
 from dynamo.json_pieces import loads as loads_in_pieces
 from dynamo.requests import RequestValidator, operation_names, validator_for
 from router import limits
-from router.admission import LARGE_READS, Admission
-from router.operations.backups import BACKUP_CHANGES, BACKUP_OPERATIONS, REGION_CHANGES
+from router.operations.admission import LARGE_READS, Admission
 from router.operations.batch_get import batch_get_item
 from router.operations.batch_write import batch_write_item
 from router.operations.call import Call, NeedsCatalog, Services
@@ -40,7 +39,7 @@ from router.operations.update_item import update_item
 from router.routing.catalog_reader import Confirmed
 from runtime.logs import get_logger
 from runtime.memory import LARGE_BYTES_MIN
-from wire.levels import BACKUPS_LEVEL, REGIONS_LEVEL, STREAMS_LEVEL, TRANSACTIONS_LEVEL, needs_finished_upgrade
+from wire.levels import STREAMS_LEVEL, TRANSACTIONS_LEVEL, needs_finished_upgrade
 
 log = get_logger()
 
@@ -48,7 +47,7 @@ Run = Callable[[Services, Call, dict[str, Any]], None]
 
 TARGET_PREFIX: Final = "DynamoDB_20120810."
 STREAMS_TARGET_PREFIX: Final = "DynamoDBStreams_20120810."
-OPERATIONS: Final[dict[str, Run]] = {
+_RUNS: Final[dict[str, Run]] = {
     "BatchExecuteStatement": batch_execute_statement,
     "BatchGetItem": batch_get_item,
     "BatchWriteItem": batch_write_item,
@@ -68,18 +67,32 @@ OPERATIONS: Final[dict[str, Run]] = {
     "UpdateItem": update_item,
     **CONTROL_OPERATIONS,
     **STREAM_OPERATIONS,
-    **BACKUP_OPERATIONS,
 }
 # Served when every process of the cluster knows them, and refused until then.
-LEVELS: Final = {
+_LEVELS: Final = {
     **dict.fromkeys(("ExecuteTransaction", "TransactGetItems", "TransactWriteItems"), TRANSACTIONS_LEVEL),
     **dict.fromkeys(STREAM_OPERATIONS, STREAMS_LEVEL),
-    **{f"{verb}KinesisStreamingDestination": STREAMS_LEVEL for verb in ("Enable", "Disable", "Update")},
-    **dict.fromkeys(BACKUP_CHANGES, BACKUPS_LEVEL),
-    **dict.fromkeys(REGION_CHANGES, REGIONS_LEVEL),
 }
-# Index 0 of the metrics: targets that are no operation of ours. A client's text must not become a label.
-METRIC_NAMES: Final = ("unknown", *OPERATIONS)
+
+
+class OperationSet:
+    """The operations that a router serves, and the cluster level that each requires, if any."""
+
+    def __init__(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> None:
+        self.runs = runs
+        self.levels = levels
+        # Index 0 counts unknown targets: a client's text must not become a label.
+        self.metric_names = ("unknown", *runs)
+
+    def extended(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> OperationSet:
+        """This set with more operations. The existing ones keep their metric indexes."""
+        if twice := self.runs.keys() & runs.keys():
+            raise ValueError(f"operations registered twice: {', '.join(sorted(twice))}")
+        return OperationSet({**self.runs, **runs}, {**self.levels, **levels})
+
+
+# server.features adds the operations of the features.
+CORE_OPERATIONS: Final = OperationSet(_RUNS, _LEVELS)
 
 
 def target_of(name: str) -> bytes:
@@ -143,10 +156,14 @@ def _log_defect(call: Call, error: Exception) -> None:
 
 
 class Operations:
-    """The operations built so far."""
+    """Parses, validates and runs the calls of one router."""
 
     def __init__(
-        self, reader: Reader, make_services: Callable[[Operations], Services], admission: Admission | None = None
+        self,
+        served: OperationSet,
+        reader: Reader,
+        make_services: Callable[[Operations], Services],
+        admission: Admission | None = None,
     ) -> None:
         """`make_services` is called once with this object, whose `retry`, `run_guarded` and `run_native` they refer to.
 
@@ -154,16 +171,18 @@ class Operations:
         """
         # Hears of what an operation raised that is not the client's doing.
         self.on_defect: Callable[[Call, Exception], None] = _log_defect
+        self._served = served
         self._admission = admission
         self._reader = reader
         self._loads: Callable[[bytes], Any] = orjson.loads
         self._large: Callable[[Call], None] | None = None
         entries = {
-            target_of(name): _Entry(metric, name, run) for metric, (name, run) in enumerate(OPERATIONS.items(), start=1)
+            target_of(name): _Entry(metric, name, run)
+            for metric, (name, run) in enumerate(served.runs.items(), start=1)
         }
         # Those of a later level wait apart, so that nobody else pays for the question.
-        self._later = {target: entry for target, entry in entries.items() if entry.name in LEVELS}
-        self._entries = {target: entry for target, entry in entries.items() if entry.name not in LEVELS}
+        self._later = {target: entry for target, entry in entries.items() if entry.name in served.levels}
+        self._entries = {target: entry for target, entry in entries.items() if entry.name not in served.levels}
         self.services = make_services(self)
 
     def read_in_threads(self, calls: LargeCalls) -> None:
@@ -180,10 +199,10 @@ class Operations:
                 run_native=inner.run_native,
                 write_together=calls.deferred(services.write_together),
                 read_together=calls.deferred(services.read_together),
-                run_with_jobs=None if services.run_with_jobs is None else calls.deferred(services.run_with_jobs),
+                run_task=None if services.run_task is None else calls.deferred(services.run_task),
             )
 
-        inner = _ThreadOperations(self._reader, services_of, calls)
+        inner = _ThreadOperations(self._served, self._reader, services_of, calls)
         self._large = lambda call: calls.take(call, lambda large: inner.dispatch(large.target, large))
 
     def dispatch(self, target: bytes, call: Call) -> None:
@@ -220,7 +239,7 @@ class Operations:
     def _entry_of_level(self, target: bytes) -> _Entry | None:
         """The operation if the cluster's level has it by now; levels never fall."""
         entry = self._later.get(target)
-        if entry is None or self.services.copy.level < LEVELS[entry.name]:
+        if entry is None or self.services.copy.level < self._served.levels[entry.name]:
             return None
         self._entries[target] = entry
         return entry
@@ -252,7 +271,7 @@ class Operations:
     def _run_native(self, call: _NativeCall) -> None:
         try:
             # A copy: operations take from the request what they need no more.
-            OPERATIONS[call.name](self.services, call, dict(call.request))
+            self._served.runs[call.name](self.services, call, dict(call.request))
         except Exception as error:
             self.failed(call, error)
 
@@ -304,8 +323,10 @@ class Operations:
 class _ThreadOperations(Operations):
     """The same for large calls: what reads their bodies runs in a thread, what touches the router on the event loop."""
 
-    def __init__(self, reader: Reader, make_services: Callable[[Operations], Services], calls: LargeCalls) -> None:
-        super().__init__(self, make_services)
+    def __init__(
+        self, served: OperationSet, reader: Reader, make_services: Callable[[Operations], Services], calls: LargeCalls
+    ) -> None:
+        super().__init__(served, self, make_services)
         self._catalog_reader = reader
         self._calls = calls
         self._loads = self._load

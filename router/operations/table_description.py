@@ -15,8 +15,8 @@ from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED, initial_war
 from dynamo.requests.update_table import SETTINGS_REPLICATION
 from dynamo.streams.names import stream_arn
 from router.operations.call import Counted, Counts
+from router.operations.replicas.descriptions import describe_regions, is_changing
 from router.operations.throughput_changes import HISTORY, decreases_today
-from router.regions.descriptions import describe_regions, is_changing
 from topology.tables import ACTIVE, CREATING, TableInfo
 
 _NOTHING: Final = Counted(0, 0)

@@ -15,10 +15,11 @@ from dynamo.errors import DynamoError, invalid_parameter, resource_in_use, valid
 from dynamo.indexes import IndexState
 from dynamo.requests import throughput
 from dynamo.requests.update_table import SETTINGS_REPLICATION, check_update_table, online_actions
-from router.operations.backups import run_as_task
 from router.operations.call import Call, Counts, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.index_updates import IN_USE, plan_index_updates
+from router.operations.replicas.descriptions import DISASSOCIATION_PROTECTION
+from router.operations.replicas.rules import check_separable
 from router.operations.stream_specification import plan_stream
 from router.operations.table_description import (
     LAST_ON_DEMAND_MS,
@@ -29,9 +30,8 @@ from router.operations.table_description import (
     warm_throughput,
 )
 from router.operations.tables import denied
+from router.operations.tasks import run_as_task
 from router.operations.throughput_changes import with_throughput, with_warm
-from router.regions.descriptions import DISASSOCIATION_PROTECTION
-from router.regions.replica_rules import check_separable
 from topology.tables import TableInfo
 from wire.levels import REGIONS_LEVEL, needs_finished_upgrade
 

@@ -1,1 +1,1 @@
-"""Global tables in a router: calls between regions, and the operations of replicas."""
+"""The transport between regions. See OVERVIEW.md."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from itertools import count
 
 from router import limits
-from router.metrics import Counts
+from router.counts import Counts
 from router.routing.batch_sender import BatchSender
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.link_queue import LinkQueue

@@ -16,7 +16,7 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from router import limits
-from router.metrics import StreamCounts
+from router.counts import StreamCounts
 from router.routing.batch_sender import BatchSender
 from router.routing.link_queue import LinkQueue
 from runtime.logs import get_logger

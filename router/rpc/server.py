@@ -13,9 +13,9 @@ from typing import Any
 import grpc
 
 from router import limits
+from router.counts import Counts
 from router.http.authorization import DEFAULT_REGION
 from router.http.server import Dispatching
-from router.metrics import Counts
 from router.operations.tables import SYSTEM_REGION
 from router.rpc.region_streams import RegionStreams
 from router.rpc.session import FrameRefused, Session

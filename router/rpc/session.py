@@ -13,9 +13,9 @@ from collections.abc import Callable
 
 from dynamo.errors import DynamoError, serialization, service_unavailable, validation
 from router import limits
-from router.admission import LARGE_READS
+from router.counts import Counts
 from router.http.server import Dispatching
-from router.metrics import Counts
+from router.operations.admission import LARGE_READS
 from router.operations.call import ClientWrite
 from router.operations.registry import target_of
 from wire import api_pb2

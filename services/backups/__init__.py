@@ -1,1 +1,1 @@
-"""Backups, recovery and restores: their jobs, and `trizone backup`."""
+"""Backups and point-in-time recovery: their operations and jobs."""

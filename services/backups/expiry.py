@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from archive.chain import end_of_ms
-from router.jobs.cluster import Cluster
 from services.backups.recording import Recording
+from services.jobs.cluster import Cluster
 from topology.settings import DAY_MS
 
 # Objects outlive the period by this: a restore of the earliest time may be on its way.

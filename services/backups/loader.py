@@ -13,8 +13,8 @@ from dynamo.errors import DynamoError
 from dynamo.indexes import IndexState
 from dynamo.keys import PARTITION_HASH_BYTES
 from services.backups.partitions import RETRY_S
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.context import Context
+from services.jobs.leases import Lease
 from topology.tables import CREATING, DELETING, TableInfo
 from wire import catalog_pb2, data_pb2
 
@@ -48,7 +48,7 @@ class Loader:
 
     def __init__(self, context: Context, lease: Lease, table_uuid: str) -> None:
         self._cluster = context.cluster
-        self._board = context.board
+        self._board = context.job_list
         self._lease = lease
         self._uuid = table_uuid
         self._has_begun = False
@@ -67,7 +67,7 @@ class Loader:
         """The table when it can be written; None: it has been loaded. Raises TableDeleted."""
         await self._cluster.confirm()
         while any(index.state is IndexState.CREATING for index in self.table().local_indexes):
-            await self._board.next_look()
+            await self._board.next_poll()
         self._has_begun = bool(self.table().load_job_json)
         return self.table() if self._has_begun else None
 
@@ -124,7 +124,7 @@ class Loader:
             end = catalog_pb2.EndLoad(table_id=table.table_id)
             await self._cluster.command(catalog_pb2.CatalogCommand(end_load=end))
         while (table := self._find()) is not None and table.state == CREATING:
-            await self._board.next_look()
+            await self._board.next_poll()
 
     async def abandon(self) -> None:
         """Delete the table unless it was loaded; returns when it is gone."""
@@ -135,4 +135,4 @@ class Loader:
                     name=table.name, region=table.region, table_id=table.table_id, if_revision=table.revision
                 )
                 await self._cluster.command(catalog_pb2.CatalogCommand(delete_table=delete))
-            await self._board.next_look()
+            await self._board.next_poll()

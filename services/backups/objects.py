@@ -9,7 +9,7 @@ from typing import Final
 
 from archive.runs import Damaged, Run, Version, read_object, write_object
 from archive.stores import StoreUnavailable
-from router.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster
 
 # A check works for at most one part in so many of the time.
 CHECK_SHARE: Final = 10

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from dynamo.errors import DynamoError
 from dynamo.limits import STREAM_RECORDS_MAX
-from router.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster
 from wire import data_pb2
 
 T = TypeVar("T")

@@ -12,13 +12,13 @@ from itertools import count
 from archive.chain import Base, Chain
 from archive.replay import Replay
 from archive.runs import Damaged, Run, Version, merge_runs, segment_of, take_object
-from router.backups.recordings import recording_name
-from router.backups.records import readers_of
 from runtime.logs import get_logger
 from services.backups.objects import append_object, delete_objects, find_damage, names_below
 from services.backups.partitions import Partitions
-from services.leases import Lease
-from services.worker import Context
+from services.backups.records import readers_of
+from services.backups.start_recording import recording_name
+from services.jobs.context import Context
+from services.jobs.leases import Lease
 from topology.tables import TableInfo
 from wire import catalog_pb2
 
@@ -29,7 +29,7 @@ class Recording:
     """Under one lease. The copy of the catalog must be newer than the job."""
 
     def __init__(self, context: Context, lease: Lease, root: str) -> None:
-        self.cluster, self.board, self.lease = context.cluster, context.board, lease
+        self.cluster, self.job_list, self.lease = context.cluster, context.job_list, lease
         self.progress = progress = lease.job.progress
         # Changed in place: the lease saves dataclasses as JSON.
         self.chain = progress["chain"] = Chain.from_json(progress["chain"]) if "chain" in progress else Chain(root)

@@ -10,18 +10,18 @@ import asyncio
 from archive.chain import end_of_ms
 from archive.manifest import Manifest
 from archive.runs import Damaged
-from router.backups.descriptions import source_table
-from router.backups.records import readers_among, readers_of
-from router.backups.recovery import DAYS_MAX, SETTING
-from router.jobs.client import Json
 from services.backups.copying import copy_table
+from services.backups.descriptions import source_table
 from services.backups.expiry import expire_bases
 from services.backups.objects import delete_objects, names_below
 from services.backups.recording import Recording
+from services.backups.records import readers_among, readers_of
+from services.backups.recovery_api import DAYS_MAX, SETTING
 from services.backups.shipping import Shipper
 from services.backups.take_backup import publish, seal
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
 from topology.settings import DAY_MS
 
 
@@ -36,13 +36,13 @@ async def run(context: Context, lease: Lease) -> None:
         async with shipper.following(), asyncio.TaskGroup() as group:
             maintaining = group.create_task(_maintain(recording, shipper))
             while await _is_needed(recording) and not _is_deleted(recording):
-                await context.board.next_look()
+                await context.job_list.next_poll()
             maintaining.cancel()
         if _is_deleted(recording):
             await _seal_system_backup(recording, shipper)
     await publish(recording)
     while await readers_of(cluster, job.id):
-        await context.board.next_look()
+        await context.job_list.next_poll()
     await delete_objects(cluster, await names_below(cluster, recording.chain.root))
 
 
@@ -83,7 +83,7 @@ async def _maintain(recording: Recording, shipper: Shipper) -> None:
             await _do_what_is_due(recording, shipper)
         except Damaged:
             await recording.check()
-        await recording.board.next_look()
+        await recording.job_list.next_poll()
 
 
 async def _do_what_is_due(recording: Recording, shipper: Shipper) -> None:
@@ -104,7 +104,7 @@ async def _do_what_is_due(recording: Recording, shipper: Shipper) -> None:
         await shipper.close(time)
         chain.bases.append(await recording.write_base(chain.root, time))
     setting = _setting(recording)
-    if setting is not None and not readers_among(recording.board.jobs, job.id):
+    if setting is not None and not readers_among(recording.job_list.jobs, job.id):
         await expire_bases(recording, setting["Days"])
         if recording.has_garbage:
             await recording.sweep()

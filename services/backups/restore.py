@@ -5,13 +5,13 @@ from __future__ import annotations
 from archive.replay import share_before
 from archive.runs import Damaged, take_object
 from archive.stores import StoreRefused
-from router.jobs.table import Job
 from runtime.logs import get_logger
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
 from services.backups.sources import open_source, report_damage
-from services.leases import Lease
-from services.waiting import await_checking
-from services.worker import Context
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.table import Job
+from services.jobs.waiting import await_checking
 
 log = get_logger()
 

@@ -10,14 +10,15 @@ from hashlib import blake2b
 from typing import Final
 
 from dynamo.errors import DynamoError, resource_not_found
-from router.backups.backups import begin_backup
-from router.backups.records import all_backups
-from router.backups.timetable import Timetable, dated_name, surplus
-from router.jobs.cluster import Cluster
-from router.jobs.table import Job, ignoring
-from services.leases import Lease
-from services.waiting import wait_for_event
-from services.worker import Context, Declined
+from services.backups.backup_api import begin_backup
+from services.backups.records import all_backups
+from services.backups.timetable import Timetable, dated_name, surplus
+from services.jobs.cluster import Cluster
+from services.jobs.context import Context
+from services.jobs.kinds import Declined
+from services.jobs.leases import Lease
+from services.jobs.table import Job, ignoring
+from services.jobs.waiting import wait_for_event
 
 BUSY_LOOK_S: Final = 1.0
 # The wall clock may jump, and a backup that was being restored may have become free.

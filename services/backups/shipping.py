@@ -12,9 +12,9 @@ from typing import Final
 
 from archive.chain import end_of_ms
 from archive.runs import Run, Version, key_of, versions_in
-from router.backups.records import readers_among
 from services.backups.partitions import RETRY_S, States
 from services.backups.recording import Recording
+from services.backups.records import readers_among
 from wire import data_pb2
 
 # Of changes as partitions hold them: so many are sorted in memory.
@@ -75,14 +75,14 @@ class Shipper:
                 await recording.lease.save()
                 await self._partitions.mark_all(data_pb2.RecordingMark(has_base=True))
                 holds_snapshots = False
-            for reader in readers_among(recording.board.jobs, recording.lease.job.id):
+            for reader in readers_among(recording.job_list.jobs, recording.lease.job.id):
                 await self._try_to_close(end_of_ms(reader.spec["source"]["time_ms"]))
             async with self._turn:
                 states = await self._partitions.states()
                 self._note_load(states)
                 if self._is_due(states):
                     await self._ship(states)
-            await recording.board.next_look()
+            await recording.job_list.next_poll()
 
     def _note_load(self, states: States) -> None:
         now_s, (then_s, before) = self._recording.cluster.clock.monotonic(), self._applied

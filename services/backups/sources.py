@@ -9,11 +9,11 @@ from archive.chain import Chain, end_of_ms
 from archive.replay import Replay
 from archive.runs import Damaged
 from archive.stores import ObjectStore, StoreUnavailable
-from router.backups.kinds import BACKUP
-from router.backups.recordings import recording_name
-from router.backups.records import wake_upkeep
-from services.leases import Lease
-from services.worker import Context
+from services.backups.records import wake_upkeep
+from services.backups.start_recording import recording_name
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from topology.job_kinds import BACKUP
 
 
 class ClosableStore:
@@ -58,7 +58,7 @@ async def _replay(context: Context, lease: Lease, store: ObjectStore) -> Replay:
             return Replay(store, chain, time, since)
         if not is_recording:
             raise Damaged("its source was deleted")
-        await context.board.next_look()
+        await context.job_list.next_poll()
 
 
 async def report_damage(context: Context, lease: Lease) -> None:

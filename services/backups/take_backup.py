@@ -16,15 +16,15 @@ from archive.manifest import Manifest, backup_root, write_manifest
 from archive.replay import Replay
 from archive.runs import Damaged
 from dynamo.records import record_size
-from router.backups.kinds import BACKUP
-from router.backups.records import Backup, add_records
-from router.jobs.table import Job
 from services.backups.copying import copy_table
 from services.backups.objects import delete_objects, names_below
 from services.backups.recording import Recording
+from services.backups.records import Backup, add_records
 from services.backups.shipping import Shipper
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.table import Job
+from topology.job_kinds import BACKUP
 from wire import data_pb2
 from wire.levels import PAUSES_LEVEL
 

@@ -9,15 +9,15 @@ from typing import Final
 
 from archive.manifest import backup_root, manifest_name, read_manifest, write_manifest
 from archive.runs import Damaged
-from router.backups.kinds import BACKUP
-from router.backups.records import Backup, readers_of
-from router.jobs.cluster import Cluster
 from runtime.logs import get_logger
 from services.backups.expiry import agreed_time_ms
 from services.backups.objects import delete_objects, find_damage, names_below
-from services.leases import Lease
-from services.waiting import wait_for_event
-from services.worker import Context
+from services.backups.records import Backup, readers_of
+from services.jobs.cluster import Cluster
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.waiting import wait_for_event
+from topology.job_kinds import BACKUP
 
 log = get_logger()
 

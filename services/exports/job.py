@@ -13,14 +13,14 @@ from archive.replay import share_before
 from archive.runs import Damaged
 from archive.stores import BadName, BucketMissing, ObjectStore, StoreRefused, StoreUnavailable
 from dynamo.keys import KeyAttribute, KeySchema
-from router.backups.buckets import bucket_options
-from router.jobs.client import Json
 from services.backups.sources import open_source, report_damage
 from services.exports.files import steps_of
 from services.exports.layout import Layout, checksum
 from services.exports.lines import Lines, Source
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.buckets import bucket_options
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
 
 # Their list is part of the job's item.
 FILES_MAX: Final = 8000

@@ -12,8 +12,8 @@ from hashlib import md5
 
 import orjson
 
-from router.backups.buckets import sse_algorithm
-from router.jobs.client import Json
+from services.jobs.buckets import sse_algorithm
+from services.jobs.client import Json
 
 
 def checksum(data: bytes) -> str:

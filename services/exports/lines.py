@@ -15,8 +15,8 @@ from dynamo.ion_text import ion_struct
 from dynamo.keys import KeySchema
 from dynamo.records import record_json, record_size
 from dynamo.values import Item
-from router.backups.export_filter import ExportFilter
-from router.jobs.client import Json
+from services.exports.export_filter import ExportFilter
+from services.jobs.client import Json
 
 _Row = TypeVar("_Row", tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])
 

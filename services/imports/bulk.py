@@ -12,9 +12,6 @@ from functools import partial
 from typing import Final
 
 from archive.stores import ObjectStore, StoreUnavailable
-from router.backups.buckets import bucket_options
-from router.jobs.client import Json
-from router.jobs.table import Job
 from services.backups.loader import is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.bulk_output import Output
@@ -22,9 +19,12 @@ from services.imports.bulk_writes import BatchWriter, target_table
 from services.imports.checks import CONDITION_MEMBERS, Rules
 from services.imports.files import Reader
 from services.imports.intake import Intake
-from services.leases import Lease
-from services.waiting import wait_for_event
-from services.worker import Context
+from services.jobs.buckets import bucket_options
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.table import Job
+from services.jobs.waiting import wait_for_event
 
 # Together about the least MaxWriteRequestUnits.
 BATCH_RECORDS_MAX: Final = 512

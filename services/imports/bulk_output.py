@@ -15,13 +15,13 @@ import orjson
 from archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
 from dynamo.arns import ACCOUNT_ID
 from dynamo.records import record_json
-from router.jobs.client import Json
-from router.jobs.cluster import Cluster
 from services.imports.batches import Batch, Position, modified
 from services.imports.checks import Put
 from services.imports.entries import Fault
 from services.imports.reports import error_rows, json_lines, manifest_row, report_row
-from services.leases import Lease
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.leases import Lease
 
 FILE_BYTES_MAX: Final = 4 << 20
 # Rows of the manifest wait in the job's item, which has room for few, and then in parts beside the manifest.

@@ -14,14 +14,14 @@ import orjson
 from dynamo.capacity import write_units
 from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json, record_size, same_item
-from router.jobs.client import Json
 from router.operations.tables import split_table_name
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.bulk_output import Output
 from services.imports.checks import Put
 from services.imports.entries import Fault, excerpt
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
 from topology.tables import TableInfo
 
 # By PerformanceTier. Each may be answered with an item of 400 KB.

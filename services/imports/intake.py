@@ -10,14 +10,14 @@ from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
-from router.backups.buckets import bucket_options
-from router.jobs.client import Json
 from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input, modified
 from services.imports.files import Reader
 from services.imports.text import Encoding
-from services.leases import Lease
-from services.waiting import await_checking
-from services.worker import Context
+from services.jobs.buckets import bucket_options
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.waiting import await_checking
 
 T = TypeVar("T")
 STALLED_MS_MAX: Final = 3_600_000

@@ -10,8 +10,6 @@ from contextlib import suppress
 from typing import Final
 
 from archive.stores import ObjectStore, StoreUnavailable
-from router.jobs.client import Json
-from router.jobs.table import Job
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.checks import Put, Rules
@@ -19,8 +17,10 @@ from services.imports.csv_items import CsvOptions
 from services.imports.files import Reader
 from services.imports.intake import Intake
 from services.imports.reports import error_rows, json_lines
-from services.leases import Lease
-from services.worker import Context
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.table import Job
 from topology.tables import TableInfo
 
 BATCH_RECORDS_MAX: Final = 2000

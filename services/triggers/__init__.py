@@ -1,1 +1,1 @@
-"""Streams delivered to functions and to Kinesis."""
+"""Functions and Kinesis destinations on streams: their operations and jobs."""

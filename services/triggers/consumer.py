@@ -6,10 +6,10 @@ import asyncio
 from typing import Final
 
 from dynamo.errors import DynamoError
-from router.jobs.client import Json
+from services.jobs.client import Json
+from services.jobs.waiting import take_signal
 from services.triggers.lineage import ENDED, advanced
 from services.triggers.shards import Delivery, ShardConsumer
-from services.waiting import take_signal
 
 TICK_S: Final = 0.25
 # Without a shard that ends, only to learn what was trimmed.

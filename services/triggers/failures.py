@@ -14,12 +14,12 @@ from pathlib import Path
 
 import orjson
 
-from router.jobs.client import Json
-from router.jobs.table import Job
+from runtime.files import write_whole
 from services.http_calls import Endpoint
+from services.jobs.client import Json
+from services.jobs.table import Job
 from services.triggers.batches import Record, event_of
 from services.triggers.urls import error_of
-from tools.folder import write_whole
 from topology.function_settings import is_url
 
 

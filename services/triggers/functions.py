@@ -11,22 +11,22 @@ from weakref import WeakKeyDictionary
 import orjson
 
 from dynamo.filters import compile_pattern
-from router.jobs.client import Json
-from router.jobs.table import Job
-from router.triggers import specs
-from router.triggers.names import Names, name_in, qualifier_in
-from router.triggers.window_states import WindowStates
-from services.leases import Lease
-from services.triggers import failures
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.kinds import Declined
+from services.jobs.leases import Lease
+from services.jobs.table import Job
+from services.triggers import failures, specs
 from services.triggers.batches import BATCH_BYTES_MAX, Failure, Policy, Record, event_of, reported_failure
 from services.triggers.consumer import StreamConsumer
+from services.triggers.names import Names, name_in, qualifier_in
 from services.triggers.processes import ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
 from services.triggers.shards import Delivery
 from services.triggers.status import Status
 from services.triggers.urls import UrlFunction
+from services.triggers.window_states import WindowStates
 from services.triggers.windows import STATE_BYTES_MAX, Invoke, Windows
-from services.worker import Context, Declined
 from topology.function_settings import is_url
 
 # How events name the service as the one who deleted an expired item.

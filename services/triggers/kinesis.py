@@ -13,20 +13,21 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError
-from router.jobs.client import Json
-from router.jobs.table import Job
-from router.operations.kinesis import CONSUMER_PREFIX, PRECISION, destinations_of
-from router.triggers.specs import KINESIS
 from services.http_calls import Endpoint
-from services.leases import Lease
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.kinds import Declined
+from services.jobs.leases import Lease
+from services.jobs.table import Job
 from services.triggers.batches import Failure, Policy, Record
 from services.triggers.consumer import StreamConsumer
 from services.triggers.failures import Discarded
 from services.triggers.functions import SERVICE_IDENTITY
+from services.triggers.kinesis_api import CONSUMER_PREFIX, PRECISION, destinations_of
 from services.triggers.kinesis_entries import EntrySender, encode_binaries_again
 from services.triggers.shards import Delivery
+from services.triggers.specs import KINESIS
 from services.triggers.status import Status
-from services.worker import Context, Declined
 
 # The limits of PutRecords.
 POLICY: Final = Policy(batch_size=500, batch_bytes=5_000_000)

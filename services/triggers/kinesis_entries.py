@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import Final
 
-from router.jobs.client import Json
 from runtime.clock import Clock
+from services.jobs.client import Json
 from services.triggers.batches import Failure, Record
 
 # For this long after a refusal, a request has at most one record of each item. A refused entry then has no later entry

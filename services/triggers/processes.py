@@ -13,9 +13,9 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import IO, Final
 
-from router.jobs.children import Child
 from runtime.clock import Clock
 from services.http_calls import ANSWER_BYTES_MAX
+from services.jobs.children import Child
 from services.triggers.batches import Failure
 from services.triggers.programs import Program
 

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from router.triggers.names import qualifier_in
+from services.triggers.names import qualifier_in
 from topology.function_settings import FunctionSettings, handler_in
 from topology.settings import RouterSettings, join_address
 

@@ -17,15 +17,15 @@ import orjson
 from dynamo.errors import DynamoError
 from dynamo.streams.iterators import ShardIterator, encode_iterator
 from dynamo.streams.names import PLACES
-from router.jobs.client import Json
-from services.leases import Lease
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.waiting import take_signal
 from services.triggers.batches import Failure, Lane, Policy, Record, written_ms_of
 from services.triggers.failures import Discarded
 from services.triggers.lineage import ENDED
 from services.triggers.status import Status
 from services.triggers.windows import ShardWindow, Windows
-from services.waiting import take_signal
-from services.worker import Context
 
 POLL_S: Final = 0.05
 # A shard that has had no record for QUIET_S is polled at Lambda's own rate, so that idle triggers cost little.

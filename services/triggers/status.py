@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from router.jobs.table import Job
-from router.triggers.specs import FIRST_STATUS
 from runtime.clock import Clock
 from runtime.logs import get_logger
+from services.jobs.table import Job
+from services.triggers.specs import FIRST_STATUS
 
 log = get_logger()
 

@@ -17,13 +17,13 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError
-from router.jobs.client import Json
-from router.jobs.table import Job
-from router.triggers.window_states import WindowStates
 from runtime.clock import Clock
+from services.jobs.client import Json
+from services.jobs.table import Job
 from services.triggers.batches import Failure, Policy, Record, pause_s, reported_failure
 from services.triggers.failures import Discarded, utc_time
 from services.triggers.status import Status
+from services.triggers.window_states import WindowStates
 
 Invoke = Callable[[bytes], Awaitable[bytes | Failure]]
 

@@ -13,15 +13,15 @@ import orjson
 
 from dynamo.errors import DynamoError
 from histories.stream_writer import Json
-from router.jobs.table import Job
-from router.triggers import specs
-from services.leases import Lease
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from services.jobs.table import Job
+from services.triggers import specs
 from services.triggers.batches import Failure, Policy, Record
 from services.triggers.consumer import StreamConsumer
 from services.triggers.failures import Discarded
 from services.triggers.shards import Delivery
 from services.triggers.status import Status
-from services.worker import Context
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on

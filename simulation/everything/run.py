@@ -20,9 +20,9 @@ from histories.features.table import GaveUp, Restored, SharedTable
 from histories.regions import check_regions
 from histories.stream_records import item_text
 from histories.stream_writer import Json, Reply
-from router.triggers.specs import MAPPING
-from services.kinds import KINDS
-from services.worker import Kind
+from server.features import job_kinds
+from services.jobs.kinds import Kind
+from services.triggers.specs import MAPPING
 from simulation.cluster import GRPC_PORTS
 from simulation.everything.function import RecordingFunction
 from simulation.everything.ledger import Ledger
@@ -96,7 +96,7 @@ class EverythingRun:
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = home.cluster.knobs
         self.function = RecordingFunction(home.cluster)
-        kinds = {**KINDS, MAPPING: Kind(self.function.run_job)}
+        kinds = {**job_kinds(), MAPPING: Kind(self.function.run_job)}
         home.workers = Workers(home.cluster, interval_s=_WORKER_FAULT_INTERVAL_S, jobs=kinds)
         self.links = Links(world, self.regions, draw.choice((0.005, 0.04, 0.1)))
         self.ledger = Ledger(home.scene, WORKERS / self.knobs.request_rate)

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from router.regions.calls import RegionUnreachable
-from router.regions.control import NEWS
-from router.regions.receiving import SHIP
+from services.global_tables.control import NEWS
+from services.global_tables.receiving import SHIP
 from simulation.regions.region import Region
 from simulation.router import RouterMachine, RouterProcess
 from simulation.world import Action, World

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from histories.records import Action
 from node.replica import Replica
-from router.regions.receiving import SHIP
-from router.regions.strong.calls import COPY
+from services.global_tables.receiving import SHIP
+from services.global_tables.strong.calls import COPY
 from simulation.regions.region import Region
 from simulation.regions.writers import Writers
 from simulation.table import TABLE_KEY, from_item, key_item

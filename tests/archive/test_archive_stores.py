@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from s3_server import ACCESS_KEY_ID, Answer, LocalS3, refusal
 
 from archive.folder_store import PARTIAL_PREFIX, FolderStore
 from archive.locations import open_store, stores_of
@@ -27,10 +28,9 @@ from archive.stores import (
     Stores,
     StoreUnavailable,
 )
-from harness.s3_server import ACCESS_KEY_ID, Answer, LocalS3, refusal
-from harness.settings import settings_text
-from tools.folder import ClusterFolder
-from tools.init_command import init
+from cli.init import init
+from local.folder import ClusterFolder
+from local.harness.settings import settings_text
 from topology.archive_settings import S3Settings
 from topology.settings import SettingsError, load_settings
 

@@ -28,12 +28,12 @@ from bench_requests import CHANGE_PLAIN, ITEMS_OF_A_BATCH, REGION
 from bench_time_slices import rates_in_time_slices
 from streams import WARM_UP_S, now_s, ratio_line
 
-from services.backups.command.admin import BackupOperator
-from tools.backup_lines import troubles
-from tools.console_api import Json
-from tools.errors import CommandError
-from tools.folder import read_settings
-from tools.signals import StopRequests
+from cli.backup_lines import troubles
+from cli.backups.admin import BackupOperator
+from local.console_api import Json
+from local.errors import CommandError
+from local.folder import read_settings
+from local.signals import StopRequests
 from topology.archive_settings import ArchiveSettings
 
 TABLE = CHANGE_PLAIN.table

@@ -21,14 +21,14 @@ from typing import Any
 import psutil
 from bench_requests import QUERY_TABLE, TABLE, headers
 
-from harness.settings import free_http_port
+from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
+from local.folder import ClusterFolder, read_settings
+from local.harness.settings import free_http_port
+from local.processes import ProcessRecord, ProcessTable, wait_for_end
+from local.signals import StopRequests
+from local.starting import resolve_here
+from local.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
-from tools.errors import EXIT_USAGE, CommandError, InterruptedByUser
-from tools.folder import ClusterFolder, read_settings
-from tools.processes import ProcessRecord, ProcessTable, wait_for_end
-from tools.signals import StopRequests
-from tools.starting import resolve_here
-from tools.supervisor import Say, Supervisor
 from topology.settings import ClusterSettings
 
 CONFIG = Path(__file__).parents[2] / "cluster.yaml"

@@ -21,9 +21,9 @@ from typing import Protocol
 import psutil
 from bench_requests import DIALECTS, Operation, RequestSet
 
+from local.errors import CommandError, InterruptedByUser
+from local.signals import StopRequests
 from runtime.clock import SystemClock
-from tools.errors import CommandError, InterruptedByUser
-from tools.signals import StopRequests
 
 HERE = Path(__file__).parent
 # A generator that says nothing for so long beyond its time has failed.

@@ -10,9 +10,9 @@ from typing import Any
 
 from bench_generators import Generator
 
+from local.errors import EXIT_FAILED, CommandError, InterruptedByUser
+from local.signals import StopRequests
 from runtime import compiled
-from tools.errors import EXIT_FAILED, CommandError, InterruptedByUser
-from tools.signals import StopRequests
 
 IN_MEMORY = "warning: the data lies in memory, where a sync costs nothing; --folder DIR on a disk measures it"
 

@@ -23,9 +23,9 @@ from bench_requests import (
     values,
 )
 
-from tools.errors import CommandError
-from tools.signals import StopRequests
-from tools.supervisor import Say
+from local.errors import CommandError
+from local.signals import StopRequests
+from local.supervisor import Say
 
 FILL_CONNECTIONS = 64
 FILL_TIMEOUT_S = 120.0

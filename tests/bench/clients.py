@@ -22,8 +22,8 @@ import boto3  # type: ignore[import-untyped]
 import trizone
 from botocore.config import Config  # type: ignore[import-untyped]
 
-from harness.clients import CREDENTIALS
-from harness.cluster import LocalCluster
+from local.harness.clients import CREDENTIALS
+from local.harness.cluster import LocalCluster
 from runtime.clock import SystemClock
 
 TABLE = "bench_clients"

@@ -22,10 +22,10 @@ from bench_up import THIS_PROGRAM, served
 from comparison import COMPARED
 from goals import Verdict, unmeasured, verdict
 
+from local.errors import CommandError
+from local.signals import StopRequests
+from local.supervisor import Say
 from runtime.clock import SystemClock
-from tools.errors import CommandError
-from tools.signals import StopRequests
-from tools.supervisor import Say
 
 MANY_PARTITIONS = 24
 WARM_UP_S = 1.0

@@ -23,9 +23,9 @@ from bench_requests import OPERATIONS, TABLE
 from bench_tables import Tables
 from bench_up import THIS_PROGRAM, served
 
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.signals import StopRequests
 from runtime import compiled
-from tools.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from tools.signals import StopRequests
 
 CHOICES = ("put", "strong", "eventual", "update", "batch", "transact", "transact-get")
 WARM_UP_S = 1
@@ -42,7 +42,7 @@ def checkout(base: str) -> Iterator[Path]:
         raise CommandError(f"{base!r} is neither a commit nor a clone after `make setup`", exit_code=EXIT_USAGE)
     with tempfile.TemporaryDirectory(prefix="trizone-base-") as folder:
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        compiles = compiled.form_of_children() == compiled.COMPILED and Path(folder, "tools/compile.py").exists()
+        compiles = compiled.form_of_children() == compiled.COMPILED and Path(folder, "runtime/compiled.py").exists()
         make = ["make", "-s", "VENV=.venv", f"PYTHON={sys.executable}", "compile" if compiles else "setup"]
         if subprocess.run(make, cwd=folder).returncode:
             raise CommandError(f"{base} could not be set up")

@@ -14,9 +14,9 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.cluster import LocalCluster
-from harness.connection import Pool
-from harness.http import request_bytes
+from local.harness.cluster import LocalCluster
+from local.harness.connection import Pool
+from local.harness.http import request_bytes
 from runtime.clock import SystemClock
 
 TABLE = "bench_reads"

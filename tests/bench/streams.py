@@ -24,9 +24,9 @@ from bench_load import percentile
 from bench_program import machine, run_program, say, say_about
 from bench_requests import CHANGE_PLAIN, CHANGE_STREAMED, Operation
 
+from local.errors import CommandError
+from local.signals import StopRequests
 from runtime.clock import SystemClock
-from tools.errors import CommandError
-from tools.signals import StopRequests
 
 STREAMED = CHANGE_STREAMED.table
 WARM_UP_S = 1

@@ -27,10 +27,10 @@ from bench_requests import (
 )
 from run import heading, parse, row, shares
 
+from chaos.clients.registers import partition_of_key
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.values import canonical_item, item_size
-from harness.load import partition_of_key
-from tools.errors import CommandError
+from local.errors import CommandError
 
 pytestmark = pytest.mark.unit
 

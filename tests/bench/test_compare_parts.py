@@ -16,8 +16,8 @@ from peers.grpc_load import PUT, RANGE, TXN, message, read_h2load
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, PACKAGE_LOCK, Cache
 from peers.peer import Peer
 
-from tools.errors import CommandError
-from tools.signals import StopRequests
+from local.errors import CommandError
+from local.signals import StopRequests
 
 pytestmark = pytest.mark.unit
 

@@ -23,9 +23,9 @@ from bench_program import machine, run_program, say, say_about
 from bench_requests import CHANGE_PLAIN, CHANGE_STREAMED
 from streams import LAST_PROBE_S, STREAMED, WARM_UP_S, Bench, now_s, parse, ratio_line
 
-from harness.regions import running_regions
-from tools.folder import ClusterFolder, read_settings
-from tools.signals import StopRequests
+from local.folder import ClusterFolder, read_settings
+from local.harness.regions import running_regions
+from local.signals import StopRequests
 
 EAST, WEST = "us-east-1", "us-west-1"
 # Enough for one to lie in every partition.

@@ -9,13 +9,14 @@ from typing import Any
 
 import pytest
 
-from chaos import cli, scenario, victims
+from chaos import scenario, victims
 from chaos.faults.base import State
 from chaos.faults.containers import Disconnect
 from chaos.targets.base import Member, NotSupported
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
-from tools.errors import EXIT_USAGE, CommandError
+from cli.chaos import commands
+from local.errors import EXIT_USAGE, CommandError
 
 pytestmark = pytest.mark.unit
 
@@ -83,7 +84,7 @@ def test_a_scenario_that_needs_containers_is_refused_elsewhere_before_anything_s
     assert scenario.load_file(scenario.FOLDER / "disconnect-az.yaml").needs_containers
     assert not scenario.load_file(scenario.FOLDER / "kill-leader.yaml").needs_containers
     with pytest.raises(CommandError) as refused:
-        cli.run("disconnect-az", seed=1)
+        commands.run("disconnect-az", seed=1)
     assert refused.value.exit_code == EXIT_USAGE
     assert "disconnect-az --against compose" in refused.value.hint
 

@@ -9,7 +9,7 @@ import pytest
 
 from chaos import scenario, victims
 from chaos.faults.registry import FAULTS
-from chaos.report import manual
+from scripts import generate_chaos_page
 
 pytestmark = pytest.mark.unit
 
@@ -31,9 +31,9 @@ def test_every_scenario_that_a_document_runs_exists() -> None:
 
 
 def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
-    row = manual.repeated(manual.PAGE.read_text(encoding="utf-8"))
+    row = generate_chaos_page.repeated(generate_chaos_page.PAGE.read_text(encoding="utf-8"))
     assert re.search(r"\| [\d,]+ ms, [\d,]+ ms \(", row)
-    assert row in manual.README.read_text(encoding="utf-8").splitlines()
+    assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
 
 def test_the_example_of_a_scenario_loads() -> None:

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 import yaml
+from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
-from harness.cluster import processes_below
-from harness.command import run_trizone
 from histories.features import FEATURES
+from local.harness.cluster import processes_below
 
 FILE = scenario.FOLDER / "everything-at-once.yaml"
 FAULTS = [

@@ -19,7 +19,7 @@ from chaos.faults.registry import FAULTS
 from chaos.schedule import Planned
 from chaos.targets.base import Member, TargetError
 from chaos.victims import View
-from tools.faults import BOTH, IN, OUT
+from local.faults import BOTH, IN, OUT
 
 pytestmark = pytest.mark.unit
 

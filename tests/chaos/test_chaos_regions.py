@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
@@ -13,8 +14,7 @@ from chaos.region_lag import Beat, Outage, behind_ms, still_behind, went_on
 from chaos.report import render
 from chaos.result import RegionLag
 from chaos.workloads.regions import differences
-from harness.cluster import processes_below
-from harness.command import run_trizone
+from local.harness.cluster import processes_below
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -15,9 +15,9 @@ from xml.etree import ElementTree
 
 import plotly.graph_objects
 import pytest
+from in_process_cli import run_trizone
 
 from chaos.report import figures, render
-from chaos.report.manual import picture, row, with_rows
 from chaos.report.page import gap_rows, status_of
 from chaos.result import (
     FORMAT,
@@ -35,10 +35,10 @@ from chaos.result import (
     load,
     to_json,
 )
-from harness.command import run_trizone
 from reports.charts import logarithmic
 from reports.machine_load import MachineLoad
 from reports.page import LIBRARY
+from scripts.generate_chaos_page import picture, row, with_rows
 
 pytestmark = pytest.mark.unit
 

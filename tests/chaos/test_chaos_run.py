@@ -14,15 +14,15 @@ from typer.testing import CliRunner
 
 from chaos import result as results
 from chaos import scenario as scenarios
-from chaos.cli import settings_of
 from chaos.injection import Injection
 from chaos.result import RunResult
 from chaos.runner import Run
 from chaos.saved import Saved
 from chaos.targets.local import LocalTarget
-from harness.cluster import processes_below
-from harness.waiting import wait_until
-from tools.history_commands import history
+from cli.chaos.commands import settings_of
+from cli.history import history
+from local.harness.cluster import processes_below
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

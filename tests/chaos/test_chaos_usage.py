@@ -8,14 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from chaos import catch_up, scenario
-from chaos.cli import run as run_command
-from chaos.cli import show_report
+from chaos import scenario
 from chaos.runner import Run
 from chaos.saved import Saved
 from chaos.scenario import ScenarioError
 from chaos.targets.base import TargetError
-from tools.errors import EXIT_USAGE, CommandError
+from cli.chaos.commands import run as run_command
+from cli.chaos.commands import show_report
+from local.errors import EXIT_USAGE, CommandError
+from scripts import measure_catch_up
 
 pytestmark = pytest.mark.unit
 
@@ -134,7 +135,7 @@ def test_a_folder_that_is_used_again_keeps_no_logs_of_the_run_before(tmp_path: P
 def test_a_measurement_that_is_ended_or_fails_leaves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(catch_up.tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(measure_catch_up.tempfile, "tempdir", str(tmp_path))
 
     class Ended(Refusing):
         def __init__(self, folder: Path) -> None:
@@ -156,14 +157,14 @@ def test_a_measurement_that_is_ended_or_fails_leaves_nothing(
 
     before = signal.getsignal(signal.SIGTERM)
     try:
-        monkeypatch.setattr(catch_up, "LocalTarget", Ended)
+        monkeypatch.setattr(measure_catch_up, "LocalTarget", Ended)
         with pytest.raises(SystemExit) as caught:
-            catch_up.app(["--writes", "1"])
+            measure_catch_up.app(["--writes", "1"])
         assert caught.value.code
         assert os.listdir(tmp_path) == []
-        monkeypatch.setattr(catch_up, "LocalTarget", Failing)
+        monkeypatch.setattr(measure_catch_up, "LocalTarget", Failing)
         with pytest.raises(SystemExit) as caught:
-            catch_up.app(["--writes", "1"])
+            measure_catch_up.app(["--writes", "1"])
         assert caught.value.code == 1
         assert os.listdir(tmp_path) == []
         assert "measurement failed: it does not start" in capsys.readouterr().err

@@ -15,10 +15,10 @@ import pytest
 import trizone
 from botocore.config import Config
 
-from harness.clients import CREDENTIALS
-from harness.settings import HOST, free_http_port
-from harness.waiting import wait_until
-from tools.ports import is_free
+from local.harness.clients import CREDENTIALS
+from local.harness.settings import HOST, free_http_port
+from local.harness.waiting import wait_until
+from local.ports import is_free
 from wire import api_pb2, services
 
 pytestmark = pytest.mark.cluster

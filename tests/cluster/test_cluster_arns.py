@@ -6,12 +6,12 @@ import uuid
 
 import pytest
 from botocore.exceptions import ClientError
+from stream_reader import StreamReader
 
 from dynamo.requests.model import input_shape
-from harness.clients import make_table
-from harness.stream_reader import StreamReader
-from harness.waiting import wait_until
-from tools.api_remarks import all_operations
+from local.harness.clients import make_table
+from local.harness.waiting import wait_until
+from scripts.api_remarks import all_operations
 
 pytestmark = pytest.mark.cluster
 

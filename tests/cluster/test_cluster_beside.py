@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
-from harness.clients import client_of
-from harness.cluster import LocalCluster
-from harness.settings import free_http_port
+from local.harness.clients import client_of
+from local.harness.cluster import LocalCluster
+from local.harness.settings import free_http_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
@@ -22,7 +22,7 @@ KEY = {"pk": {"S": "a"}}
 
 
 def trizone(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tools.cli", *arguments]
+    command = [sys.executable, "-m", "cli.main", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
 
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

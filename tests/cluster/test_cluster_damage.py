@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
-from tools.fault_commands import az_rules
-from tools.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
-from tools.folder import ClusterFolder
+from cli.faults import az_rules
+from local.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -10,13 +10,13 @@ from contextlib import ExitStack
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
-from tools.fault_commands import az_rules
-from tools.faults import FaultClient, machine_rule
-from tools.folder import ClusterFolder
-from tools.probe import NodeProbe, ask_cluster, ask_routers
+from cli.faults import az_rules
+from local.faults import FaultClient, machine_rule
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.probe import NodeProbe, ask_cluster, ask_routers
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

@@ -17,9 +17,9 @@ import boto3
 import psutil
 import pytest
 
-from harness.cluster import LocalCluster
-from harness.http import ConnectionLost, HttpConnection, request_bytes
-from router.operations.registry import OPERATIONS
+from local.harness.cluster import LocalCluster
+from local.harness.http import ConnectionLost, HttpConnection, request_bytes
+from server.features import OPERATIONS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -101,7 +101,7 @@ def test_error_types_carry_their_name_space(http: HttpConnection) -> None:
 
 
 def test_operations_not_built_yet_say_so_by_name(http: HttpConnection) -> None:
-    unbuilt = sorted(_operation_names() - OPERATIONS.keys())
+    unbuilt = sorted(_operation_names() - OPERATIONS.runs.keys())
     assert "SearchVectors" in unbuilt
     for name in unbuilt:
         answer = http.call(name, {})

@@ -19,9 +19,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from harness.cluster import LocalCluster
-from harness.settings import HOST
-from harness.waiting import wait_until
+from local.harness.cluster import LocalCluster
+from local.harness.settings import HOST
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

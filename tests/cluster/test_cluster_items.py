@@ -15,7 +15,7 @@ import pytest
 from boto3.dynamodb.conditions import Attr
 from botocore.exceptions import ClientError
 
-from harness.cluster import LocalCluster
+from local.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -169,7 +169,7 @@ def test_a_missing_item_is_no_item_and_no_error(things: Things) -> None:
 
 
 def test_an_eventual_read_sees_the_write_in_the_end(things: Things) -> None:
-    from harness.waiting import wait_until
+    from local.harness.waiting import wait_until
 
     things.put(attributes={"v": {"N": "1"}})
     wait_until(lambda: things.get(ConsistentRead=False).get("Item"), timeout_s=5, what="the replica has the item")

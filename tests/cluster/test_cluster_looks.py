@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

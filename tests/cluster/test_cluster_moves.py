@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from chaos.targets.base import LAG_ENTRIES_MAX
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.ports import Family

@@ -17,10 +17,10 @@ import trizone
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from harness.clients import client_of
-from harness.cluster import LocalCluster
-from harness.http import HttpConnection
-from harness.settings import HOST, ZONES
+from local.harness.clients import client_of
+from local.harness.cluster import LocalCluster
+from local.harness.http import HttpConnection
+from local.harness.settings import HOST, ZONES
 from runtime.listening import has_ipv6
 
 pytestmark = pytest.mark.cluster

@@ -16,11 +16,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.http import Answer
-from harness.load import FAILURES_ALLOWED, keys_for_partitions
-from harness.waiting import wait_until
+from chaos.clients.registers import FAILURES_ALLOWED, keys_for_partitions
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.http import Answer
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import LocalCluster
-from harness.http import HttpConnection
+from local.harness.cluster import LocalCluster
+from local.harness.http import HttpConnection
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

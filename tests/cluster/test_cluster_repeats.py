@@ -13,12 +13,12 @@ from urllib.request import urlopen
 
 import pytest
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.http import ConnectionLost
-from harness.load import keys_for_partitions
-from harness.settings import HOST
-from harness.waiting import wait_until
+from chaos.clients.registers import keys_for_partitions
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.http import ConnectionLost
+from local.harness.settings import HOST
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import LocalCluster
+from local.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -12,14 +12,14 @@ from urllib.request import urlopen
 
 import pytest
 from botocore.exceptions import ClientError
+from stream_reader import StreamReader
 
 from dynamo.streams.iterators import decode_iterator
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.stream_reader import StreamReader
-from harness.waiting import wait_until
-from tools.admin import Operator
-from tools.folder import ClusterFolder
+from local.admin import Operator
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 from wire import catalog_pb2
 
 pytestmark = pytest.mark.cluster

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

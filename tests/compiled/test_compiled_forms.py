@@ -13,7 +13,7 @@ import pytest
 
 from dynamo.values import canonical_item
 from runtime import compiled
-from tools.compile import hot_modules
+from scripts.compile import hot_modules
 
 pytestmark = pytest.mark.simulation
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from runtime import compiled
-from tools.compile import EXIT_NO_COMPILER, hot_modules
+from scripts.compile import EXIT_NO_COMPILER, hot_modules
 
 pytestmark = pytest.mark.integration
 
@@ -77,9 +77,9 @@ def test_extensions_of_other_sources_are_not_used(tmp_path: Path, changed: str) 
 
 
 def test_without_a_compiler_one_line_says_what_is_missing(tmp_path: Path) -> None:
-    for package in ("tools", "runtime"):
+    for package in ("scripts", "runtime"):
         shutil.copytree(compiled.ROOT / package, tmp_path / package)
-    command = [sys.executable, "-m", "tools.compile"]
+    command = [sys.executable, "-m", "scripts.compile"]
     ended = subprocess.run(command, cwd=tmp_path, env=os.environ | {"CC": "no-cc"}, capture_output=True, text=True)
     assert ended.returncode == EXIT_NO_COMPILER
     assert [line.split(" (")[0] for line in ended.stderr.splitlines()] == [

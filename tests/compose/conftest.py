@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from deploy.docker import PULL_VARIABLE
-from deploy.prove import SWITCH
+from scripts.compose.prove import SWITCH
 
 if TYPE_CHECKING:
     from chaos.targets.compose import ComposeTarget

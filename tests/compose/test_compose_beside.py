@@ -14,10 +14,10 @@ import trizone
 
 from chaos.targets.compose import ComposeTarget
 from deploy.beside import Beside
-from deploy.dashboards import OUTPUT
 from deploy.docker import docker
-from harness.clients import client_of, make_table
-from harness.waiting import wait_until
+from local.harness.clients import client_of, make_table
+from local.harness.waiting import wait_until
+from scripts.generate_dashboards import OUTPUT
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from chaos.clients.registers import Load, keys_for_partitions
 from chaos.targets.base import Ended, TargetError
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker
-from harness.clients import client_of
-from harness.http import HttpConnection
-from harness.load import Load, keys_for_partitions
-from harness.waiting import wait_until
+from local.harness.clients import client_of
+from local.harness.http import HttpConnection
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

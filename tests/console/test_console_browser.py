@@ -20,12 +20,12 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from in_process_cli import run_trizone
 
-from harness.clients import client_of, make_table
-from harness.cluster import LocalCluster
-from harness.command import run_trizone
-from harness.regions import running_regions
-from harness.waiting import wait_until
+from local.harness.clients import client_of, make_table
+from local.harness.cluster import LocalCluster
+from local.harness.regions import running_regions
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

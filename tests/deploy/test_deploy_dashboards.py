@@ -19,15 +19,15 @@ from typing import Any
 import pytest
 import yaml
 
-from deploy.dashboards import DATA_SOURCE, FOLDER, OUTPUT, TABLES, render_all
 from deploy.project import SETTINGS_FILE
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.http import HttpConnection
-from harness.settings import HOST, free_http_port
-from harness.waiting import wait_until
-from tools.faults import FaultClient, link_rule
-from tools.folder import ClusterFolder
+from local.faults import FaultClient, link_rule
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.http import HttpConnection
+from local.harness.settings import HOST, free_http_port
+from local.harness.waiting import wait_until
+from scripts.generate_dashboards import DATA_SOURCE, FOLDER, OUTPUT, TABLES, render_all
 from topology.settings import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
@@ -38,7 +38,9 @@ DASHBOARDS: dict[str, Any] = {path.name: json.loads(path.read_text()) for path i
 
 def test_the_files_are_made_of_the_tables() -> None:
     made = render_all()
-    assert {path.name: path.read_text() for path in OUTPUT.glob("*.json")} == made, "run python -m deploy.dashboards"
+    assert {path.name: path.read_text() for path in OUTPUT.glob("*.json")} == made, (
+        "run python -m scripts.generate_dashboards"
+    )
 
 
 @pytest.mark.parametrize("name", DASHBOARDS)

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import yaml
 
+from cli import init
 from deploy.beside import Beside, published_image
 from deploy.image import ROOT, source_digest, source_files
 from deploy.project import FILE, SETTINGS_FILE, WAY_IN, Ports
-from deploy.up import WITHOUT_BALANCER, call
-from tools import init_command
-from tools.folder import ClusterFolder
+from local.folder import ClusterFolder
+from scripts.compose.up import WITHOUT_BALANCER, call
 from topology.settings import load_settings
 
 pytestmark = pytest.mark.unit
@@ -44,8 +44,8 @@ def test_a_service_starts_and_asks_the_process_of_its_name(name: str) -> None:
 def test_containers_are_many_machines_to_init_and_leaders_are_spread(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(init_command, "usable_cores", lambda: 1)
-    init_command.init(config=SETTINGS_FILE, data=tmp_path / "shared")
+    monkeypatch.setattr(init, "usable_cores", lambda: 1)
+    init.init(config=SETTINGS_FILE, data=tmp_path / "shared")
     made = ClusterFolder(tmp_path / "shared").settings()
     assert made.partitions.leaders == "spread"
     # compose.yaml, the balancer and Prometheus know the ports of the file: `init` must not choose others.
@@ -178,7 +178,7 @@ def test_the_image_is_built_from_all_packages_and_ignores_the_rest() -> None:
     packages = project["tool"]["hatch"]["build"]["targets"]["wheel"]["only-include"]
     lines = (ROOT / ".dockerignore").read_text().splitlines()
     shown = {line.removeprefix("!") for line in lines if line.startswith("!")}
-    assert shown == {*packages, "typings", "pyproject.toml", "requirements.lock", "cluster.yaml"}
+    assert shown == {*packages, "scripts", "typings", "pyproject.toml", "requirements.lock", "cluster.yaml"}
     assert "*" in lines
 
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
+from cli import main
 from deploy.image import ROOT
-from tools import cli
-from tools.folder import ClusterFolder
+from local.folder import ClusterFolder
 from topology.settings import NodeSettings, RouterSettings, load_settings
 
 pytestmark = pytest.mark.unit
@@ -128,7 +128,7 @@ def test_no_process_is_restarted_because_others_are_lost() -> None:
 
 
 def test_init_keeps_the_ports_that_services_and_pods_name(tmp_path: Path) -> None:
-    cli.init(config=FOLDER / "cluster.yaml", data=tmp_path)
+    main.init(config=FOLDER / "cluster.yaml", data=tmp_path)
     made = ClusterFolder(tmp_path).settings()
     assert (made.nodes, made.routers) == (SETTINGS.nodes, SETTINGS.routers)
 

@@ -12,9 +12,9 @@ import pytest
 from chaos import scenario
 from deploy.beside import ensure_beside
 from deploy.docker import EngineError, compose_command, reason_without_engine, run
-from deploy.engine import PROGRAMS, reason_not_to_start, without_docker
 from deploy.image import ROOT, cache_folder, source_files
-from deploy.prove import EXIT_CANNOT, SCENARIOS
+from scripts.compose.engine import PROGRAMS, reason_not_to_start, without_docker
+from scripts.compose.prove import EXIT_CANNOT, SCENARIOS
 
 pytestmark = pytest.mark.unit
 
@@ -61,7 +61,9 @@ def test_an_engine_is_started_by_root_only() -> None:
     assert reason_not_to_start(which(*PROGRAMS), user=0) == ""  # type: ignore[arg-type]
 
 
-def proved(tmp_path: Path, path: str, module: str = "deploy.prove", **more: str) -> subprocess.CompletedProcess[str]:
+def proved(
+    tmp_path: Path, path: str, module: str = "scripts.compose.prove", **more: str
+) -> subprocess.CompletedProcess[str]:
     """The command on a machine whose programs are those on `path`."""
     environment = {"PATH": path, "HOME": str(tmp_path), "TRIZONE_CACHE": str(tmp_path / "cache"), **more}
     command = [sys.executable, "-m", module]
@@ -78,7 +80,7 @@ def test_the_command_says_what_is_missing_and_exits_with_3(tmp_path: Path) -> No
 
 def test_containers_without_an_engine_are_refused_with_the_way_on(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
-    done = proved(tmp_path, str(tmp_path / "empty"), "deploy.up")
+    done = proved(tmp_path, str(tmp_path / "empty"), "scripts.compose.up")
     assert (done.returncode, done.stderr) == (EXIT_CANNOT, "")
     assert "there is no `docker` command" in done.stdout
     assert "make up" in done.stdout
@@ -198,6 +200,6 @@ def test_the_chaos_command_that_is_run_exists_whatever_is_installed() -> None:
 
 def test_an_engine_in_the_foreground_is_refused_without_its_programs(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
-    done = proved(tmp_path, str(tmp_path / "empty"), "deploy.foreground")
+    done = proved(tmp_path, str(tmp_path / "empty"), "scripts.compose.foreground")
     assert (done.returncode, done.stderr) == (EXIT_CANNOT, "")
     assert "no engine can run here: there is no `docker` command" in done.stdout

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
+from cli.init import init
 from deploy.project import FILE
-from tools.folder import ClusterFolder, read_settings
-from tools.init_command import init
+from local.folder import ClusterFolder, read_settings
 
 pytestmark = pytest.mark.unit
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from deploy import up
 from deploy.beside import Beside
-from deploy.prove import EXIT_FAILED
+from scripts.compose import up
+from scripts.compose.prove import EXIT_FAILED
 
 pytestmark = pytest.mark.unit
 

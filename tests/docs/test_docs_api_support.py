@@ -12,10 +12,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from harness.cluster import LocalCluster
-from router.operations.backups import BACKUP_CHANGES, REGION_CHANGES
-from tools.api_remarks import REMARKS, all_operations
-from tools.generate_api_support import state_of
+from local.harness.cluster import LocalCluster
+from scripts.api_remarks import REMARKS, all_operations
+from scripts.generate_api_support import state_of
+from server.features import FEATURES
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -80,11 +80,10 @@ REQUESTS: dict[str, dict[str, Any]] = {
 }
 # These need what an answer before them gave: the tests of streams, Kinesis, backups and global tables call them.
 CHAINED = {
-    *BACKUP_CHANGES,
-    *(*REGION_CHANGES, "DescribeTableReplicaAutoScaling"),
+    *(name for feature in FEATURES for name in feature.levels),
+    "DescribeTableReplicaAutoScaling",
     "DescribeBulkOperation",
     *("DescribeStream", "GetShardIterator", "GetRecords"),
-    *(f"{verb}KinesisStreamingDestination" for verb in ("Enable", "Update", "Disable")),
 }
 # What does not exist is not found: that is the truth, and the operation is served.
 NEVER_FOUND = re.compile(r"(Backup|Export|Import|GlobalTable)NotFoundException")

@@ -12,8 +12,8 @@ pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
-    *("dynamo", "node", "replication", "router", "runtime", "tools", "topology", "wire"),
-    *("archive", "chaos", "deploy", "harness", "histories", "inspection", "simulation"),
+    *("dynamo", "node", "replication", "router", "runtime", "server", "services", "topology", "wire"),
+    *("archive", "chaos", "cli", "deploy", "histories", "load", "local", "scripts", "simulation"),
 )
 DOCUMENTS = sorted(
     [ROOT / "README.md", ROOT / "CHANGELOG.md"]

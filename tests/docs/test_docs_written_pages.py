@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tools import generate_api_support, generate_settings
+from scripts import generate_api_support, generate_settings
 
 pytestmark = pytest.mark.unit
 

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from cli.main import app
 from histories import files
 from histories.files import Header, HistoryError, HistoryWriter, load, save
 from histories.records import Action, Call
 from histories.singlecopy import COUNTER, Shape, mutations, single_copy
-from tools.cli import app
-from tools.errors import CommandError
+from local.errors import CommandError
 
 pytestmark = pytest.mark.unit
 

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
+from cli.history import history
 from histories.records import Outcome
 from histories.stream_records import VIEWS, Change, change_of, item_text
 from histories.streams import Write, check_chains, check_ends, check_writes
-from tools.history_commands import history
 
 pytestmark = pytest.mark.unit
 

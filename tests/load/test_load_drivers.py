@@ -8,11 +8,11 @@ import hmac
 
 import pytest
 
-from harness.connection import Reply
 from load.drivers import make_driver, sdk
 from load.drivers.base import CallFailed, DriverUnavailable
 from load.drivers.http import Address, address_of, judge
 from load.drivers.signing import signing_writer
+from local.harness.connection import Reply
 
 pytestmark = pytest.mark.unit
 

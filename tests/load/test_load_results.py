@@ -11,9 +11,9 @@ from random import Random
 import plotly.graph_objects
 import pytest
 
+from cli.load.display import show_result
 from load import saved
 from load.compare import compare, differ
-from load.display import show_result
 from load.recorder import Recorder
 from load.report import figures, render, render_comparison
 from load.result import NO_CLIENT, LoadResult, Verification, load, to_csv, to_json

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import LocalCluster
 from load import result as results
+from local.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

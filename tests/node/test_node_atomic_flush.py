@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 import rocksdict
 
-from harness.waiting import wait_until
+from local.harness.waiting import wait_until
 from node.storage.errors import StoreDamaged
 from node.storage.flushing import FlushSlots
 from node.storage.log_gaps import find_log_gap

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from store_files import flip, manifest
 
-from harness.waiting import wait_until
+from local.harness.waiting import wait_until
 from node import __main__ as node_main
 from node.damage import (
     DAMAGED_FOLDERS_MAX,

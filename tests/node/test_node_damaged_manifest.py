@@ -10,7 +10,7 @@ import pytest
 import rocksdict
 from store_files import flip, manifest
 
-from harness.waiting import wait_until
+from local.harness.waiting import wait_until
 from node.storage.errors import StoreDamaged
 from node.storage.flushing import FlushSlots
 from node.storage.rocks import RocksStore

@@ -14,7 +14,8 @@ import grpc
 import grpc.aio
 import pytest
 
-from harness.waiting import wait_until
+from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
+from local.harness.waiting import wait_until
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.storage.memory import MemoryStore
@@ -24,7 +25,6 @@ from replication.transport.shaping import KEEPALIVE_S
 from runtime.clock import block_thread
 from runtime.fault_token import NoToken, read_token
 from runtime.pacing import Pacer
-from tools.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from wire import data_pb2, replication_pb2, services
 from wire.http2.server import PipeServer
 

@@ -6,10 +6,10 @@ import math
 
 import pytest
 
+from local.faults import ANY, IN, OUT, link_rule, machine_rule
 from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, LinkEnd, Plan, WrongRule, describe
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import ManualClock, SkewedClock
-from tools.faults import ANY, IN, OUT, link_rule, machine_rule
 from wire import faults_pb2 as pb
 
 pytestmark = pytest.mark.unit

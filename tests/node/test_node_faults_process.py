@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from harness.waiting import wait_until
+from local.harness.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 import grpc
 import grpc.aio
 import pytest
+from stream_servers import SERVERS
 
-from harness.stream_servers import SERVERS
 from replication.messages import Kind, Message
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime.pacing import Pacer

@@ -16,7 +16,7 @@ from dynamo.records import encode_record, record_size
 from dynamo.values import canonical_item, item_size
 from node.ranges import RangeReader, TableGone
 from node.storage import keyspace
-from router.admission import Admission
+from router.operations.admission import Admission
 from router.operations.call import Services, WriteIds
 from router.operations.registry import Operations
 from router.operations.table_counts import TableCounts
@@ -27,6 +27,7 @@ from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
 from runtime.memory import Budget
+from server.features import OPERATIONS
 from topology.ring import initial_boundaries
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL
@@ -70,7 +71,7 @@ class StoreBench:
         self.served: list[data_pb2.Operation] = []
         self.refuse: dict[int, Failure] = {}  # by partition
         self.operations = Operations(
-            CatalogReader(self), self._services_of, Admission(Budget(1 << 30), lambda: 0.0, self.call_later)
+            OPERATIONS, CatalogReader(self), self._services_of, Admission(Budget(1 << 30), lambda: 0.0, self.call_later)
         )
         self.partitions = {number: MemoryRows() for number in range(1, PARTITIONS + 1)}
         self.catalog = catalog_pb2.Catalog(version=1, level=LEVEL)

@@ -6,10 +6,10 @@ import asyncio
 import queue
 
 from dynamo.errors import validation
+from router.counts import Counts
 from router.http.answers import AnswerWriter
 from router.http.protocol import HttpConnection
 from router.http.server import HttpServer
-from router.metrics import Counts
 from runtime.clock import ManualClock
 
 BODY_MAX = 1000

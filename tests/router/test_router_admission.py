@@ -9,7 +9,7 @@ import pytest
 
 from dynamo.errors import DynamoError
 from router import limits
-from router.admission import Admission
+from router.operations.admission import Admission
 from router.operations.call import Call
 from runtime.memory import Budget
 

@@ -14,9 +14,10 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from dynamo.errors import DynamoError, conditional_check_failed, serialization, validation
 from router import limits
+from router.counts import Counts, Histogram
 from router.http.answers import AnswerWriter, error_body, error_status, without_body
 from router.http.authorization import DEFAULT_SCOPE, Scope, parse_scope
-from router.metrics import Counts, Gauges, Histogram, RouterCollector
+from router.metrics import Gauges, RouterCollector
 from router.operations.call import WriteIds
 from router.operations.tables import split_table_name
 from router.routing.batch_sender import BatchSender

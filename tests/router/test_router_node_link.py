@@ -10,9 +10,9 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
+from stream_servers import SERVERS
 
-from harness.stream_servers import SERVERS
-from router.metrics import StreamCounts
+from router.counts import StreamCounts
 from router.routing import node_link
 from router.routing.batch_sender import BatchSender
 from router.routing.node_link import NodeLink

@@ -13,9 +13,9 @@ from recorded_call import REGION, RecordedCall
 
 from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json
-from router.admission import Admission
+from router.operations.admission import Admission
 from router.operations.call import Services, WriteIds
-from router.operations.registry import OPERATIONS, Operations
+from router.operations.registry import Operations
 from router.operations.table_counts import TableCounts
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.catalog_reader import CatalogReader
@@ -24,6 +24,7 @@ from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
 from runtime.memory import Budget
+from server.features import OPERATIONS
 from topology.ring import initial_boundaries
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL, TRANSACTIONS_LEVEL
@@ -52,7 +53,7 @@ class Bench:
     def new_operations(self) -> Operations:
         """Over the copy as it is now."""
         admission = Admission(Budget(1 << 30), lambda: 0.0, self.call_later)
-        return Operations(CatalogReader(self), self._services_of, admission)
+        return Operations(OPERATIONS, CatalogReader(self), self._services_of, admission)
 
     def _services_of(self, operations: Operations) -> Services:
         return Services(
@@ -371,7 +372,7 @@ def test_placeholders_of_more_than_2_mb_are_refused(
 @pytest.mark.parametrize(
     "body", [b"", b"{", b"[]", b"1", b"null", b'"x"', b"\xff", b'{"TableName":"\\ud800"}', b"[" * 5000]
 )
-@pytest.mark.parametrize("name", sorted(OPERATIONS))
+@pytest.mark.parametrize("name", sorted(OPERATIONS.runs))
 def test_a_body_that_is_no_json_object_is_a_serialization_exception(bench: Bench, name: str, body: bytes) -> None:
     assert bench.call(name, body).error[0] == "SerializationException"
 
@@ -886,7 +887,7 @@ REQUESTS = st.fixed_dictionaries(
 )
 
 
-@given(st.sampled_from(sorted(OPERATIONS)), REQUESTS | JSON)
+@given(st.sampled_from(sorted(OPERATIONS.runs)), REQUESTS | JSON)
 @settings(max_examples=400)
 def test_any_json_ends_in_one_answer_of_the_client_s_doing_or_in_one_operation(name: str, body: object) -> None:
     bench = Bench()
@@ -900,7 +901,7 @@ def test_any_json_ends_in_one_answer_of_the_client_s_doing_or_in_one_operation(n
         assert call.answers[0].status == 400
 
 
-@given(st.sampled_from(sorted(OPERATIONS)), st.binary(max_size=80))
+@given(st.sampled_from(sorted(OPERATIONS.runs)), st.binary(max_size=80))
 def test_any_bytes_end_in_one_client_error_or_a_plain_answer(name: str, body: bytes) -> None:
     call = Bench().call(name, body)
     if isinstance(call.answers[0], DynamoError):

@@ -9,13 +9,13 @@ from contextlib import AsyncExitStack
 import pytest
 
 from dynamo.errors import DynamoError, conditional_check_failed
+from local.folder import SHIPPED_CONFIG, read_settings
 from router.regions.calls import BODY_BYTES_MAX, BYTES_MAX, CALLS_MAX, RegionCall, RegionUnreachable
 from router.regions.link import Regions
 from router.regions.transport import PipeTransport
 from router.routing.catalog_copy import CatalogCopy
 from router.rpc.region_streams import RegionStreams
 from runtime.tasks import TaskOwner
-from tools.folder import SHIPPED_CONFIG, read_settings
 from topology.region_settings import OtherRegion, RegionSettings
 from wire.catalog_pb2 import RegionLink
 from wire.http2.server import PipeServer

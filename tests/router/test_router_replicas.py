@@ -14,13 +14,13 @@ from control_bench import Bench, definitions, index
 from dynamo.errors import DynamoError
 from dynamo.limits import ITEM_BYTES_MAX
 from dynamo.requests.replica_updates import parse_replica_updates
-from router.regions import replica_rules as rules
-from router.regions.capacity import set_capacity
-from router.regions.cursors import Cursor
-from router.regions.following import plan_following
-from router.regions.membership import giving_up, hear, next_membership, note_contact
-from router.regions.shared_settings import DEFINITION, Key, join_settings, settings_for, share
-from router.regions.table_settings import values_of
+from router.operations.replicas import rules
+from router.operations.replicas.shared_settings import DEFINITION, Key, join_settings, settings_for, share
+from router.operations.replicas.table_settings import values_of
+from services.global_tables.capacity import set_capacity
+from services.global_tables.cursors import Cursor
+from services.global_tables.following import plan_following
+from services.global_tables.membership import giving_up, hear, next_membership, note_contact
 from topology.members import DEPARTED_MEMBERS_MAX, outbox_name, own_member
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb

@@ -14,10 +14,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2
 
 from dynamo.errors import DynamoError
-from harness.settings import free_http_port
+from local.harness.settings import free_http_port
 from router import limits
-from router.metrics import Counts
-from router.operations.registry import METRIC_NAMES
+from router.counts import Counts
+from router.operations.registry import CORE_OPERATIONS
 from router.rpc.server import RpcServer
 from router.rpc.session import FrameRefused, RpcCall, Session
 from router.rpc.standard_services import Health
@@ -38,7 +38,7 @@ def bench(store_bench: Any) -> Any:
 
 @pytest.fixture
 def counts() -> Counts:
-    return Counts(METRIC_NAMES)
+    return Counts(CORE_OPERATIONS.metric_names)
 
 
 @pytest.fixture

@@ -14,11 +14,11 @@ import orjson
 import pytest
 from botocore.exceptions import ClientError
 
+from router.counts import Counts
 from router.http.answers import AnswerWriter
 from router.http.listener import HttpListener
 from router.http.server import HttpServer
-from router.metrics import Counts
-from router.operations.registry import METRIC_NAMES
+from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, Outcome
 from wire import data_pb2
@@ -183,7 +183,7 @@ def served(together: Together) -> Iterator[str]:
     clock = together.bench.clock
     server = HttpServer(
         operations=together.bench.operations,
-        counts=Counts(METRIC_NAMES),
+        counts=Counts(CORE_OPERATIONS.metric_names),
         clock=clock,
         answers=AnswerWriter(bytes(range(1, 33)), clock.wall_ms()),
         ready=lambda: True,

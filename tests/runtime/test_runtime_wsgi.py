@@ -7,8 +7,8 @@ import urllib.request
 
 import pytest
 
-from router.admin.server import AdminServer
 from runtime.wsgi import ThreadedServer
+from server.admin.server import AdminServer
 
 pytestmark = pytest.mark.integration
 

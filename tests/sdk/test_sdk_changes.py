@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 import trizone
+from in_process_cli import run_trizone
 from trizone import errors
 from trizone.ranges import Ask
 
 from dynamo.streams.iterators import decode_iterator, encode_iterator
-from harness.cluster import LocalCluster
-from harness.command import run_trizone
-from harness.waiting import wait_until
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from harness.cluster import LocalCluster
+from local.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

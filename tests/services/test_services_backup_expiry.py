@@ -9,11 +9,11 @@ import pytest
 from archive.chain import Base
 from archive.folder_store import FolderStore
 from archive.runs import Run, write_object
-from router.jobs.table import Job
 from runtime.clock import ManualClock, SkewedClock
 from runtime.steady_clock import SteadyClock
 from services.backups.expiry import expire_bases
 from services.backups.recording import Recording
+from services.jobs.table import Job
 from topology.settings import DAY_MS
 from wire import data_pb2
 
@@ -28,7 +28,7 @@ class Scene:
         self.clock = SkewedClock(self.true)
         self.steady_clock, self.stores = SteadyClock(self.clock), SimpleNamespace(archive=self.store)
         self.job = Job("recovery", "id", {"table_arn": "table"})
-        context = SimpleNamespace(cluster=self, board=None, copy=SimpleNamespace(recordings={}))
+        context = SimpleNamespace(cluster=self, job_list=None, copy=SimpleNamespace(recordings={}))
         self.recording = Recording(context, self, "r/")
         for days in (3, 2):
             run, versions, time = Run(), [(b"key", 0, b"item")], (self.true.wall_ms() - days * DAY_MS) << 16

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from router.backups.timetable import Timetable, dated_name, surplus
-from services.backups.command.listing import JOBS_SHOWN_MAX, tables
-from services.backups.command.times import parse_time
-from tools.backup_lines import backup_warnings
-from tools.folder import SHIPPED_CONFIG, read_settings
+from cli.backup_lines import backup_warnings
+from cli.backups.listing import JOBS_SHOWN_MAX, tables
+from cli.backups.times import parse_time
+from local.folder import SHIPPED_CONFIG, read_settings
+from services.backups.timetable import Timetable, dated_name, surplus
 
 pytestmark = pytest.mark.unit
 

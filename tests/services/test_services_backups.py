@@ -15,11 +15,11 @@ import psutil
 import pytest
 from botocore.exceptions import ClientError
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
-from services.backups.command.admin import BackupOperator
-from tools.folder import ClusterFolder
+from cli.backups.admin import BackupOperator
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -19,7 +19,7 @@ from dynamo.ion_text import ion_struct
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.numbers import normalize
 from dynamo.records import encode_record
-from router.backups.export_filter import ExportFilter
+from services.exports.export_filter import ExportFilter
 from services.exports.files import STEP_BYTES, steps_of
 from services.exports.layout import Layout, checksum
 from services.exports.lines import Line, Lines

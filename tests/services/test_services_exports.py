@@ -18,9 +18,9 @@ import pytest
 from amazon.ion import simpleion
 from botocore.exceptions import ClientError
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -10,12 +10,12 @@ from typing import Any
 
 import psutil
 import pytest
+from in_process_cli import run_trizone
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.command import run_trizone
-from harness.waiting import wait_until
-from tools.processes import identify
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.processes import identify
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -11,11 +11,11 @@ from typing import Any
 import psutil
 import pytest
 from botocore.exceptions import ClientError
+from stream_reader import StreamReader
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.stream_reader import StreamReader
-from harness.waiting import wait_until
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

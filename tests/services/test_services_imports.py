@@ -13,16 +13,16 @@ from typing import Any
 import psutil
 import pytest
 from botocore.exceptions import ClientError
+from in_process_cli import Ended, run_trizone
+from s3_server import LocalS3, refusal
+from stream_reader import StreamReader
 
 from archive.folder_store import FolderStore
 from archive.zstd import zstd
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.command import Ended, run_trizone
-from harness.s3_server import LocalS3, refusal
-from harness.stream_reader import StreamReader
-from harness.waiting import wait_until
-from services.queues import RUNNING_MAX
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from services.jobs.queues import RUNNING_MAX
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -10,12 +10,12 @@ import pytest
 
 from dynamo.filters import compile_pattern
 from dynamo.streams.names import sequence_number
-from router.jobs.table import LEASE_S, Job
-from router.triggers.specs import status_row
 from runtime.clock import ManualClock
-from services.leases import LeaseWatch
+from services.jobs.leases import LeaseWatch
+from services.jobs.table import LEASE_S, Job
 from services.triggers.batches import Failure, Lane, Policy, Record, reported_failure
 from services.triggers.lineage import ENDED, advanced
+from services.triggers.specs import status_row
 from services.triggers.status import Status
 
 pytestmark = pytest.mark.unit

@@ -16,9 +16,9 @@ import pytest
 import uvloop
 from packaging.requirements import Requirement
 
-from router.triggers.names import Names
 from runtime.clock import ManualClock, SystemClock
 from services.triggers.batches import Failure
+from services.triggers.names import Names
 from services.triggers.processes import IDLE_S_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
 from topology.function_settings import FunctionSettings

@@ -12,13 +12,13 @@ import pytest
 
 from archive.folder_store import FolderStore
 from archive.stores import StoreUnavailable
-from router.jobs.table import Job
 from runtime.threads import THREADS_MAX, Threads
+from server.features import job_kinds
 from services.backups.sources import ClosableStore
-from services.kinds import KINDS
-from services.queues import RUNNING_MAX, Lane, admit
-from services.waiting import await_checking
-from services.worker import Context
+from services.jobs.context import Context
+from services.jobs.queues import RUNNING_MAX, Lane, admit
+from services.jobs.table import Job
+from services.jobs.waiting import await_checking
 
 pytestmark = pytest.mark.unit
 
@@ -32,7 +32,7 @@ def never(_job: Job) -> bool:
 
 
 def test_only_one_off_jobs_are_queued() -> None:
-    queued = {name for name, kind in KINDS.items() if kind.is_queued}
+    queued = {name for name, kind in job_kinds().items() if kind.is_queued}
     assert queued == {"take-backup", "restore", "export", "import", "bulk-put"}
 
 

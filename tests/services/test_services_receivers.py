@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from router.jobs.table import Job
 from runtime.clock import ManualClock
 from services.http_calls import Response
+from services.jobs.table import Job
 from services.triggers.batches import Failure, Lane, Policy, Record
 from services.triggers.kinesis import _Kinesis
 from services.triggers.kinesis_entries import EntrySender, encode_binaries_again

@@ -2,7 +2,7 @@
 
 import pytest
 
-from services.regions.silence import Attempts, Wait
+from services.global_tables.silence import Attempts, Wait
 
 pytestmark = pytest.mark.unit
 

@@ -13,13 +13,13 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from in_process_cli import run_trizone
 
-from harness.clients import make_table
-from harness.cluster import LocalCluster
-from harness.command import run_trizone
-from harness.settings import HOST
-from harness.waiting import wait_until
-from tools.ports import is_free, spare_ports
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.settings import HOST
+from local.harness.waiting import wait_until
+from local.ports import is_free, spare_ports
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

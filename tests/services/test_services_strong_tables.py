@@ -16,10 +16,10 @@ import pytest
 import trizone
 from botocore.exceptions import ClientError
 
-from harness.clients import client_of
-from harness.cluster import LocalCluster
-from harness.waiting import wait_until
-from tools.console_api import ConsoleApi
+from local.console_api import ConsoleApi
+from local.harness.clients import client_of
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 from wire import api_pb2
 from wire.services import CLIENT_SESSION
 

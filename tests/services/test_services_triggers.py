@@ -23,20 +23,20 @@ from urllib.request import Request, urlopen
 import pytest
 import trizone
 from botocore.exceptions import ClientError
+from in_process_cli import run_trizone
+from stream_reader import StreamReader
 
 from archive.locations import stores_of
-from harness.clients import client_of, make_table
-from harness.cluster import LocalCluster
-from harness.command import run_trizone
-from harness.stream_reader import StreamReader
-from harness.waiting import wait_until
-from router.core import build_core
-from router.jobs.cluster import Cluster
-from router.jobs.table import Job
-from router.triggers.window_states import WindowStates
+from local.harness.clients import client_of, make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
-from services.leases import Lease, LeaseLost
+from server.core import build_core
+from services.jobs.cluster import Cluster
+from services.jobs.leases import Lease, LeaseLost
+from services.jobs.table import Job
+from services.triggers.window_states import WindowStates
 
 pytestmark = pytest.mark.cluster
 

@@ -11,8 +11,8 @@ import pytest
 
 from dynamo.errors import service_unavailable
 from dynamo.streams.names import sequence_number
-from router.jobs.table import Job
 from runtime.clock import ManualClock
+from services.jobs.table import Job
 from services.triggers.batches import Failure, Policy, Record
 from services.triggers.status import Status
 from services.triggers.windows import STATE_BYTES_MAX, ShardWindow, Windows

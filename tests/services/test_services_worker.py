@@ -10,9 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from router.jobs.table import Job
 from runtime.clock import SystemClock
-from services.worker import Context, Kind, Worker
+from services.jobs.context import Context
+from services.jobs.kinds import Kind
+from services.jobs.table import Job
+from services.jobs.worker import Worker
 from topology.settings import load_settings
 
 pytestmark = pytest.mark.unit

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from services.regions import horizon
-from services.regions.membership import Membership
+from services.global_tables import horizon
+from services.global_tables.lifecycle import Membership
 from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed

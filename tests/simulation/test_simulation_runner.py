@@ -14,12 +14,12 @@ import psutil
 import pytest
 from rich.console import Console
 
+from local.processes import usable_cores
 from simulation import __main__, pool
 from simulation.outcome import Outcome, Totals, parse_outcome
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines
 from simulation.run import run_seed
-from tools.processes import usable_cores
 
 pytestmark = pytest.mark.simulation
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from tools.processes import usable_cores
+from local.processes import usable_cores
 
 # The kinds with the longest files come first, so that short files fill the end of a parallel run.
 KINDS = ("compose", "simulation", "cluster", "integration", "unit")

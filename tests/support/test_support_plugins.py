@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from suite_ports import reserved_ports
 
-from tools.processes import usable_cores
+from local.processes import usable_cores
 
 pytestmark = pytest.mark.integration
 

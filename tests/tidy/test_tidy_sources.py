@@ -19,11 +19,10 @@ import pytest
 pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
-# Top-level packages of the server, of its tools and of its tests' harness.
-PRODUCT = ("dynamo", "histories", "inspection", "node", "replication", "router", "runtime", "tools", "topology", "wire")
-PRODUCT += ("archive",)
-ABOVE = ("chaos", "deploy", "harness", "load", "reports", "simulation", "trizone_server")
-PACKAGES = (*PRODUCT, *ABOVE, "client", "services")
+# Top-level packages: those that may use no banned call, and the others.
+PRODUCT = ("archive", "cli", "client", "dynamo", "histories", "local", "node", "replication", "router", "runtime")
+PRODUCT += ("server", "services", "topology", "wire")
+PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "reports", "scripts", "simulation", "trizone_server")
 MODULE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70
 
@@ -38,7 +37,9 @@ CLOCKS += ("time.clock_gettime",)
 # Path and call. This file runs beside a user's function and imports nothing of ours.
 EXEMPT_CALLS = {("services/triggers/bootstrap.py", "time.time")}
 BANNED_CALLS: dict[str, tuple[tuple[str, ...], str]] = {
-    **dict.fromkeys(CLOCKS, (("runtime", "harness", "chaos"), "time is an argument (runtime.clock)")),
+    **dict.fromkeys(
+        CLOCKS, (("runtime", "local/harness", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)")
+    ),
     "datetime.datetime.now": (("runtime",), "time is an argument (runtime.clock)"),
     "print": ((), "processes log (runtime.logs), commands write through their console"),
     "os.urandom": (("runtime",), "randomness is an argument"),
@@ -63,11 +64,6 @@ class Module:
     def nodes(self) -> tuple[ast.AST, ...]:
         """All of its tree."""
         return tuple(ast.walk(self.tree))
-
-    @property
-    def package(self) -> str:
-        """Its top-level folder."""
-        return self.path.split("/", 1)[0]
 
 
 @cache
@@ -146,11 +142,11 @@ def dotted(node: ast.expr, names: dict[str, str]) -> str:
     return ""
 
 
-def is_banned(name: str, package: str) -> str:
-    """Why this package may not use what `name` stands for; empty when it may."""
+def is_banned(name: str, path: str) -> str:
+    """Why this file may not use what `name` stands for; empty when it may."""
     if name in BANNED_CALLS:
         allowed, reason = BANNED_CALLS[name]
-        return "" if package in allowed else reason
+        return "" if path.startswith(allowed) else reason
     module, _, function = name.rpartition(".")
     # random.Random(seed) is how randomness is passed in; the module's own functions share a hidden one.
     return "randomness is an argument" if module == "random" and function in RANDOM_FUNCTIONS else ""
@@ -162,13 +158,13 @@ def test_there_are_sources_to_check() -> None:
 
 def test_no_banned_call_outside_its_folder() -> None:
     found = []
-    for module in modules(*PRODUCT, "services", "client"):
+    for module in modules(*PRODUCT):
         names = full_names(module)
         # Not only calls: `clock = time.monotonic` reads the clock as well.
         for node in module.nodes:
             if isinstance(node, ast.Name | ast.Attribute):
                 name = dotted(node, names)
-                if name and (module.path, name) not in EXEMPT_CALLS and (reason := is_banned(name, module.package)):
+                if name and (module.path, name) not in EXEMPT_CALLS and (reason := is_banned(name, module.path)):
                     found.append(f"{module.path}:{node.lineno}: {name}: {reason}")
     assert not found, "\n".join(found)
 

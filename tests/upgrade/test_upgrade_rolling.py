@@ -13,9 +13,9 @@ import pytest
 from botocore.exceptions import ClientError
 from upgrade_folders import HERE, trizone
 
-from harness.clients import client_of, make_table
-from harness.settings import free_http_port, settings_text
-from tools.folder import read_settings
+from local.folder import read_settings
+from local.harness.clients import client_of, make_table
+from local.harness.settings import free_http_port, settings_text
 from wire.levels import LEVEL, storage_format
 
 ROOT = HERE.parents[1]

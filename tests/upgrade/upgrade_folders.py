@@ -35,7 +35,7 @@ def addresses_of_our_own() -> Iterator[None]:
 def trizone(data: Path, *words: str, status: int = 0) -> str:
     """Run a command of the present version; what it printed."""
     done = subprocess.run(
-        [sys.executable, "-m", "tools.cli", *words, "--data", str(data)],
+        [sys.executable, "-m", "cli.main", *words, "--data", str(data)],
         cwd=HERE.parents[1],
         capture_output=True,
         text=True,

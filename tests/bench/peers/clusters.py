@@ -15,9 +15,9 @@ from peers.grpc_load import GrpcGenerator
 from peers.install import Cache, etcd_version
 from peers.peer import HOST, DynamoDbPeer, EtcdPeer, Processes, free_ports
 
-from tools.errors import CommandError
-from tools.signals import StopRequests
-from tools.supervisor import Say
+from local.errors import CommandError
+from local.signals import StopRequests
+from local.supervisor import Say
 
 NODES = 3
 

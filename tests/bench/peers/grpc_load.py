@@ -17,8 +17,8 @@ from pathlib import Path
 from bench_generators import SILENCE_S, CpuMeter, Load, Measured, started
 from bench_requests import TRANSACTIONS, VALUE_CHARACTERS, key_name, values
 
-from tools.errors import CommandError
-from tools.signals import StopRequests
+from local.errors import CommandError
+from local.signals import StopRequests
 
 PUT, RANGE, TXN = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"
 # Of each message: a byte for its compression and four for its length.

@@ -22,10 +22,10 @@ from hashlib import blake2b
 from pathlib import Path
 
 from deploy.image import DEBIAN_MIRROR
+from local.errors import CommandError, InterruptedByUser
+from local.signals import StopRequests
+from local.supervisor import Say
 from runtime.clock import SystemClock
-from tools.errors import CommandError, InterruptedByUser
-from tools.signals import StopRequests
-from tools.supervisor import Say
 
 HERE = Path(__file__).parent
 PACKAGE, PACKAGE_LOCK = HERE / "package.json", HERE / "package-lock.json"

@@ -27,12 +27,12 @@ from bench_tables import FILL_CONNECTIONS, FILL_TIMEOUT_S, Tables, looked_at
 from comparison import COMPARED
 from peers.install import Cache
 
+from local.errors import CommandError
+from local.ports import is_free, spare_ports
+from local.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
+from local.signals import StopRequests
+from local.supervisor import Say
 from runtime.clock import SystemClock
-from tools.errors import CommandError
-from tools.ports import is_free, spare_ports
-from tools.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
-from tools.signals import StopRequests
-from tools.supervisor import Say
 
 HOST = "127.0.0.1"
 START_TIMEOUT_S = 60.0

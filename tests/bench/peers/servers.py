@@ -12,7 +12,7 @@ from pathlib import Path
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, Cache, program
 from peers.peer import HOST, Server
 
-from tools.errors import CommandError
+from local.errors import CommandError
 
 
 def _pinned(package: str) -> str:

@@ -1,0 +1,3 @@
+"""tools: see OVERVIEW.md."""
+
+from cli import interrupts as interrupts

@@ -1,0 +1,48 @@
+"""Asks a router about background work, for the warnings of `trizone status`.
+
+A report that does not arrive in time is a warning too: silence is never shown as good health.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from cli.backup_lines import backup_warnings, warning_lines
+from local.console_api import ConsoleApi, Json, Refused, Unanswered
+from local.invocation import TRIZONE
+from runtime.clock import SystemClock
+from topology.problems import region_problems, trigger_problems
+from topology.settings import ClusterSettings, RouterSettings
+
+# Longer than a router waits for a region that does not respond.
+REPORT_TIMEOUT_S = 3.5
+
+
+def background_warnings(
+    settings: ClusterSettings, router: RouterSettings, cluster_id: str, option: str
+) -> dict[str, list[str]]:
+    """Warnings by report: `triggers`, `backups` and `regions`. `option` is the `--data` option for hints."""
+    try:
+        api = ConsoleApi(router, cluster_id, REPORT_TIMEOUT_S)
+    except (Unanswered, Refused):
+        # An older router, or an admin port that is closed to this machine.
+        return {}
+    now_ms = SystemClock().wall_ms()
+    readers: dict[str, Callable[[Json], list[str]]] = {
+        "triggers": lambda report: warning_lines(trigger_problems(report), f"{TRIZONE} trigger list{option}"),
+        "backups": lambda report: backup_warnings(report, settings, f"{TRIZONE} backup list{option}", now_ms),
+        "regions": lambda report: warning_lines(region_problems(report), f"{TRIZONE} region list{option}"),
+    }
+
+    def ask(name: str) -> list[str]:
+        try:
+            return readers[name](api.post(name))
+        except (Unanswered, Refused) as error:
+            return [f"the state of {name} is not known: {error}"]
+
+    pool = ThreadPoolExecutor(len(readers))
+    try:
+        return dict(zip(readers, pool.map(ask, readers), strict=True))
+    finally:
+        pool.shutdown(wait=False)

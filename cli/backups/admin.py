@@ -1,0 +1,100 @@
+"""What `trizone backup` asks of a cluster, through the admin port of one of its routers.
+
+Law: every failure is a CommandError that says what to do next.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from cli.backup_lines import local_time, printable, table_of
+from cli.backups.names import check_table_name, no_such_table
+from cli.name_lookup import table_names
+from dynamo.arns import table_arn
+from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from runtime.spelling import did_you_mean
+
+ANSWER_S_MAX = 60.0
+CHOICES_SHOWN_MAX = 10
+
+
+def id_of(backup: Json) -> str:
+    """The end of its ARN."""
+    return str(backup["arn"].rpartition("/")[2])
+
+
+def region_of(row: Json) -> str:
+    """The region of a row's table."""
+    return str(row["table_arn"].split(":")[3])
+
+
+def rows_of_table(rows: Sequence[Json], region: str, table: str) -> list[Json]:
+    """Those of the table with this name or ARN."""
+    return [row for row in rows if row["table_arn"] in (table, table_arn(region, table))]
+
+
+def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
+    """The one backup with this name, id or ARN. `hint`: what to do when there is none."""
+    found = [one for one in backups if given in (one["name"], one["arn"], id_of(one))]
+    if not found:
+        nearest = did_you_mean(given, [one["name"] for one in backups])
+        raise CommandError(printable(f"there is no backup {given!r}{nearest}"), hint=hint, exit_code=EXIT_USAGE)
+    if len(found) > 1:
+        newest = sorted(found, key=id_of)[-CHOICES_SHOWN_MAX:]
+        lines = [printable(f"  {id_of(one)}  {local_time(one['created_ms'])}  {table_of(one)}") for one in newest]
+        text = "\n".join([f"{len(found)} backups are called {given!r}", *lines])
+        raise CommandError(text, hint="give the id in place of the name", exit_code=EXIT_USAGE)
+    return found[0]
+
+
+class BackupOperator:
+    """For the cluster of one data folder."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self.folder = folder
+        self.settings = folder.settings()
+        self.list_command = f"{TRIZONE} backup list{folder.option}"
+        self._api: ConsoleApi | None = None
+
+    def post(
+        self, path: str, request: Json | None = None, region: str = "", *, hints: Mapping[str, str] | None = None
+    ) -> Json:
+        """Ask once. `hints` says what to do about a refusal, by words in its message; "" matches any."""
+        try:
+            self._api = self._api or best_api(self.settings, self.folder.cluster_id(), ANSWER_S_MAX)
+            return self._api.post(path, request, region)
+        except Refused as error:
+            fitting = (hint for words, hint in (hints or {}).items() if words in str(error))
+            hint = next(fitting, f"correct that; `{self.list_command}` shows what there is")
+            raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
+        except Unanswered as error:
+            self._api = None
+            raise CommandError(printable(str(error)), hint=self.folder.commands.status) from error
+
+    def call(self, operation: str, region: str, **request: object) -> Json:
+        """An operation of DynamoDB."""
+        return self.post(f"dynamodb/{operation}", request, region)
+
+    def table_names(self, region: str) -> list[str]:
+        """All tables of a region."""
+        return list(table_names(partial(self.post, "dynamodb/ListTables", region=region)))
+
+    def require_table(self, table: str, region: str, hint: str = "") -> None:
+        """Raises CommandError, with the nearest name, unless the table exists. An ARN is left to the cluster."""
+        check_table_name(table)
+        if not table.startswith("arn:") and table not in self.table_names(region):
+            list_tables = partial(self.post, "dynamodb/ListTables", region=region)
+            raise no_such_table(table, region, list_tables, hint or "check the table's name and --region")
+
+    def report(self) -> Json:
+        """Backups, recoveries, jobs and schedules of all regions."""
+        return self.post("backups")
+
+    def fresh_report(self) -> Json:
+        """The same, when the cluster has adopted what others have put into its archive."""
+        self.call("ListBackups", "", Limit=1)
+        return self.report()

@@ -1,0 +1,211 @@
+"""`trizone backup`: make, list, restore, schedule and delete backups, and switch point-in-time recovery.
+
+Added to the command through the entry points `trizone.commands`. Law: with --json, standard output is one JSON object.
+"""
+
+from __future__ import annotations
+
+import json
+from enum import StrEnum
+from typing import Annotated
+
+import typer
+
+from cli.backup_lines import folder_lines, local_time, printable, table_of, troubles
+from cli.backups.admin import BackupOperator, find_backup, region_of, rows_of_table
+from cli.backups.listing import tables, window
+from cli.backups.names import check_name
+from cli.backups.options import ConfigOption, FromOption, NoWaitOption, RegionOption, TableArgument, tell
+from cli.backups.other_archive import OtherArchive
+from cli.backups.progress import follow
+from cli.backups.restore import restore
+from cli.console import out, say, show
+from cli.options import DataOption, JsonOption
+from local.console_api import Json
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from router.http.authorization import DEFAULT_REGION
+from runtime.clock import SystemClock
+from runtime.plurals import counted
+from runtime.spelling import did_you_mean
+from services.backups.timetable import KEEP_MAX, dated_name
+
+ROW_KINDS = ("backups", "recoveries", "jobs", "schedules")
+
+app = typer.Typer(help="Back tables up, and bring them back as of any second. Alone: list.")
+
+
+class Switch(StrEnum):
+    """Of recovery."""
+
+    ON = "on"
+    OFF = "off"
+
+
+@app.callback(invoke_without_command=True)
+def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List, or hand the options on to the sub-command."""
+    if context.invoked_subcommand is None:
+        list_backups(data=data, as_json=as_json)
+    else:
+        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+
+
+@app.command()
+def create(
+    table: TableArgument,
+    name: Annotated[str, typer.Option(help="The backup's name; else the table's with the time.")] = "",
+    no_wait: NoWaitOption = False,
+    region: RegionOption = DEFAULT_REGION,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Back a table up at one exact moment, while everybody writes.
+
+    Example: trizone backup create Orders --name before-sale
+    """
+    operator = BackupOperator(ClusterFolder(data))
+    operator.require_table(table, region)
+    name = name or dated_name(table.rpartition("/")[2], SystemClock.wall_ms())
+    check_name("backup", name)
+    arn = operator.call("CreateBackup", region, TableName=table, BackupName=name)["BackupDetails"]["BackupArn"]
+    backup = follow(
+        operator,
+        f"backup of {table}",
+        lambda report: [one for one in report["backups"] if one["arn"] == arn],
+        lambda one: no_wait or one["status"] != "CREATING",
+    )
+    line = f"backup {name} is {backup['status']}"
+    if backup["status"] == "AVAILABLE":
+        line += f": {counted(backup['items'], 'item')} as of {local_time(backup['moment_ms'])}"
+    tell(backup, line, as_json)
+
+
+@app.command("list")
+def list_backups(
+    table: Annotated[str, typer.Argument(help="Only what is of this table.")] = "",
+    from_url: FromOption = None,
+    config: ConfigOption = None,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Show backups, recovery windows, schedules and jobs. Exit code 1 when something is damaged or missing.
+
+    Example: trizone backup list
+    Example: trizone backup list --from /mnt/archive
+    """
+    folder = ClusterFolder(data)
+    if from_url is None:
+        operator = BackupOperator(folder)
+        report = operator.fresh_report()
+        warnings, is_harmed = folder_lines(report, operator.settings), False
+    else:
+        other = OtherArchive(from_url, folder, config)
+        report = {"backups": other.backups}
+        warnings, is_harmed = [], bool(other.unreadable)
+    known = {table_of(one) for kind in ROW_KINDS for one in report.get(kind, ())}
+    report |= {kind: [one for one in report.get(kind, ()) if table in ("", table_of(one))] for kind in ROW_KINDS}
+    if as_json:
+        typer.echo(json.dumps(report, indent=2))
+    elif shown := tables(report):
+        for one in shown:
+            show(out, one)
+            show(out)
+        for line in (line for lines in (*troubles(report), warnings) for line in lines):
+            say(f"warning: {line}")
+    elif table and known:
+        say(printable(f"no backups of {table}{did_you_mean(table, known)}"))
+    else:
+        say(f"no backups; make one with `{TRIZONE} backup create TABLE{folder.option}`")
+    if (
+        is_harmed
+        or any(one["damage"] for one in report["backups"])
+        or any(one["missing"] for one in report["recoveries"])
+    ):
+        raise typer.Exit(EXIT_FAILED)
+
+
+app.command()(restore)
+
+
+@app.command()
+def delete(
+    backup: Annotated[str, typer.Argument(help="Its name, id or ARN.")],
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Delete a backup for good.
+
+    Example: trizone backup delete before-sale
+    """
+    operator = BackupOperator(ClusterFolder(data))
+    found = find_backup(operator.fresh_report()["backups"], backup, operator.list_command)
+    operator.call("DeleteBackup", region_of(found), BackupArn=found["arn"])
+    tell(found | {"status": "DELETED"}, f"backup {found['name']} of {table_of(found)} is deleted", as_json)
+
+
+@app.command()
+def schedule(
+    table: TableArgument,
+    cron: Annotated[str, typer.Argument(help="'MINUTE HOUR DAY MONTH WEEKDAY' in quotes, or off.")],
+    keep: Annotated[int | None, typer.Option(min=1, max=KEEP_MAX, help="So many of its backups stay.")] = None,
+    name: Annotated[str, typer.Option(help="Tells the schedules of one table apart.")] = "scheduled",
+    timezone: Annotated[str, typer.Option(help="That of CRON, such as Europe/Berlin.")] = "UTC",
+    region: RegionOption = DEFAULT_REGION,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Back a table up again and again, and delete the oldest of these backups.
+
+    Example: trizone backup schedule Orders "0 3 * * *" --keep 7
+    Example: trizone backup schedule Orders off
+    """
+    is_off = cron == Switch.OFF
+    # No default: one that is lower than the number before would delete backups.
+    if keep is None and not is_off:
+        raise CommandError("how many backups shall stay?", hint="add --keep, such as --keep 7", exit_code=EXIT_USAGE)
+    wanted: Json = {"cron": None} if is_off else {"cron": cron, "keep": keep, "timezone": timezone}
+    operator = BackupOperator(ClusterFolder(data))
+    check_name("table", table)
+    # A schedule outlives its table, and can be removed without it.
+    if not (is_off and rows_of_table(operator.report()["schedules"], region, table)):
+        operator.require_table(table, region)
+    hints = {} if is_off else {"": f"correct that; see `{TRIZONE} backup schedule --help`"}
+    row = operator.post("schedules", {"table": table, "name": name} | wanted, region, hints=hints)
+    state = "removed; its backups stay" if is_off else f"due next at {local_time(row['next_ms'])}, and keeps {keep}"
+    tell(row, f"schedule {name!r} of {table} is {state}", as_json)
+
+
+@app.command()
+def recovery(
+    table: TableArgument,
+    switch: Annotated[Switch, typer.Argument(metavar="on|off", help="off deletes the recovery history.")],
+    days: Annotated[int | None, typer.Option(min=1, max=35, help="How far back; else 35.")] = None,
+    no_wait: NoWaitOption = False,
+    region: RegionOption = DEFAULT_REGION,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Record a table's changes, so that `restore --at` brings any second back.
+
+    Example: trizone backup recovery Orders on --days 7
+    """
+    operator = BackupOperator(ClusterFolder(data))
+    operator.require_table(table, region)
+    wanted = {"PointInTimeRecoveryEnabled": switch is Switch.ON, "RecoveryPeriodInDays": days}
+    operator.call("UpdateContinuousBackups", region, TableName=table, PointInTimeRecoverySpecification=wanted)
+    if switch is Switch.OFF:
+        tell({"is_on": False}, f"recovery of {table} is off", as_json)
+        return
+    row = follow(
+        operator,
+        f"recording of {table}",
+        lambda report: rows_of_table(report["recoveries"], region, table),
+        lambda one: no_wait or one["done"] >= 1,
+    )
+    tell(
+        row | {"is_on": True},
+        f"recovery of {table} is on with a {row['days']}-day window, from {window(row)[0]} on",
+        as_json,
+    )

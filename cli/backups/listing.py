@@ -1,0 +1,104 @@
+"""The tables that `trizone backup` prints, from the cluster's report. Pure.
+
+Law: names and messages are shown as text; a time that is shown as restorable is so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from rich.filesize import decimal
+from rich.text import Text
+
+from cli.backup_lines import local_time, printable, table_of
+from cli.backups.admin import id_of, region_of
+from local.console_api import Json
+from local.tables import FittedTable
+from router.http.authorization import DEFAULT_REGION
+
+JOBS_SHOWN_MAX = 50
+
+
+def window(recovery: Json) -> tuple[str, str]:
+    """The first and the last whole second that can be restored."""
+    first_ms = recovery["earliest_ms"] + 999
+    return local_time(first_ms), local_time(max(first_ms, recovery["latest_ms"]))
+
+
+def tables(report: Json) -> list[FittedTable]:
+    """Those that have rows."""
+    jobs = sorted(report["jobs"], key=lambda one: (one["is_active"], one["id"]))
+    # Every running job is shown, however many there are.
+    shown = jobs[-max(JOBS_SHOWN_MAX, sum(one["is_active"] for one in jobs)) :]
+    made = (
+        _table(
+            "backups",
+            ("name", "table", "state", "as of", "items", "size", "expires", "id"),
+            map(_backup, sorted(report["backups"], key=id_of)),
+        ),
+        _table(
+            "point-in-time recovery",
+            ("table", "state", "earliest", "latest", "days", "stored"),
+            map(_recovery, report["recoveries"]),
+        ),
+        _table("schedules", ("table", "name", "cron", "keeps", "next", "last"), map(_schedule, report["schedules"])),
+        _table(
+            "jobs" if len(shown) == len(jobs) else f"jobs: the latest {len(shown)} of {len(jobs)} (--json shows all)",
+            ("job", "table", "started", "ended", "items", "progress"),
+            map(_job, shown),
+        ),
+    )
+    return [one for one in made if one.row_count]
+
+
+def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> FittedTable:
+    numbers = ("items", "size", "stored", "days", "keeps")
+    table = FittedTable(*headings, title=title, numbers=numbers, wraps=("progress",), lines=False)
+    for row in rows:
+        table.add_row(*(Text(printable(cell)) for cell in row))
+    return table
+
+
+def _place(row: Json) -> str:
+    return table_of(row) if region_of(row) == DEFAULT_REGION else f"{table_of(row)} ({region_of(row)})"
+
+
+def _percent(row: Json) -> str:
+    return "queued" if row.get("is_queued") else f"{int(100 * row['done'])} %"
+
+
+def _backup(one: Json) -> Sequence[str]:
+    state = (
+        "DAMAGED" if one["damage"] else f"CREATING {_percent(one)}" if one["status"] == "CREATING" else one["status"]
+    )
+    figures = f"{one['items']:,}", decimal(one["size_bytes"])
+    return (
+        one["name"],
+        _place(one),
+        state,
+        local_time(one["moment_ms"]),
+        *figures,
+        local_time(one["expires_ms"]),
+        id_of(one),
+    )
+
+
+def _recovery(one: Json) -> Sequence[str]:
+    state = "times missing" if one["missing"] else "on" if one["done"] >= 1 else f"copying {_percent(one)}"
+    return _place(one), state, *window(one), str(one["days"]), decimal(one["stored_bytes"])
+
+
+def _schedule(one: Json) -> Sequence[str]:
+    times = local_time(one["next_ms"]), local_time(one["last_ms"])
+    return _place(one), one["name"], f"{one['cron']} ({one['timezone']})", str(one["keep"]), *times
+
+
+def _job(one: Json) -> Sequence[str]:
+    if one.get("is_cancelled"):
+        state = "cancelled"
+    elif one["failure"]:
+        state = f"failed: {one['failure']}"
+    else:
+        state = _percent(one) if one["is_active"] else "done"
+    times = local_time(one.get("started_ms")), local_time(one.get("ended_ms"))
+    return one["kind"], _place(one), *times, f"{one['items']:,}", state

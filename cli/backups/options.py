@@ -1,0 +1,27 @@
+"""What the commands of `trizone backup` share: options, and the way they say their result."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cli.backup_lines import printable
+from cli.console import say
+from local.console_api import Json
+
+TableArgument = Annotated[str, typer.Argument(help="The table.")]
+RegionOption = Annotated[str, typer.Option(help="The table's region.")]
+NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the work has begun.")]
+FromOption = Annotated[str | None, typer.Option("--from", help="Another archive: a folder or s3://bucket/prefix.")]
+ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml whose section `s3` reaches that of --from.")]
+
+
+def tell(row: Json, line: str, as_json: bool) -> None:
+    """The row for programs, or the line for people."""
+    if as_json:
+        typer.echo(json.dumps(row, indent=2))
+    else:
+        say(printable(line))

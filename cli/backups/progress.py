@@ -1,0 +1,80 @@
+"""Progress bars of `trizone backup`, on standard error.
+
+Law: the cluster does the work and the command only looks on, so neither Ctrl-C nor a router's end stops it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from threading import Event
+
+from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeElapsedColumn
+
+from cli.backup_lines import printable
+from cli.backups.admin import BackupOperator
+from cli.console import err, note
+from local.console_api import Json
+from local.errors import CommandError
+from runtime.clock import SystemClock
+
+LOOK_S_MIN = 0.1
+LOOK_S_MAX = 1.0
+SILENCE_S_MAX = 30.0
+# A job that its router could not write is added by a worker, which may have to start first.
+ABSENCE_S_MAX = 15.0
+# Every job looks queued until a worker has started.
+QUEUED_S_MIN = 5.0
+_QUEUED = "it is queued until a worker is free"
+
+
+@contextmanager
+def bar(title: str) -> Iterator[Callable[[float, float], None]]:
+    """Gives what moves it to so much of a total. Only a terminal shows it."""
+    columns = TextColumn("{task.description}", markup=False), BarColumn(), TaskProgressColumn(), TimeElapsedColumn()
+    with Progress(*columns, console=err, transient=True, disable=not err.is_terminal) as shown:
+        task = shown.add_task(printable(title), total=1)
+        yield lambda done, total: shown.update(task, completed=done, total=total)
+
+
+def follow(
+    operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_over: Callable[[Json], bool]
+) -> Json:
+    """Show the row that `rows_of` finds in the cluster's report until it is over; that row. Raises CommandError."""
+    goes_on = f"the {title} goes on in the cluster: `{operator.list_command}` shows how far it is"
+    began_s = SystemClock.monotonic()
+    problem, seen_s = "", began_s
+    try:
+        note(f"{title} begun")
+        with bar(title) as move:
+            for rows in map(rows_of, _reports(operator, goes_on)):
+                if not rows:
+                    if SystemClock.monotonic() - seen_s > ABSENCE_S_MAX:
+                        break
+                    continue
+                row, seen_s = rows[0], SystemClock.monotonic()
+                if is_over(row):
+                    return row
+                move(row["done"], 1)
+                is_queued = row.get("is_queued") and seen_s - began_s > QUEUED_S_MIN
+                if (reason := row["problem"] or (_QUEUED if is_queued else "")) and reason != problem:
+                    problem = reason
+                    note(f"waits: {printable(problem)}")
+    except KeyboardInterrupt:
+        note(goes_on)
+        raise
+    raise CommandError(f"the {title} was ended or deleted meanwhile", hint=operator.list_command)
+
+
+def _reports(operator: BackupOperator, goes_on: str) -> Iterator[Json]:
+    pause_s, heard_s = LOOK_S_MIN, SystemClock.monotonic()
+    while True:
+        try:
+            yield operator.report()
+            heard_s = SystemClock.monotonic()
+        except CommandError as error:
+            if SystemClock.monotonic() - heard_s > SILENCE_S_MAX:
+                raise CommandError(str(error), hint=f"{error.hint}; once it serves, {goes_on}") from error
+        # Progress is told to nobody: it has to be asked for.
+        Event().wait(pause_s)
+        pause_s = min(LOOK_S_MAX, 1.2 * pause_s)

@@ -1,0 +1,120 @@
+"""`trizone backup restore`: a new table from a backup, or from a table as it was at some second.
+
+Law: it ends well only when the table is whole, or `--no-wait` was given.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, NamedTuple
+
+import typer
+
+from cli.backup_lines import local_time, printable, table_of
+from cli.backups.admin import BackupOperator, find_backup, id_of, region_of, rows_of_table
+from cli.backups.listing import window
+from cli.backups.names import check_name
+from cli.backups.options import ConfigOption, FromOption, NoWaitOption, tell
+from cli.backups.other_archive import OtherArchive
+from cli.backups.progress import follow
+from cli.backups.times import parse_time
+from cli.options import DataOption, JsonOption
+from local.console_api import Json
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from router.http.authorization import DEFAULT_REGION
+from runtime.clock import SystemClock
+from runtime.plurals import counted
+from runtime.spelling import did_you_mean
+from topology.job_kinds import RESTORE
+
+
+class _Source(NamedTuple):
+    title: str
+    region: str
+    operation: str
+    request: Json
+    hints: dict[str, str]
+
+
+def restore(
+    source: Annotated[str, typer.Argument(help="A backup's name, id or ARN; with --at a table.")],
+    new_table: Annotated[str, typer.Argument(help="The name of the table that is made.")],
+    at: Annotated[str | None, typer.Option(help="14:03:27 (local), an ISO 8601 time, or latest.")] = None,
+    from_url: FromOption = None,
+    config: ConfigOption = None,
+    no_wait: NoWaitOption = False,
+    region: Annotated[str, typer.Option(help=f"Of the tables; else the backup's, or {DEFAULT_REGION}.")] = "",
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Make a new table from a backup, or from a table as it was at some second.
+
+    Example: trizone backup restore before-sale Orders2
+    Example: trizone backup restore Orders Orders2 --at 14:03:27
+    Example: trizone backup restore before-sale Orders --from /mnt/archive
+    """
+    if at is not None and from_url is not None:
+        raise CommandError("--from restores backups only", hint="leave out --at or --from", exit_code=EXIT_USAGE)
+    check_name("table", new_table)
+    operator = BackupOperator(ClusterFolder(data))
+    if at is not None:
+        found = _second(operator, source, at, region or DEFAULT_REGION)
+    else:
+        other = None if from_url is None else OtherArchive(from_url, operator.folder, config)
+        found = _backup(operator, source, other, region)
+    earlier = {job["id"] for job in operator.report()["jobs"]}
+
+    def own_job(report: Json) -> list[Json]:
+        jobs = rows_of_table(report["jobs"], found.region, new_table)
+        return [job for job in jobs if job["kind"] == RESTORE and job["id"] not in earlier]
+
+    request = found.request | {"TargetTableName": new_table}
+    hints = dict.fromkeys(("already exists", "in use"), "choose another name for the new table") | found.hints
+    operator.post(f"dynamodb/{found.operation}", request, found.region, hints=hints)
+    title = f"restore of {found.title} to {new_table}"
+    job = follow(operator, title, own_job, lambda job: no_wait or not job["is_active"])
+    if job["failure"]:
+        raise CommandError(printable(f"the {title} failed: {job['failure']}"), hint=operator.list_command)
+    state = "CREATING" if job["is_active"] else f"ACTIVE with {counted(job['items'], 'item')}"
+    tell(job, f"{new_table} is {state}: {found.title}", as_json)
+
+
+def _second(operator: BackupOperator, table: str, at: str, region: str) -> _Source:
+    try:
+        time_ms = parse_time(at, SystemClock.wall_ms())
+    except ValueError as error:
+        hint = "write it like 14:03:27, '2026-03-01 14:03:27', 2026-03-01T13:03:27Z or latest"
+        raise CommandError(f"--at: {error}", hint=hint, exit_code=EXIT_USAGE) from error
+    when = local_time(time_ms) if time_ms is not None else "the latest time"
+    report = operator.report()
+    is_backup = any(table in (one["name"], one["arn"], id_of(one)) for one in report["backups"])
+    if is_backup and table not in operator.table_names(region):
+        raise CommandError(printable(f"{table} is a backup, not a table"), hint="leave out --at", exit_code=EXIT_USAGE)
+    has_backups = bool(rows_of_table(report["backups"], region, table))
+    deleted = f"a deleted table is restored from a backup, without --at: `{operator.list_command}` shows those it has"
+    operator.require_table(table, region, deleted if has_backups else "")
+    enable = f"{TRIZONE} backup recovery TABLE on{operator.folder.option}"
+    hints = {"is not enabled": f"--at needs recovery; to be able to restore later times: `{enable}`"}
+    for recovery in rows_of_table(report["recoveries"], region, table):
+        restorable = " to ".join(window(recovery))
+        hints["RestoreDateTime"] = f"correct that; {when} was asked for, and {table} has {restorable} (local time)"
+    request = {"UseLatestRestorableTime": True} if time_ms is None else {"RestoreDateTime": time_ms / 1000}
+    return _Source(
+        f"{table} as of {when}", region, "RestoreTableToPointInTime", {"SourceTableName": table, **request}, hints
+    )
+
+
+def _backup(operator: BackupOperator, given: str, other: OtherArchive | None, region: str) -> _Source:
+    if other is None:
+        hint, tables = f"`{operator.list_command}` shows all backups", operator.table_names(region or DEFAULT_REGION)
+        if given in tables:
+            hint = f"{given} is a table: add --at TIME, or name one of its backups; {hint}"
+        elif nearest := did_you_mean(given, tables):
+            hint += f". To restore a table, add --at TIME{nearest}"
+        backup = find_backup(operator.fresh_report()["backups"], given, hint)
+    else:
+        backup = other.find(given)
+        other.bring(backup, operator)
+    title = printable(f"{table_of(backup)} as of {local_time(backup['moment_ms'])}")
+    return _Source(title, region or region_of(backup), "RestoreTableFromBackup", {"BackupArn": backup["arn"]}, {})

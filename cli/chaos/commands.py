@@ -1,0 +1,284 @@
+"""`trizone chaos`: list, run, report.
+
+Loaded by tools.cli through the entry point `trizone.commands`, and by `python -m chaos`. Law: exit code 0 when
+everything held, 1 when something did not, 2 for wrong usage.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.console import Console
+from rich.markup import escape
+
+from chaos import result as results
+from chaos import scenario as scenarios
+from chaos.faults.registry import CLASSES, word_of
+from chaos.injection import Injection
+from chaos.report.page import HEADLINES, status_of, summary
+from chaos.result import RunResult
+from chaos.runner import Run
+from chaos.saved import Saved
+from chaos.scenario import Scenario, ScenarioError
+from chaos.targets.base import Target
+from chaos.targets.compose import ComposeTarget
+from chaos.targets.local import LocalTarget
+from chaos.targets.regions import RegionsTarget
+from cli.chaos.progress import Progress, total_table, verdict_table
+from cli.completion import quietly
+from cli.console import PIPE_COLUMNS
+from cli.safe_interrupt import interrupt
+from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
+from local.invocation import TRIZONE
+from local.tables import FittedTable
+from reports.results import ResultUnreadable
+
+REPORTS = Path("chaos-reports")
+SEED_MAX = 1_000_000
+STATUS_COLOURS = {"passed": "green", "failed": "red"}
+
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
+
+app = typer.Typer(
+    name="chaos",
+    no_args_is_help=True,
+    add_completion=False,
+    pretty_exceptions_enable=False,
+    rich_markup_mode="rich",
+    help="Inject faults into a temporary cluster and check the results that clients get.",
+)
+out = Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
+err = Console(highlight=False, stderr=True)
+
+
+@app.callback()
+def _group() -> None:
+    """Inject faults into a temporary cluster and check the results that clients get."""
+
+
+@app.command("list")
+def list_scenarios(as_json: JsonOption = False) -> None:
+    """List the built-in scenarios and the available fault types.
+
+    Example: trizone chaos list
+    """
+    stories = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
+    kinds = {word_of(kind): (kind.__doc__ or "").strip().splitlines()[0] for kind in CLASSES}
+    if as_json:
+        told = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in stories]
+        typer.echo(json.dumps({"scenarios": told, "faults": kinds}, indent=2))
+        return
+    headings = ("name", "seconds", "description")
+    table = FittedTable(*headings, title="scenarios", numbers=("seconds",), wraps=("description",))
+    for found in stories:
+        table.add_row(found.name, f"{found.seconds:g}", escape(found.about))
+    out.print(table)
+    faults = FittedTable("fault", "description", title="faults", wraps=("description",))
+    for word, does in kinds.items():
+        faults.add_row(word, escape(does))
+    out.print(faults)
+
+
+@app.command()
+def run(
+    what: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME|FILE",
+            help="Name of a built-in scenario, or path of a scenario file.",
+            autocompletion=quietly(lambda _: scenarios.names()),
+        ),
+    ],
+    seed: Annotated[
+        int | None,
+        typer.Option("--seed", min=0, help="Seed for fault times, victims and client operations (default: random)."),
+    ] = None,
+    against: Annotated[
+        str,
+        typer.Option(
+            "--against",
+            help="Type of cluster to start: local (processes) or compose (containers).",
+            autocompletion=quietly(lambda _: _targets()),
+        ),
+    ] = "local",
+    report: Annotated[
+        Path | None, typer.Option("--report", help="Directory for the results (default: a new one in chaos-reports).")
+    ] = None,
+    keep: Annotated[bool, typer.Option("--keep", help="Keep the cluster's settings and logs after the run.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print result.json instead of tables.")] = False,
+) -> None:
+    """Start a temporary cluster, inject a scenario's faults and check the results that clients get.
+
+    Example: trizone chaos run kill-leader
+    Example: trizone chaos run kill-leader --seed 7    repeat an earlier run
+    Example: trizone chaos run my-own.yaml --report /tmp/mine
+    """
+    scenario = _scenario(what)
+    chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
+    make = _targets().get(against)
+    if make is None:
+        raise CommandError(
+            f"unknown target {against!r}", hint=f"use one of: {', '.join(_targets())}", exit_code=EXIT_USAGE
+        )
+    _require_fitting(scenario, what, against)
+    moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
+    folder = report or REPORTS / f"{scenario.name}-{chosen}-{moment}"
+    try:
+        # Before minutes are spent on a result that cannot be saved.
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        hint = "choose another directory with --report DIR"
+        raise CommandError(
+            f"cannot save the results in {folder}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE
+        ) from error
+    elsewhere = f" --against {against}" if against != LocalTarget.kind else ""
+    command = f"{TRIZONE} chaos run {shlex.quote(what)} --seed {chosen}{elsewhere}"
+    work = Path(tempfile.mkdtemp(prefix="trizone-chaos-"))
+    try:
+        found = play(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
+    except KeyboardInterrupt:
+        out.print(f"interrupted; partial results are in {folder}")
+        raise typer.Exit(EXIT_INTERRUPTED) from None
+    finally:
+        if not keep:
+            shutil.rmtree(work, ignore_errors=True)
+    if as_json:
+        typer.echo(results.to_json(found).decode())
+    else:
+        _show(found, folder)
+        if keep:
+            out.print(f"cluster   {work}", soft_wrap=True)
+    if not found.passed:
+        raise typer.Exit(EXIT_FAILED)
+
+
+@app.command("report")
+def show_report(
+    path: Annotated[Path, typer.Argument(metavar="RESULT.json", help="Path of a run's result.json.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Print a saved result and write its HTML report to the same directory.
+
+    Example: trizone chaos report chaos-reports/kill-leader-7/result.json
+    """
+    try:
+        found = results.load(path)
+    except FileNotFoundError:
+        hint = f"pass the path of a run's result.json; runs are saved in {REPORTS} unless --report is given"
+        raise CommandError(f"result file {path} not found", hint=hint, exit_code=EXIT_USAGE) from None
+    except OSError as error:
+        hint = "pass the path of a run's result.json"
+        raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
+    except ResultUnreadable as error:
+        raise CommandError(str(error), hint="pass the path of a run's result.json", exit_code=EXIT_USAGE) from error
+    Saved(path.parent).write_report(found)
+    if as_json:
+        typer.echo(results.to_json(found).decode())
+    else:
+        _show(found, path.parent)
+    if not found.passed:
+        raise typer.Exit(EXIT_FAILED)
+
+
+def play(
+    scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
+) -> RunResult:
+    """One run with its display."""
+    progress = Progress(out, quiet=quiet)
+    rules = Injection(target) if scenario.needs_injection else None
+    one = Run(scenario, seed, target, folder, command=command, rules=rules, on_event=progress.event)
+    if not quiet:
+        out.print(f"[bold]{scenario.name}[/], seed {seed}: {escape(scenario.about)}", soft_wrap=True)
+    progress.watch(one.live)
+    # They end a run like Ctrl-C: everything is healed and stopped first.
+    previous = {number: signal.signal(number, interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
+    try:
+        return one.run()
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+        progress.end()
+
+
+def _show(found: RunResult, folder: Path) -> None:
+    out.print(verdict_table(found))
+    out.print(total_table(found))
+    for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
+        out.print(f"  {count:6} {escape(text)}")
+    if found.broke:
+        out.print(f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
+    status = status_of(found)
+    out.print(f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
+    for subject, verdict, explanation in summary(found):
+        out.print(f"  {subject:<12} {verdict}{': ' if explanation else ''}{escape(explanation)}", soft_wrap=True)
+    out.print(f"result    {folder / Saved.RESULT}", soft_wrap=True)
+    if (folder / Saved.REPORT).exists():
+        out.print(f"report    {folder / Saved.REPORT}", soft_wrap=True)
+    out.print(f"seed      {found.seed}")
+    out.print(f"rerun     {found.command}", soft_wrap=True)
+
+
+def _scenario(what: str) -> Scenario:
+    """The scenario of this name, or in this file. Raises CommandError (usage)."""
+    path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else scenarios.FOLDER / f"{what}.yaml"
+    try:
+        return scenarios.load_file(path)
+    except FileNotFoundError:
+        hint = f"use one of: {', '.join(scenarios.names())}"
+        raise CommandError(f"scenario {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
+    except OSError as error:
+        hint = "pass the name of a built-in scenario or the path of a YAML file"
+        raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
+    except ScenarioError as error:
+        raise CommandError(str(error), hint="fix the errors listed above", exit_code=EXIT_USAGE) from error
+
+
+def _require_fitting(scenario: Scenario, what: str, against: str) -> None:
+    """Raises CommandError (usage) when the scenario cannot be run against this target."""
+    if scenario.needs_containers and against == LocalTarget.kind:
+        hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
+        raise CommandError(
+            "this scenario requires containers because it disconnects networks", hint=hint, exit_code=EXIT_USAGE
+        )
+    if scenario.needs_local and against != LocalTarget.kind:
+        hint = f"{TRIZONE} chaos run {shlex.quote(what)}"
+        reason = "this scenario requires local processes because it accesses their files or resource limits"
+        if scenario.workload.regions is not None:
+            reason = "this scenario requires local processes because it uses several regions"
+        raise CommandError(reason, hint=hint, exit_code=EXIT_USAGE)
+
+
+def _targets() -> dict[str, Callable[[Path, Scenario], Target]]:
+    """What --against may name."""
+    return {
+        LocalTarget.kind: _local_target,
+        ComposeTarget.kind: lambda folder, scenario: ComposeTarget(folder, settings=settings_of(scenario), say=_say),
+    }
+
+
+def _local_target(folder: Path, scenario: Scenario) -> Target:
+    if scenario.workload.regions is not None:
+        return RegionsTarget(folder, scenario.workload.regions.names, settings=settings_of(scenario))
+    return LocalTarget(folder, settings=settings_of(scenario))
+
+
+def _say(text: str) -> None:
+    # Not to standard output: that may be JSON.
+    err.print(escape(text), soft_wrap=True)
+
+
+def settings_of(scenario: Scenario) -> dict[str, object]:
+    """Sections of cluster.yaml for a scenario: its own, and the fault service where it is used."""
+    injection = {"fault_injection": {"enabled": True}} if scenario.needs_injection else {}
+    return {**scenario.settings, **injection}

@@ -1,0 +1,83 @@
+"""What a shell may complete in place of a value: names of this cluster's processes, AZs, partitions.
+
+Named by the options and arguments of commands, called by the shell's completion (`trizone --install-completion`). Laws:
+answers come from the files of the data folder that the line names, never from a process: a Tab must not wait; and never
+an error, which would be written into the line being typed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from local.errors import CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from topology.settings import ClusterSettings
+
+Completer = Callable[[typer.Context, str], list[str]]
+
+
+def asked_command(arguments: Sequence[str], environment: Mapping[str, str]) -> str:
+    """The first word behind `trizone`, of the line that is run or completed; empty when that is not known yet."""
+    # Bash has the line in one of these variables, other shells in the other.
+    line = environment.get("COMP_WORDS", environment.get("_TYPER_COMPLETE_ARGS"))
+    words = list(arguments)
+    if line is not None:
+        # The last word is still being typed.
+        words = line.split()[: None if line.endswith(" ") else -1]
+    return next((word for word in words[1:] if not word.startswith("-")), "")
+
+
+def data_folder(context: typer.Context) -> Path:
+    """The folder that `--data` names on the line so far."""
+    value = context.params.get("data")
+    return DEFAULT_FOLDER if value is None else Path(value)
+
+
+def quietly(values: Callable[[typer.Context], Iterable[Any]]) -> Completer:
+    """Complete with those of `values` that begin with what was typed; with nothing when they cannot be known."""
+
+    # typer tells by the parameters' types what to pass.
+    def complete(context: typer.Context, incomplete: str) -> list[str]:
+        try:
+            return [text for text in map(str, values(context)) if text.startswith(incomplete)]
+        except (CommandError, OSError, ValueError, LookupError):
+            return []
+
+    return complete
+
+
+def _settings(context: typer.Context) -> ClusterSettings:
+    return ClusterFolder(data_folder(context)).settings()
+
+
+def _node_ids(context: typer.Context) -> list[str]:
+    return [node.id for node in _settings(context).nodes]
+
+
+def _process_names(context: typer.Context) -> list[str]:
+    regions = ClusterFolder(data_folder(context)).regions()
+    within = [f"{region}/{name}" for region, folder in regions.items() for name in folder.settings().zones]
+    return [*regions, *within] or list(_settings(context).zones)
+
+
+complete_process = quietly(_process_names)
+complete_node = quietly(_node_ids)
+complete_az = quietly(lambda context: sorted(set(_settings(context).zones.values())))
+complete_partition = quietly(lambda context: range(1, _settings(context).partitions.count + 1))
+
+
+def _node_list(context: typer.Context, incomplete: str) -> list[str]:
+    """`n1,n2,n` goes on with every node that is not in the list yet."""
+    *chosen, begun = incomplete.split(",")
+    try:
+        ids = [one for one in _node_ids(context) if one not in chosen and one.startswith(begun)]
+    except (CommandError, OSError, ValueError, LookupError):
+        return []
+    return [",".join([*chosen, one]) for one in ids]
+
+
+complete_node_list: Completer = _node_list

@@ -1,0 +1,124 @@
+"""`trizone history ...`: judge a saved history again, or the records that a stream's consumer saved.
+
+A sub-command of tools.cli. Law: exit code 0 when every checker holds, 1 when one is violated, 2 when the file cannot be
+read or a checker could not decide: what was not judged is not good.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated, Any
+
+import orjson
+import typer
+from rich.markup import escape
+from rich.text import Text
+
+from cli.console import out, show
+from histories.check import Finding, Findings, check_history
+from histories.files import History, HistoryError
+from histories.judgement import Verdict
+from histories.staleness import to_text
+from histories.stream_files import load_any
+from histories.stream_records import Change
+from histories.streams import judge_saved
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from runtime.plurals import counted
+
+history = typer.Typer(no_args_is_help=True, help="What clients asked and were told: judge it again.")
+
+_SAID = {
+    Verdict.LINEARIZABLE: "[green]holds[/green]",
+    Verdict.VIOLATED: "[bold red]VIOLATED[/bold red]",
+    Verdict.UNDECIDED: "[yellow]undecided[/yellow]",
+}
+_WORDS = {Verdict.LINEARIZABLE: "holds", Verdict.VIOLATED: "violated", Verdict.UNDECIDED: "undecided"}
+
+
+@history.callback()
+def _group() -> None:
+    """What clients asked and were told: judge it again."""
+
+
+@history.command()
+def check(
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A history, or records of a stream; also packed with gzip.")
+    ],
+    as_json: Annotated[bool, typer.Option("--json", help="Print JSON for programs.")] = False,
+) -> None:
+    """Judge a saved history: orders of calls, sets, totals, and what eventual reads showed.
+
+    Records of a stream (JSON lines, GetRecords answers, Lambda events) are judged by their chain of images.
+
+    Example: trizone history check chaos-reports/kill-leader-7/history.jsonl
+    """
+    try:
+        loaded = load_any(file)
+    except OSError as error:
+        hint = "name the history.jsonl of a run: `trizone chaos run` says where it saves them"
+        raise CommandError(f"{file}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
+    except HistoryError as error:
+        raise CommandError(str(error), hint="the file is damaged or no history", exit_code=EXIT_USAGE) from error
+    verdict = _check_calls(loaded, as_json) if isinstance(loaded, History) else _check_records(loaded, as_json)
+    if verdict is not Verdict.LINEARIZABLE:
+        raise typer.Exit(EXIT_FAILED if verdict is Verdict.VIOLATED else EXIT_USAGE)
+
+
+def _check_calls(loaded: History, as_json: bool) -> Verdict:
+    findings = check_history(loaded.calls, loaded.header.totals)
+    if as_json:
+        typer.echo(orjson.dumps(_document(loaded, findings)))
+    else:
+        _show(loaded, findings)
+    return findings.verdict
+
+
+def _check_records(changes: list[Change], as_json: bool) -> Verdict:
+    finding = judge_saved(changes)
+    if as_json:
+        document = {"verdict": _WORDS[finding.verdict], "records": len(changes), "checkers": [_checker(finding)]}
+        typer.echo(orjson.dumps(document))
+    else:
+        _show_finding(finding)
+    return finding.verdict
+
+
+def _checker(finding: Finding) -> dict[str, str]:
+    return asdict(finding) | {"verdict": _WORDS[finding.verdict]}
+
+
+def _show_finding(finding: Finding) -> None:
+    show(out, f"{_SAID[finding.verdict]}  {escape(finding.checker)}: {escape(finding.summary)}", soft_wrap=True)
+    if finding.details:
+        show(out, Text(finding.details), soft_wrap=True)
+
+
+def _document(loaded: History, findings: Findings) -> dict[str, Any]:
+    return {
+        "verdict": _WORDS[findings.verdict],
+        "calls": len(loaded.calls),
+        "complete": loaded.is_complete,
+        "seed": loaded.header.seed,
+        "scenario": loaded.header.scenario,
+        "command": loaded.header.command,
+        "checkers": [_checker(finding) for finding in findings.findings],
+        "sessions": asdict(findings.sessions),
+    }
+
+
+def _show(loaded: History, findings: Findings) -> None:
+    header = loaded.header
+    named = [counted(len(loaded.calls), "call"), header.scenario, "" if header.seed is None else f"seed {header.seed}"]
+    show(out, escape(", ".join(part for part in named if part)))
+    if header.command:
+        show(out, escape(f"made by: {header.command}"), soft_wrap=True)
+    if not loaded.is_complete:
+        show(out, "[yellow]the history has no end: its run was cut off; what is there is judged[/yellow]")
+    for finding in findings.findings:
+        _show_finding(finding)
+    if not findings.findings:
+        show(out, "[yellow]there is nothing to judge[/yellow]")
+    if findings.sessions.total.reads:
+        show(out, escape(f"eventual reads:\n{to_text(findings.sessions)}"), soft_wrap=True)

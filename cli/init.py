@@ -1,0 +1,71 @@
+"""`trizone init`: what a cluster is started from, written down.
+
+A command of tools.cli. For a person it is the first cluster.yaml; for containers, which have theirs, the folder that
+their processes read. Law: it starts nothing, and a settings file that is there is never written over.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cli.console import say
+from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.invocation import TRIZONE
+from local.ports import spare_ports
+from local.processes import usable_cores
+from local.resolve import resolve
+
+
+def init(
+    config: Annotated[
+        Path | None, typer.Option("--config", help="The settings file.", show_default=str(DEFAULT_CONFIG))
+    ] = None,
+    data: Annotated[
+        Path | None, typer.Option("--data", help="The cluster's data folder.", show_default=str(DEFAULT_FOLDER))
+    ] = None,
+) -> None:
+    """Write a commented cluster.yaml; from one that is there, the folder that containers read. Starts nothing.
+
+    Without options, and where there is no cluster.yaml yet, it writes that file, to be edited before the first `up`.
+    Else it prepares the data folder for processes that something else starts. Again on the same folder, it keeps the
+    cluster's id and refuses settings that do not fit.
+
+    Example: trizone init
+    Example: trizone init --config deploy/cluster.yaml --data shared
+    """
+    if config is None and data is None and not DEFAULT_CONFIG.exists():
+        _write_config(DEFAULT_CONFIG)
+    else:
+        _prepare(config or DEFAULT_CONFIG, data or DEFAULT_FOLDER)
+
+
+def _write_config(path: Path) -> None:
+    text = SHIPPED_CONFIG.read_text(encoding="utf-8")
+    # Only a new file: another command may have made it since we looked.
+    with path.open("x", encoding="utf-8") as file:
+        file.write(text)
+    say(f"{path} is written: every setting, and what it does")
+    say(f"start the cluster with: {TRIZONE} up")
+
+
+def _prepare(config: Path, data: Path) -> None:
+    wanted = read_settings(config)
+    folder = ClusterFolder(data)
+    folder.create()
+    with folder.lock():
+        resolved = resolve(
+            wanted,
+            folder=folder.path,
+            previous=folder.previous(),
+            http_port=None,
+            running=frozenset(),
+            # The processes run elsewhere: what is free on this machine says nothing about their ports.
+            is_free=lambda _host, _port: True,
+            spare_ports=spare_ports(folder.path),
+            cores=usable_cores(),
+        )
+        folder.remember(resolved)
+    say(f"{folder.settings_path} and cluster-id are written; cluster {folder.cluster_id()}")

@@ -1,0 +1,229 @@
+"""Do the replicas of a partition agree, as far as they are applied, and where do they differ?
+
+Called by `trizone inspect compare` with the views of stopped nodes. Law: two replicas at the same applied index must
+have the same pairs under the same logical keys; where one is behind, what the entries between them write is left out of
+the comparison, and nothing else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from google.protobuf.message import DecodeError
+
+from cli.inspection.reading import Gap, Salvage
+from cli.inspection.replicas import Entry, read_applied, read_log
+from cli.inspection.transactions import read_transactions
+from node.storage import keyspace
+from replication.ports import Family
+from replication.records import REGULAR
+from wire import data_pb2, log_pb2
+
+DIFFERENCES_MAX = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A row that two replicas do not have alike; `key` is the logical one."""
+
+    key: bytes
+    # None: this replica has no such row.
+    value: bytes | None
+    other_value: bytes | None
+
+
+@dataclass(slots=True)
+class Comparison:
+    """What was found between a replica and the one that is applied furthest."""
+
+    applied_index: int
+    rows: int = 0
+    # Rows that the entries between the two write, which the one behind cannot have yet.
+    ahead: int = 0
+    differences: list[Difference] = field(default_factory=list)
+    # Log indexes at which both have an entry, and not the same one, although both have applied it.
+    entries: list[int] = field(default_factory=list)
+    # Stretches of rows that one of the two cannot read.
+    damaged: list[tuple[bytes, bytes | None]] = field(default_factory=list)
+    # Why something was not compared.
+    unknown: list[str] = field(default_factory=list)
+
+    @property
+    def agrees(self) -> bool:
+        """Nothing differs and everything could be compared."""
+        return not (self.differences or self.entries or self.unknown)
+
+
+class _Written:
+    """What log entries write: rows, and everything under ids that they drop."""
+
+    def __init__(self, tables_of_streams: Mapping[bytes, bytes]) -> None:
+        self._tables_of_streams = tables_of_streams
+        self.keys: set[bytes] = set()
+        self.dropped: set[bytes] = set()
+        # By transaction what it writes when it is committed: its end does not say so again.
+        self._votes: dict[bytes, set[bytes]] = {}
+
+    def vote(self, vote: log_pb2.TransactionVote) -> None:
+        """A yes whose end may be among the entries to come."""
+        self._votes[vote.id] = {keyspace.item_key(write.table_id, write.key) for write in vote.writes}
+
+    def add(self, entry: log_pb2.LogEntry) -> None:
+        """Note one entry."""
+        for mutation in entry.mutations:
+            keys = mutation.rows.keys or mutation.merge.rows.keys or (mutation.key,)
+            self.keys.update(keyspace.item_key(mutation.table_id, key) for key in keys)
+            self.keys.update(keyspace.item_key(write.index_id, write.key) for write in mutation.local_writes)
+            if mutation.HasField("vote"):
+                self._add_vote(mutation.vote)
+            if mutation.HasField("end"):
+                self.keys |= self._votes.get(mutation.end.id, set())
+                for effects in mutation.end.effects:
+                    self.keys.update(keyspace.item_key(write.index_id, write.key) for write in effects.local_writes)
+        for feed in entry.feeds:
+            self.keys.update(keyspace.item_key(change.index_id, change.key) for change in feed.index_changes)
+        self.dropped.update(keyspace.item_key(drop.table_id, b"") for drop in entry.drop_tables)
+        commands = entry.stream_commands
+        self.dropped.update(keyspace.item_key(one.stream_id, b"") for one in commands if one.drop or one.horizon)
+
+    def _add_vote(self, vote: log_pb2.TransactionVote) -> None:
+        self.vote(vote)
+        if vote.answer.vote == data_pb2.VOTE_APPLIED:
+            self.keys |= self._votes[vote.id]
+            for write in vote.writes:
+                self.keys.update(keyspace.item_key(row.index_id, row.key) for row in write.local_writes)
+
+    def holds(self, key: bytes) -> bool:
+        """Whether the row may differ for it. The machine's own records change with any entry."""
+        table = key[: len(keyspace.OWN_RECORDS)]
+        # Under the id of a stream lie versions, and each changes with its item.
+        item_key = self._tables_of_streams.get(table, table) + key[len(table) :]
+        return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys
+
+
+def furthest(stores: Mapping[str, Salvage], partition: int) -> str:
+    """The node whose replica is applied furthest."""
+    return max(stores, key=lambda name: read_applied(stores[name], partition).applied_index)
+
+
+def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
+    """Compare with `reference`, which is applied at least as far as `other`."""
+    newest = read_applied(reference, partition).applied_index
+    applied = read_applied(other, partition).applied_index
+    found = Comparison(applied)
+    if reference.findings or other.findings:
+        # Neither rows that are missing nor how far it is applied say anything then.
+        found.unknown.append("data lost to the store damage reported above")
+    found.entries = _different_entries(reference, other, partition, applied)
+    written: _Written | None = None
+    if applied < newest:
+        written = _written_between(reference, other, partition, applied, newest)
+        if written is None:
+            found.unknown.append(
+                f"the replica is behind, and log entries {applied + 1} to {newest}, which it has not applied,"
+                " are missing or damaged"
+            )
+            return found
+    # What lies beside the items comes and goes with every entry.
+    for family in (Family.DATA, Family.HISTORY, Family.OUTBOX) if written is None else (Family.DATA,):
+        rows = _rows(reference, partition, family, found)
+        _compare_rows(rows, _rows(other, partition, family, found), written, found)
+        if len(found.differences) >= DIFFERENCES_MAX:
+            found.unknown.append(f"the comparison stopped after {DIFFERENCES_MAX} differences")
+            break
+    return found
+
+
+def _different_entries(reference: Salvage, other: Salvage, partition: int, applied: int) -> list[int]:
+    """Applied entries are committed: there is one for each index."""
+    known = {one.index: (one.term, hash(one.command)) for one in _entries(reference, partition, applied)}
+    return [
+        one.index
+        for one in _entries(other, partition, applied)
+        if one.index in known and known[one.index] != (one.term, hash(one.command))
+    ]
+
+
+def _entries(store: Salvage, partition: int, last: int) -> Iterable[Entry]:
+    return (one for one in read_log(store, partition, 0, last) if isinstance(one, Entry))
+
+
+def _written_between(store: Salvage, other: Salvage, partition: int, applied: int, newest: int) -> _Written | None:
+    """What the entries write that `store` has applied and `other` has not; None when one of them is missing."""
+    written = _Written(dict(_tables_of_streams(store, partition)))
+    for row in read_transactions(other, partition):
+        if not isinstance(row, str):
+            written.vote(row.vote)
+    expected = applied + 1
+    for one in read_log(store, partition, expected, newest):
+        if not isinstance(one, Entry) or one.index != expected:
+            return None
+        expected += 1
+        if one.command[:1] == REGULAR:
+            try:
+                written.add(log_pb2.LogEntry.FromString(one.command[1:]))
+            except DecodeError:
+                return None
+    return written if expected == newest + 1 else None
+
+
+def _tables_of_streams(store: Salvage, partition: int) -> Iterator[tuple[bytes, bytes]]:
+    """The id of each stream and of its table, as keys begin with them."""
+    prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
+    start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
+    for one in store.scan_on(Family.HISTORY, start, end):
+        if not isinstance(one, Gap):
+            with suppress(DecodeError):
+                table_id = data_pb2.StreamShards.FromString(one[1]).table_id
+                yield keyspace.item_key(keyspace.last_number(one[0]), b""), keyspace.item_key(table_id, b"")
+
+
+def _rows(store: Salvage, partition: int, family: Family, found: Comparison) -> Iterator[tuple[bytes, bytes]]:
+    """Rows by logical key; what cannot be read is noted."""
+    generation = read_applied(store, partition).generation
+    for one in store.scan_on(family, *keyspace.generation_range(partition, generation)):
+        if isinstance(one, Gap):
+            before = None if one.before is None else one.before[keyspace.PREFIX_BYTES :]
+            found.damaged.append((one.after[keyspace.PREFIX_BYTES :], before))
+            found.unknown.append(f"some rows are damaged: {one.reason}")
+        elif not (family is Family.HISTORY and keyspace.may_be_deferred(one[1])):
+            yield one[0][keyspace.PREFIX_BYTES :], one[1]
+
+
+def _compare_rows(
+    rows: Iterator[tuple[bytes, bytes]],
+    other_rows: Iterator[tuple[bytes, bytes]],
+    written: _Written | None,
+    found: Comparison,
+) -> None:
+    for key, value, other_value in _merged(rows, other_rows):
+        if written is not None and written.holds(key):
+            found.ahead += 1
+            continue
+        if any(after < key and (before is None or key < before) for after, before in found.damaged):
+            continue
+        found.rows += 1
+        if value != other_value:
+            found.differences.append(Difference(key, value, other_value))
+            if len(found.differences) >= DIFFERENCES_MAX:
+                return
+
+
+def _merged(
+    left: Iterator[tuple[bytes, bytes]], right: Iterator[tuple[bytes, bytes]]
+) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
+    """Both sides by key; None where a side has none."""
+    one, other = next(left, None), next(right, None)
+    while one is not None or other is not None:
+        if other is None or (one is not None and one[0] < other[0]):
+            assert one is not None
+            yield one[0], one[1], None
+            one = next(left, None)
+        elif one is None or other[0] < one[0]:
+            yield other[0], None, other[1]
+            other = next(right, None)
+        else:
+            yield one[0], one[1], other[1]
+            one, other = next(left, None), next(right, None)

@@ -1,0 +1,321 @@
+"""`trizone inspect`: what the disks of a stopped cluster hold.
+
+Loaded by tools.cli through the entry point `trizone.commands`. Laws: nothing below the data folder is changed; a
+running node is refused; damage is told where it is, and the exit code is 1 when something could not be read or differs.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from contextlib import ExitStack
+from itertools import islice
+from pathlib import Path
+from typing import Annotated, Any
+
+import orjson
+import typer
+
+from cli.completion import complete_partition, data_folder, quietly
+from cli.console import note, out, say, show
+from cli.inspection import agreement
+from cli.inspection.actions import moment
+from cli.inspection.comparisons import comparison_document, comparison_lines
+from cli.inspection.entries import actions_of
+from cli.inspection.group import FolderFirstGroup
+from cli.inspection.listings import (
+    catalog_document,
+    catalog_tables,
+    node_document,
+    node_table,
+    replica_document,
+    replica_table,
+)
+from cli.inspection.names import Names
+from cli.inspection.reading import Salvage
+from cli.inspection.replicas import Entry, Missing, partitions_in, read_applied, read_log, read_replica
+from cli.inspection.rows import Row, ids_of, read_rows
+from cli.inspection.stores import holders, names_for, node_folders, opened, unheard
+from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from runtime.spelling import did_you_mean
+
+app = typer.Typer(
+    name="inspect",
+    cls=FolderFirstGroup,
+    no_args_is_help=True,
+    help="Inspect the logs, items and catalog of stopped nodes (read-only).",
+)
+
+
+def _tables(context: typer.Context) -> Iterable[str]:
+    # Of the first node that has the catalog: the arguments are not known while an option is being typed.
+    data = data_folder(context)
+    for name in node_folders(data):
+        with opened(data, name, tell=unheard) as view:
+            names = names_for(data, view)
+        if names.catalog.version:
+            return [table.name for table in names.tables()]
+    return []
+
+
+def _partitions(context: typer.Context) -> Iterable[int]:
+    with opened(data_folder(context), context.params["name"], tell=unheard) as view:
+        return partitions_in(view)
+
+
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
+NodeArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="NODE",
+        help="Node name, such as n1, or a set-aside directory listed by `trizone inspect nodes`.",
+        autocompletion=quietly(lambda context: node_folders(data_folder(context))),
+    ),
+]
+PartitionArgument = Annotated[
+    int,
+    typer.Argument(
+        metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=quietly(_partitions)
+    ),
+]
+
+
+@app.command()
+def nodes(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List the node stores in a data directory, with their state and any damage.
+
+    Example: trizone inspect nodes
+    """
+    found = [node_document(name, folder) for name, folder in node_folders(data).items()]
+    if as_json:
+        _print(found, indent=True)
+    else:
+        show(out, node_table(found))
+        for node in found:
+            for finding in node["findings"]:
+                say(f"{node['name']}: {finding}")
+    _fail_if(any(node["findings"] for node in found))
+
+
+@app.command()
+def partitions(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List a node's replicas with their members, term, vote, log range and applied index.
+
+    Example: trizone inspect partitions n1
+    """
+    with opened(data, name) as view:
+        found = [replica_document(read_replica(view, partition)) for partition in partitions_in(view)]
+    if as_json:
+        _print(found, indent=True)
+    else:
+        show(out, replica_table(name, found))
+        for one in found:
+            for damage in one["damage"]:
+                say(f"partition {one['partition']}: {damage}")
+    _fail_if(bool(view.findings) or any(one["damage"] for one in found))
+
+
+@app.command()
+def log(
+    name: NodeArgument,
+    partition: PartitionArgument,
+    first: Annotated[int, typer.Option("--from", min=0, help="First log index to show.")] = 0,
+    to: Annotated[int | None, typer.Option("--to", min=0, help="Last log index to show.")] = None,
+    last: Annotated[
+        int | None,
+        typer.Option("--last", min=1, help="Number of entries to show from the end of the range (default all)."),
+    ] = None,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one line of JSON per entry.")] = False,
+) -> None:
+    """Show a partition's log entries with their index, term, time and operations.
+
+    Example: trizone inspect log n1 3 --last 20
+    Example: trizone inspect log n1 3 --from 100 --to 120 --json
+    """
+    with opened(data, name) as view:
+        _require(view, data, name, partition)
+        names, applied = names_for(data, view), read_applied(view, partition).applied_index
+        entries: Iterable[Entry | Missing] = read_log(view, partition, first, to)
+        was_applied = True
+        for one in entries if last is None else deque(entries, maxlen=last):
+            if isinstance(one, Missing):
+                view.found(str(one))
+                continue
+            if was_applied and one.index > applied and not as_json:
+                note(f"entries after index {applied} have not been applied and may be uncommitted")
+            was_applied = one.index <= applied
+            _show_entry(one, names, is_applied=was_applied, as_json=as_json)
+    _fail_if(bool(view.findings))
+
+
+def _show_entry(entry: Entry, names: Names, *, is_applied: bool, as_json: bool) -> None:
+    hybrid_time, actions = actions_of(entry.command, entry.index, names)
+    time = moment(hybrid_time) if hybrid_time else None
+    if as_json:
+        known = {"index": entry.index, "term": entry.term, "time": time, "applied": is_applied}
+        _print(known | {"actions": [action.fields for action in actions]})
+        return
+    # Each line says where it belongs: people search these with grep.
+    for action in actions:
+        typer.echo(f"{entry.index:>8} {entry.term:>4}  {time or '':<29}  {action.text}")
+
+
+@app.command()
+def items(
+    name: NodeArgument,
+    partition: PartitionArgument,
+    table: Annotated[
+        str,
+        typer.Option(
+            "--table",
+            help="Table name, or TABLE/INDEX for a global index (default all tables).",
+            autocompletion=quietly(_tables),
+        ),
+    ] = "",
+    limit: Annotated[
+        int | None, typer.Option("--limit", min=1, help="Maximum number of items per table (default no limit).")
+    ] = None,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: Annotated[bool, typer.Option("--json", help="Include each item's table and size.")] = False,
+) -> None:
+    """Print the items in a node's replica of a partition, one line of DynamoDB JSON per item.
+
+    Example: trizone inspect items n1 3 --table Music --limit 10
+    """
+    with opened(data, name) as view:
+        _require(view, data, name, partition)
+        names = names_for(data, view)
+        wanted = ids_of(names, table)
+        if table and not wanted:
+            known = sorted({one.name for one in names.tables()})
+            raise CommandError(
+                f"table {table!r} not found in the catalog{did_you_mean(table, known)}",
+                hint=f"known tables: {', '.join(known)}" if known else "no tables were found; omit --table",
+                exit_code=EXIT_USAGE,
+            )
+        for title, table_id in wanted.items():
+            if len(wanted) > 1 and not as_json:
+                note(title)
+            for row in islice(read_rows(view, partition, table_id), limit):
+                if not isinstance(row, Row):
+                    view.found(row)
+                elif as_json:
+                    _print({"table": names.of(table_id), "size_bytes": row.size_bytes, "item": row.item})
+                else:
+                    _print(row.item)
+    _fail_if(bool(view.findings))
+
+
+@app.command()
+def transactions(
+    name: NodeArgument,
+    partition: PartitionArgument,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one line of JSON per transaction.")] = False,
+) -> None:
+    """Show a partition's open transactions, their locks, and the outcomes of the last minute.
+
+    Example: trizone inspect transactions n1 3
+    """
+    with opened(data, name) as view:
+        _require(view, data, name, partition)
+        names = names_for(data, view)
+        rows = list(read_transactions(view, partition))
+        for row in rows:
+            if isinstance(row, str):
+                view.found(row)
+            elif as_json:
+                _print(transaction_document(row, names))
+            else:
+                typer.echo(transaction_line(row, names))
+    if not rows and not as_json:
+        say("no transaction records")
+    _fail_if(bool(view.findings))
+
+
+@app.command()
+def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show a node's copy of the catalog: partition placement, tables and indexes.
+
+    Example: trizone inspect catalog n1
+    """
+    with opened(data, name) as view:
+        _require(view, data, name, 0)
+        names = names_for(data, view)
+    if as_json:
+        _print(catalog_document(names.catalog), indent=True)
+    else:
+        for found in catalog_tables(names):
+            show(out, found)
+    _fail_if(bool(view.findings))
+
+
+@app.command()
+def compare(
+    partition: Annotated[
+        int,
+        typer.Argument(
+            metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=complete_partition
+        ),
+    ],
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Compare the replicas of a partition, each up to its applied index.
+
+    The exit code is 1 if the replicas do not agree.
+
+    Example: trizone inspect compare 3
+    """
+    with ExitStack() as views:
+        stores = holders(data, partition, views)
+        if len(stores) < 2:
+            where = f"only {next(iter(stores))} holds" if stores else "no node in this data directory holds"
+            raise CommandError(
+                f"{where} a replica of partition {partition}",
+                hint=f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
+            )
+        reference = agreement.furthest(stores, partition)
+        names = names_for(data, stores[reference])
+        found = {
+            name: agreement.compare(stores[reference], store, partition)
+            for name, store in stores.items()
+            if name != reference
+        }
+        newest = read_applied(stores[reference], partition).applied_index
+    if as_json:
+        replicas = [comparison_document(name, one, names) for name, one in found.items()]
+        _print({"reference": reference, "applied_index": newest, "replicas": replicas}, indent=True)
+    else:
+        say(f"{reference} has the highest applied index ({newest}) and is the reference")
+        for name, one in found.items():
+            for line in comparison_lines(reference, name, one, names):
+                say(line)
+    _fail_if(not all(one.agrees for one in found.values()))
+
+
+def _require(view: Salvage, data: Path, name: str, partition: int) -> None:
+    """Raises CommandError when a node has no replica of a partition."""
+    known = partitions_in(view)
+    if partition not in known:
+        raise CommandError(
+            f"{name} holds no replica of partition {partition}",
+            hint=f"partitions on {name}: {', '.join(map(str, known))}"
+            if known
+            else f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
+            exit_code=EXIT_USAGE,
+        )
+
+
+def _print(document: Any, *, indent: bool = False) -> None:
+    typer.echo(orjson.dumps(document, option=orjson.OPT_INDENT_2 if indent else None))
+
+
+def _fail_if(failed: bool) -> None:
+    if failed:
+        raise typer.Exit(EXIT_FAILED)

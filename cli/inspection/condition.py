@@ -1,0 +1,155 @@
+"""In which condition is a cluster's data folder?
+
+Called by `trizone doctor`. Laws: reads only; a running node's store is left alone, and whatever is wrong with one thing
+does not keep the others from being looked at.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.listings import node_document
+from cli.inspection.stores import is_evidence, node_folders
+from local.errors import CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from local.processes import ProcessTable
+from node.identity import READABLE_FORMATS, STORAGE_FORMAT
+from runtime.plurals import counted
+from topology.settings import ClusterSettings, NodeSettings, RouterSettings
+
+
+def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
+    """Settings, id, lock, pid files, owner, and the data of each node."""
+    settings = None
+    try:
+        settings = folder.settings()
+        # Raises for a file of ports that is damaged.
+        folder.previous()
+        yield good("settings", f"{folder.settings_path} is valid: {counted(len(settings.nodes), 'node')}")
+    except CommandError as error:
+        yield _told("settings", error)
+    cluster_id = ""
+    try:
+        cluster_id = folder.cluster_id()
+        yield good("cluster id", cluster_id)
+    except CommandError as error:
+        yield _told("cluster id", error)
+    holder = folder.supervisor()
+    if holder is not None:
+        yield good("lock", f"held by `trizone up` (pid {holder.pid}), which supervises this cluster")
+    else:
+        yield good("lock", "not held; no `trizone up` is running in the foreground")
+    if settings is not None:
+        yield pid_finding(folder, settings)
+    yield owner_finding(folder.path)
+    try:
+        for name, path in node_folders(folder.path).items():
+            yield from data_findings(node_document(name, path), cluster_id, folder.option, folder.up_option)
+    except CommandError as error:
+        yield _told("data", error)
+
+
+def _told(about: str, error: CommandError) -> Finding:
+    return problem(about, str(error), error.hint or "repair the file, or restore it from a copy of the data directory")
+
+
+def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> Finding:
+    """Who runs, and whose pid file tells of a process that ended by itself."""
+    live = {record.name for record in ProcessTable(folder.run_path).live(settings.zones)}
+    ended = [name for name in settings.zones if name not in live and (folder.run_path / f"{name}.pid").exists()]
+    if ended:
+        advice = (
+            f"find the cause with `{TRIZONE} logs {ended[0]}{folder.option}`,"
+            f" then run `{TRIZONE} start {ended[0]}{folder.option}`"
+        )
+        return warning("processes", f"exited unexpectedly: {', '.join(ended)}", advice)
+    return good("processes", f"running: {', '.join(sorted(live))}" if live else "none running")
+
+
+def owner_finding(path: Path) -> Finding:
+    """Whether this user may work with every file, and others cannot read them."""
+    foreign = [file for file in (path, *path.rglob("*")) if not os.access(file, os.R_OK | os.W_OK)]
+    if foreign:
+        advice = f"run this command as the user who started the cluster, or run `chown -R $USER {path}`"
+        text = f"the current user lacks read or write access to {counted(len(foreign), 'file')}, such as {foreign[0]}"
+        return problem("owner", text, advice)
+    if path.stat().st_mode & 0o007:
+        return warning(
+            "owner",
+            f"{path} contains all table data and is accessible to every user on this machine",
+            f"chmod 700 {path}",
+        )
+    return good("owner", "the current user can read and write all files, and the directory is not world-accessible")
+
+
+def data_findings(node: Mapping[str, object], cluster_id: str, option: str, up_option: str = "") -> Iterator[Finding]:
+    """The data of one node, as inspection.listings.node_document tells of it."""
+    name = str(node["name"])
+    about, size = f"data of {name}", f"{int(str(node['bytes'])) / 1e6:.1f} MB"
+    if is_evidence(name):
+        yield warning(
+            about, f"{size}, set aside and not used by any node", "delete the directory if you do not need it"
+        )
+        return
+    if node["state"] == "running":
+        yield good(about, f"{size}, in use by pid {node['pid']}")
+        return
+    findings = node["findings"]
+    if isinstance(findings, list) and findings:
+        advice = (
+            f"run `{TRIZONE} start {name}{option}`; the node sets a damaged store aside and rebuilds from its peers"
+        )
+        yield problem(about, "; ".join(map(str, findings)), advice)
+        return
+    stored = node.get("format")
+    if stored is None:
+        yield warning(about, "not initialised yet", f"{TRIZONE} up{up_option}")
+    elif stored not in READABLE_FORMATS:
+        advice = "use the version of Trizone that wrote it"
+        yield problem(
+            about, f"storage format {stored} is not supported; this version uses format {STORAGE_FORMAT}", advice
+        )
+    elif cluster_id and node["cluster"] != cluster_id:
+        advice = "replace the directory with this node's own data"
+        yield problem(about, f"belongs to cluster {node['cluster']}, not to {cluster_id}", advice)
+    elif node["node"] != name:
+        yield problem(about, f"belongs to node {node['node']}", "replace the directory with this node's own data")
+    else:
+        yield good(about, f"{size}, storage format {stored}, opens without errors")
+
+
+def port_finding(
+    settings: ClusterSettings,
+    running: frozenset[str],
+    is_free: Callable[[str, int], bool],
+    *,
+    is_new: bool,
+    option: str,
+) -> Finding:
+    """Whether every process that does not run can have its ports; `is_new`: no folder remembers them yet."""
+    members: list[NodeSettings | RouterSettings] = [*settings.nodes, *settings.routers]
+    busy = [
+        (member, key, port)
+        for member in members
+        if member.id not in running
+        for key, port in _ports(member).items()
+        # Ports of a new cluster are chosen anew when they are taken; the one that clients know is not.
+        if (not is_new or key == "http_port") and not is_free(member.bind_host, port)
+    ]
+    if not busy:
+        return good("ports", "free, or in use by this cluster")
+    taken = ", ".join(f"{port} ({member.id}.{key})" for member, key, port in busy)
+    advice = (
+        f"stop that program (see `ss -ltnp`), or choose another HTTP port with `{TRIZONE} up{option} --http-port N`"
+    )
+    return problem("ports", f"in use by another program: {taken}", advice)
+
+
+def _ports(member: NodeSettings | RouterSettings) -> dict[str, int]:
+    """Every port of a process, by its key in the settings."""
+    fields = member.model_dump()
+    return {key: port for key, port in fields.items() if (key == "port" or key.endswith("_port")) and port}

@@ -1,0 +1,100 @@
+"""`trizone doctor`: what is wrong with this installation or a data folder, and what to do about it.
+
+Loaded by tools.cli through the entry point `trizone.commands`. Law: every check is told, each on its own; exit code
+1 when there is a problem, 0 when there are at most warnings.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated
+
+import orjson
+import typer
+from rich.markup import escape
+
+from cli.console import out, say, show
+from cli.inspection.condition import check_folder, port_finding
+from cli.inspection.findings import Finding, Level, good
+from cli.inspection.installation import check_installation
+from cli.inspection.machine import check_machine
+from local.errors import EXIT_FAILED, CommandError
+from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.ports import is_free
+from local.processes import ProcessTable, usable_cores
+from runtime.clock import SystemClock
+from runtime.plurals import counted
+from topology.settings import ClusterSettings
+
+_COLOURS = {Level.OK: "green", Level.WARNING: "yellow", Level.PROBLEM: "bold red"}
+_ABOUT_WIDTH = 12
+# Of a cluster that nobody has described yet.
+NODES_USUAL = 3
+
+
+def doctor(
+    data: Annotated[
+        Path,
+        typer.Option("--data", help="Data directory of the cluster. It does not have to exist yet.", show_default=True),
+    ] = DEFAULT_FOLDER,
+    config: Annotated[
+        Path, typer.Option("--config", help="Settings file to check if the cluster has never been started.")
+    ] = DEFAULT_CONFIG,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
+) -> None:
+    """Check the installation, the machine and a data directory for problems.
+
+    The exit code is 1 if a problem is found. Warnings do not affect it.
+
+    Example: trizone doctor
+    Example: trizone doctor --data other --json
+    """
+    found = []
+    for finding in _check(ClusterFolder(data), config):
+        found.append(finding)
+        if not as_json:
+            _show(finding)
+    counts = Counter(finding.level for finding in found)
+    if as_json:
+        document = {"problems": counts[Level.PROBLEM], "warnings": counts[Level.WARNING]}
+        findings = [asdict(finding) for finding in found]
+        typer.echo(orjson.dumps(document | {"findings": findings}, option=orjson.OPT_INDENT_2).decode())
+    else:
+        warnings, problems = counted(counts[Level.WARNING], "warning"), counted(counts[Level.PROBLEM], "problem")
+        say(f"{counted(len(found), 'check')}, {warnings}, {problems}")
+    if counts[Level.PROBLEM]:
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _check(folder: ClusterFolder, config: Path) -> Iterator[Finding]:
+    folder.require_one_cluster()
+    yield from check_installation()
+    settings = _settings(folder, config)
+    nodes = len(settings.nodes) if settings else NODES_USUAL
+    yield from check_machine(folder.path, nodes, usable_cores(), SystemClock())
+    if settings is not None:
+        running = frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
+        option = folder.up_option if folder.exists else config_option(config) + folder.option
+        yield port_finding(settings, running, is_free, is_new=not folder.exists, option=option)
+    if folder.path.exists():
+        yield from check_folder(folder)
+    else:
+        yield good("data", f"{folder.path} does not exist yet")
+
+
+def _settings(folder: ClusterFolder, config: Path) -> ClusterSettings | None:
+    """Those of the folder, else of the file; None when there are none to be read (the folder's check says why)."""
+    try:
+        return folder.settings() if folder.exists else settings_to_start(config)
+    except CommandError:
+        return None
+
+
+def _show(finding: Finding) -> None:
+    word = f"[{_COLOURS[finding.level]}]{finding.level.value:<8}[/]"
+    show(out, f"{word} {escape(finding.about):<{_ABOUT_WIDTH}} {escape(finding.text)}", soft_wrap=True)
+    if finding.advice:
+        show(out, f"{'':8} {'next:':>{_ABOUT_WIDTH}} {escape(finding.advice)}", soft_wrap=True)

@@ -1,0 +1,144 @@
+"""Can a cluster work well on this machine, with its data in this folder?
+
+Called by `trizone doctor`. Law: what can be measured is measured (a port is bound, a sync is timed) where the cluster
+would do it, and nothing is left behind.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import resource
+import shutil
+import statistics
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+
+from cli.inspection.findings import Finding, good, problem, warning
+from runtime.clock import Clock
+
+# Connections and RocksDB's files; an open file more costs nothing.
+OPEN_FILES_WANTED = 8192
+OPEN_FILES_MIN = 1024
+SPACE_WANTED_BYTES = 5 * 1000**3
+SPACE_MIN_BYTES = 1000**3
+SYNCS = 20
+# What a write waits for on two nodes at once: above this it is what clients notice most.
+SYNC_SLOW_MS = 10.0
+SYNC_BYTES = 4096
+_MEMORY = ("tmpfs", "ramfs")
+_NETWORK = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
+# Of <sys/timex.h>: the clock is not synchronised; and how long struct timex is at most.
+_TIME_ERROR = 5
+_TIMEX_BYTES = 512
+
+
+def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[Finding]:
+    """Limits, cores and clock of the machine; space, speed and kind of the disk that `data` is or would be on."""
+    yield open_files_finding(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    yield cores_finding(cores, nodes)
+    yield _clock_finding()
+    place = data.resolve()
+    while not place.exists():
+        place = place.parent
+    yield space_finding(place, shutil.disk_usage(place).free)
+    yield file_system_finding(place, _file_system(place))
+    yield _sync_finding(place, clock)
+
+
+def open_files_finding(limit: int) -> Finding:
+    """How many files and connections a process may have open at most: nodes and routers raise their soft limit."""
+    text = "no limit" if limit == resource.RLIM_INFINITY else f"hard limit of {limit} per process"
+    advice = f"raise this user's hard limit to {OPEN_FILES_WANTED} (check it with `ulimit -Hn`)"
+    if limit == resource.RLIM_INFINITY or limit >= OPEN_FILES_WANTED:
+        return good("open files", text)
+    if limit < OPEN_FILES_MIN:
+        return problem("open files", f"{text}; a node exits when it runs out of file descriptors", advice)
+    return warning("open files", f"{text}; enough for a small cluster, but not for many clients", advice)
+
+
+def cores_finding(cores: int, nodes: int) -> Finding:
+    """Whether each node has a core to itself."""
+    text = f"{cores} available for {nodes} nodes"
+    if cores >= nodes:
+        return good("cores", text)
+    return warning(
+        "cores", f"{text}; the nodes compete for CPU under load", "use fewer concurrent clients or a larger machine"
+    )
+
+
+def _clock_finding() -> Finding:
+    if sys.platform != "linux":
+        return good("clock", "synchronisation can only be checked on Linux")
+    # Asks only: a struct whose `modes` are 0 changes nothing.
+    state = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES))
+    if state == _TIME_ERROR:
+        return warning(
+            "clock",
+            "not synchronised, according to the kernel; items may expire early or late, and log timestamps may differ"
+            " between machines (writes do not depend on the clock)",
+            "run a time service (systemd-timesyncd, chrony); ignore this in a container or on a single machine",
+        )
+    return good("clock", "synchronised")
+
+
+def space_finding(place: Path, free_bytes: int) -> Finding:
+    """Whether there is room for data."""
+    text = f"{free_bytes / 1000**3:.1f} GB free in {place}"
+    advice = "free some space, or move the data to another disk and use --data DIR; a node exits when its disk is full"
+    if free_bytes < SPACE_MIN_BYTES:
+        return problem("disk space", text, advice)
+    if free_bytes < SPACE_WANTED_BYTES:
+        return warning("disk space", text, advice)
+    return good("disk space", text)
+
+
+def _file_system(place: Path) -> str:
+    """The type of the file system that a folder is on."""
+    mounts = {Path(mount.mountpoint): mount.fstype for mount in psutil.disk_partitions(all=True)}
+    return next((mounts[folder] for folder in (place, *place.parents) if folder in mounts), "")
+
+
+def file_system_finding(place: Path, kind: str) -> Finding:
+    """Whether what is written stays, and can be locked and synced."""
+    text = f"{place} is on {kind or 'an unknown file system'}"
+    if kind in _MEMORY:
+        advice = "to keep the data, choose a directory on a disk with --data DIR"
+        return warning("file system", f"{text}, which is in memory; the data is lost when the machine stops", advice)
+    if kind in _NETWORK:
+        advice = "choose a directory on a local disk with --data DIR"
+        return warning(
+            "file system", f"{text}, a network file system; syncs are slow and locks may be unreliable", advice
+        )
+    return good("file system", text)
+
+
+def _sync_finding(place: Path, clock: Clock) -> Finding:
+    try:
+        with tempfile.TemporaryFile(dir=place) as file:
+            times_ms = []
+            for _ in range(SYNCS):
+                file.write(bytes(SYNC_BYTES))
+                file.flush()
+                begin = clock.monotonic()
+                os.fsync(file.fileno())
+                times_ms.append((clock.monotonic() - begin) * 1000)
+    except OSError as error:
+        advice = "run this command as the user who owns the directory, or choose another one with --data DIR"
+        return problem("disk speed", f"cannot write to {place}: {error.strerror}", advice)
+    return sync_finding(statistics.median(times_ms), max(times_ms))
+
+
+def sync_finding(median_ms: float, longest_ms: float) -> Finding:
+    """How long a write waits for the disk at least."""
+    text = f"fsync takes {median_ms:.2f} ms (median of {SYNCS}, maximum {longest_ms:.1f} ms)"
+    if median_ms > SYNC_SLOW_MS:
+        advice = (
+            "use a faster disk, or set `durability: os` in cluster.yaml if losing data in a power failure is acceptable"
+        )
+        return warning("disk speed", f"{text}; every write waits for an fsync on two nodes", advice)
+    return good("disk speed", text)

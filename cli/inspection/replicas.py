@@ -1,0 +1,204 @@
+"""One replica as its node's disk has it: term, vote, members, log, and how far it is applied.
+
+Used by the commands of inspection.cli on the view of a stopped node. Law: reads the same records as a node does
+(replication.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told, not raised.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
+
+from google.protobuf.message import DecodeError
+
+from cli.inspection.reading import Gap, Salvage
+from node.storage import keyspace
+from replication.journal import MEMBERSHIP
+from replication.membership import Membership, from_entry
+from replication.ports import Family
+from replication.rebuild import MarkUnreadable, read_mark
+from replication.records import (
+    FIRST_POSITION,
+    LOG_KEY,
+    JournalCorrupt,
+    base_in,
+    base_key,
+    hard_state_in,
+    hard_state_key,
+    log_entry_in,
+    log_range,
+)
+from replication.retirement import read_membership, retired_groups, stored_groups
+from topology.placement import CATALOG_PARTITION
+from wire import catalog_pb2
+
+_Read = TypeVar("_Read")
+# Behind the keys of every group.
+_LAST = b"\xff" * 5
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One entry of a log; `command` is the engine's type byte and the payload."""
+
+    index: int
+    term: int
+    command: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Missing:
+    """Entries that a log should have and that cannot be read."""
+
+    first: int
+    # None: nobody knows where the log ended.
+    last: int | None
+    reason: str
+
+    def __str__(self) -> str:
+        which = (
+            f"entry {self.first}" if self.last == self.first else f"entries {self.first} to {self.last or 'the end'}"
+        )
+        return f"{which} cannot be read: {self.reason}"
+
+
+@dataclass(slots=True)
+class Replica:
+    """What is stored of one group. `damage`: what could not be read."""
+
+    partition: int
+    is_gone: bool = False
+    is_rebuilding: bool = False
+    term: int = 0
+    vote: str | None = None
+    members: Membership | None = None
+    # The entry before the first one that is kept, and the newest one.
+    base_index: int = 0
+    last_index: int = 0
+    last_term: int = 0
+    entries: int = 0
+    log_bytes: int = 0
+    applied: keyspace.Applied = field(default_factory=lambda: keyspace.decode_applied(None))
+    damage: list[str] = field(default_factory=list)
+
+
+def partitions_in(store: Salvage) -> list[int]:
+    """The groups that this store knows: those here and those that left; by their rows, should their records be lost."""
+    known = retired_in(store)
+    try:
+        known |= stored_groups(store)
+    except JournalCorrupt as error:
+        store.found(str(error))
+    for family in (Family.LOG, Family.DATA):
+        group = 0
+        while (first := next(store.scan(family, group.to_bytes(4, "big"), _LAST), None)) is not None:
+            # Both begin with the group's number.
+            group = int.from_bytes(first[0][:4], "big")
+            known.add(group)
+            group += 1
+    return sorted(known)
+
+
+def retired_in(store: Salvage) -> set[int]:
+    """The groups that left this node."""
+    try:
+        return retired_groups(store)
+    except JournalCorrupt as error:
+        store.found(str(error))
+        return set()
+
+
+def read_replica(store: Salvage, partition: int) -> Replica:
+    """Everything but the items."""
+    found = Replica(partition)
+    found.is_gone = partition in retired_in(store)
+    nothing: tuple[int, str | None] = (0, None)
+    found.term, found.vote = _told(
+        found, nothing, lambda: hard_state_in(store.get(Family.META, hard_state_key(partition)), partition)
+    )
+    found.members = _told(found, None, lambda: read_membership(store, partition))
+    found.is_rebuilding = _told(found, False, lambda: read_mark(store, partition) is not None)
+    found.applied = read_applied(store, partition)
+    found.base_index, found.last_term = _told(found, FIRST_POSITION, lambda: read_base(store, partition))
+    found.last_index = found.base_index
+    for one in read_log(store, partition):
+        if isinstance(one, Missing):
+            found.damage.append(str(one))
+            continue
+        found.entries += 1
+        found.log_bytes += len(one.command)
+        found.last_index, found.last_term = one.index, one.term
+        if one.command[:1] == bytes((MEMBERSHIP,)):
+            found.members = _told(found, found.members, partial(from_entry, one.command[1:], one.index))
+    return found
+
+
+def _told(found: Replica, otherwise: _Read, read: Callable[[], _Read]) -> _Read:
+    """What `read` gives; when a record is damaged, that is noted instead."""
+    try:
+        return read()
+    except (JournalCorrupt, MarkUnreadable, DecodeError, ValueError) as error:
+        found.damage.append(str(error))
+        return otherwise
+
+
+def read_base(store: Salvage, partition: int) -> tuple[int, int]:
+    """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
+    return base_in(store.get(Family.META, base_key(partition)), partition)
+
+
+def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
+    """How far the state is. Without the record that says so: index 0, and the generation whose rows are there."""
+    record = store.get(Family.META, keyspace.applied_key(partition))
+    try:
+        if record is not None:
+            return keyspace.decode_applied(record)
+    except (ValueError, struct.error) as error:
+        store.found(f"partition {partition}: {error}")
+    row = next(store.scan(Family.DATA, *keyspace.group_range(partition)), None)
+    if row is None:
+        return keyspace.decode_applied(None)
+    store.found(f"partition {partition}: the applied index record is missing")
+    return keyspace.Applied(0, 0, int.from_bytes(row[0][4 : keyspace.PREFIX_BYTES], "big"))
+
+
+def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = None) -> Iterator[Entry | Missing]:
+    """The entries from `first` to `last`, and what is missing between them."""
+    try:
+        first = max(first, read_base(store, partition)[0] + 1)
+        expected = first
+    except JournalCorrupt:
+        # Where the log begins is not known: what comes first is taken for its begin.
+        expected = 0
+    end = log_range(partition)[1] if last is None else LOG_KEY.pack(partition, last + 1)
+    reason = "not found in the store"
+    for one in store.scan_on(Family.LOG, LOG_KEY.pack(partition, first), end):
+        if isinstance(one, Gap):
+            reason = one.reason
+            if one.before is None:
+                yield Missing(expected or first, None, reason)
+            continue
+        key, record = one
+        index = LOG_KEY.unpack(key)[1]
+        if 0 < expected < index:
+            yield Missing(expected, index - 1, reason)
+        expected = index + 1
+        try:
+            command, _, term = log_entry_in(key, record)
+            yield Entry(index, term, command)
+        except JournalCorrupt as error:
+            yield Missing(index, index, str(error))
+
+
+def read_catalog(store: Salvage) -> catalog_pb2.Catalog | None:
+    """The catalog as this node has it; None when it holds no replica of it."""
+    prefix = keyspace.prefix(CATALOG_PARTITION, read_applied(store, CATALOG_PARTITION).generation)
+    record = store.get(Family.DATA, prefix + keyspace.CATALOG)
+    try:
+        return None if record is None else catalog_pb2.Catalog.FromString(record)
+    except DecodeError as error:
+        store.found(f"the catalog cannot be read: {error}")
+        return None

@@ -1,0 +1,61 @@
+"""The rows of a table as a node's disk has them.
+
+Called by `trizone inspect items`. Law: an item is shown as it is stored (canonical DynamoDB JSON); a row that cannot be
+read is told in its place.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import orjson
+
+from cli.inspection.names import Names
+from cli.inspection.reading import Gap, Salvage
+from cli.inspection.replicas import read_applied
+from dynamo.records import record_json, record_size
+from dynamo.values import Item
+from node.storage import keyspace
+from replication.ports import Family
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One item, or one entry of a global index."""
+
+    item: Item
+    size_bytes: int
+
+
+def read_rows(store: Salvage, partition: int, table_id: int) -> Iterator[Row | str]:
+    """The rows under the id of a table or a global index, in the order of their keys; a text for what is damaged."""
+    prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
+    start, end = keyspace.table_range(table_id)
+    for one in store.scan_on(Family.DATA, prefix + start, prefix + end):
+        if isinstance(one, Gap):
+            yield f"cannot read {'some' if one.before else 'the remaining'} rows: {one.reason}"
+            continue
+        key, record = one
+        try:
+            yield Row(orjson.loads(record_json(record)), record_size(record))
+        except (ValueError, struct.error) as error:
+            yield f"row {key[len(prefix) :].hex()} is not a valid item: {error}"
+
+
+def ids_of(names: Names, wanted: str) -> dict[str, int]:
+    """What `Music` or `Music/by_year` stands for, by name and region; every table without a name."""
+    table_name, _, index_name = wanted.partition("/")
+    found = {}
+    for table in names.tables(table_name):
+        title = f"{table.name} in {table.region}"
+        if not index_name:
+            found[title] = table.table_id
+        else:
+            found |= {
+                f"{table.name}/{index.name} in {table.region}": index.index_id
+                for index in table.global_indexes
+                if index.name == index_name
+            }
+    return found

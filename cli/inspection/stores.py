@@ -1,0 +1,124 @@
+"""Finds the nodes' folders in a cluster's data folder, and opens those of stopped nodes for looking.
+
+Used by every `trizone inspect` command. Laws: the folder of a running node is refused, for what it holds changes while
+it is read; nothing below the data folder is changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from cli.console import note
+from cli.inspection.names import Names
+from cli.inspection.reading import Salvage
+from cli.inspection.replicas import partitions_in, read_catalog, retired_in
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from node.storage.errors import StoreError
+from node.storage.links import lock_holder
+from node.storage.rocks import RocksView
+from topology.settings import NodeSettings, SettingsError, load_settings
+from wire import catalog_pb2
+
+NODES = "nodes"
+
+
+def node_folders(data: Path) -> dict[str, Path]:
+    """By name, every folder that holds a node's data, also those set aside. Raises CommandError when there is none."""
+    configured = {node.id: data / node.data_folder for node in _configured_nodes(data)}
+    # Without settings that can be read, what lies in the usual place is enough.
+    candidates = {path.name: path for path in (data / NODES).glob("*")} | configured
+    for path in configured.values():
+        candidates |= {beside.name: beside for beside in path.parent.glob(f"{path.name}.*")}
+    found = {name: path for name, path in sorted(candidates.items()) if path.is_dir()}
+    if not found:
+        raise CommandError(
+            f"no node data found in {data}",
+            hint="use --data DIR to specify the cluster's data directory, which contains cluster.yaml and nodes/",
+        )
+    return found
+
+
+def _configured_nodes(data: Path) -> Sequence[NodeSettings]:
+    try:
+        return load_settings((data / "cluster.yaml").read_bytes(), "cluster.yaml").nodes
+    except (OSError, SettingsError):
+        return ()
+
+
+def is_evidence(name: str) -> bool:
+    """Is it a folder set aside (`n1.damaged-...`, `n1.lost-...`), which no node uses any more?"""
+    return "." in name
+
+
+@contextmanager
+def opened(data: Path, name: str, tell: Callable[[str], None] = note) -> Iterator[Salvage]:
+    """The store of one node; `tell` hears what is damaged in it.
+
+    Raises CommandError when there is none, it is in use or nothing of it can be read.
+    """
+    folders = node_folders(data)
+    folder = folders.get(name)
+    if folder is None:
+        raise CommandError(
+            f"no data for node {name!r} in {data}", hint=f"known nodes: {', '.join(folders)}", exit_code=EXIT_USAGE
+        )
+    refuse_running(data, name, folder)
+    try:
+        view = RocksView(folder)
+    except StoreError as error:
+        raise CommandError(
+            str(error), hint=f"run `{TRIZONE} doctor{ClusterFolder(data).option}` to check the data directory"
+        ) from error
+    try:
+        yield Salvage(view, view.findings, tell)
+        # A node that started meanwhile deletes files as it likes: what was read then says nothing.
+        refuse_running(data, name, folder)
+    finally:
+        view.close()
+
+
+def holders(data: Path, partition: int, views: ExitStack) -> dict[str, Salvage]:
+    """The stores of all nodes that hold a partition, until `views` ends. Raises CommandError as `opened` does."""
+    found = {}
+    for name in node_folders(data):
+        if not is_evidence(name):
+            view = views.enter_context(opened(data, name))
+            if partition in partitions_in(view) and partition not in retired_in(view):
+                found[name] = view
+    return found
+
+
+def names_for(data: Path, view: Salvage) -> Names:
+    """The names of tables as a node's own replica of the catalog has them; else as the newest in the folder does."""
+    catalog = read_catalog(view)
+    if catalog is None:
+        found = [catalog_pb2.Catalog()]
+        for name, folder in node_folders(data).items():
+            if is_evidence(name) or lock_holder(folder) is not None:
+                continue
+            # Names are a help: a damaged neighbour must not keep anybody from looking.
+            with suppress(CommandError), opened(data, name, tell=unheard) as other:
+                found.append(read_catalog(other) or found[0])
+        catalog = max(found, key=lambda one: one.version)
+    return Names(catalog)
+
+
+def unheard(finding: str) -> None:
+    """For `opened`, where damage is not what the user asked for."""
+
+
+def refuse_running(data: Path, name: str, folder: Path) -> None:
+    """Raises CommandError when a process has this node's store open."""
+    pid = lock_holder(folder)
+    if pid is not None:
+        who = f" (pid {pid})" if pid else ""
+        option = ClusterFolder(data).option
+        raise CommandError(
+            f"node {name} is running{who}; only stopped nodes can be inspected",
+            hint=f"run `{TRIZONE} stop {name}{option}` or `{TRIZONE} down{option}` first, "
+            f"or use `{TRIZONE} status{option}` to see the running cluster",
+        )

@@ -1,0 +1,267 @@
+"""`trizone load`: run, list, compare, report.
+
+Loaded by tools.cli through the entry point `trizone.commands`, and by `python -m load`. Law: exit code 0 when the load
+ran as asked and nothing that was verified is missing, 1 otherwise, 2 for wrong usage.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import random
+import shlex
+import signal
+import sys
+from dataclasses import asdict
+from datetime import UTC, datetime
+from pathlib import Path
+
+import typer
+from rich.markup import escape
+
+from cli.console import err, out, say, show
+from cli.load.display import show_comparison, show_result
+from cli.load.options import (
+    ClientsOption,
+    ConsistentOption,
+    DataOption,
+    EndpointOption,
+    FirstArgument,
+    HotItemsOption,
+    JsonOption,
+    KeepOption,
+    KeysOption,
+    PageOption,
+    RateOption,
+    RecordsOption,
+    RegionOption,
+    ReportOption,
+    ResultArgument,
+    SecondArgument,
+    SecondsOption,
+    SeedOption,
+    SignOption,
+    TableOption,
+    VerifyOption,
+    ViaOption,
+    WarmupOption,
+    WorkersOption,
+    WorkloadArgument,
+)
+from cli.load.progress import Progress
+from load import result as results
+from load import saved, workload
+from load.compare import compare
+from load.drivers import VIAS
+from load.planning import changed, endpoints_of, result_of, workload_of
+from load.report import render_comparison
+from load.result import LoadResult
+from load.runner import Plan, Run, RunFailed
+from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from local.processes import usable_cores
+from local.tables import FittedTable
+from runtime.files import write_whole
+
+REPORTS = Path("load-reports")
+SEED_MAX = 1_000_000
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+app = typer.Typer(
+    name="load",
+    no_args_is_help=True,
+    add_completion=False,
+    pretty_exceptions_enable=False,
+    rich_markup_mode="rich",
+    help="Load test a cluster or any DynamoDB endpoint, and measure throughput and latency.",
+)
+
+
+@app.callback()
+def _group() -> None:
+    """Load test a cluster or any DynamoDB endpoint, and measure throughput and latency."""
+
+
+@app.command("list")
+def list_workloads(
+    as_json: JsonOption = False,
+) -> None:
+    """List the built-in workloads. To write your own, start from a copy of one of their files.
+
+    Example: trizone load list
+    """
+    found = [workload.load_file(workload.FOLDER / f"{name}.yaml") for name in workload.names()]
+    if as_json:
+        typer.echo("[" + ",\n".join(one.model_dump_json() for one in found) + "]")
+        return
+    table = FittedTable(
+        "workload", "keys", "operations", "description", wraps=("operations", "description"), lines=False
+    )
+    for one in found:
+        total = sum(one.weights.values())
+        operations = ", ".join(f"{weight / total:.0%} {kind}" for kind, weight in one.weights.items())
+        table.add_row(one.name, one.keys.distribution, operations, escape(one.about))
+    show(out, table)
+    say(f"files: {workload.FOLDER}")
+
+
+@app.command()
+def run(
+    what: WorkloadArgument,
+    seconds: SecondsOption = 30,
+    warmup: WarmupOption = 3,
+    clients: ClientsOption = 32,
+    workers: WorkersOption = None,
+    rate: RateOption = None,
+    records: RecordsOption = None,
+    keys: KeysOption = None,
+    hot_items: HotItemsOption = None,
+    consistent: ConsistentOption = False,
+    verify: VerifyOption = False,
+    via: ViaOption = "http",
+    endpoint: EndpointOption = None,
+    region: RegionOption = "us-east-1",
+    sign: SignOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+    table: TableOption = None,
+    keep: KeepOption = False,
+    seed: SeedOption = None,
+    report: ReportOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Run a workload against a cluster and report throughput, latency and errors.
+
+    Example: trizone load run ycsb-a
+    Example: trizone load run ycsb-b --rate 2000 --seconds 60   open loop
+    Example: trizone load run mixed --verify   check for lost writes
+    Example: trizone load run transfer --hot-items 0.01
+    Example: trizone load run mine.yaml --endpoint http://127.0.0.1:8001
+    """
+    asked = changed(workload_of(what), records, keys, hot_items, consistent)
+    chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
+    # Runs that begin in the same second have tables and folders of their own.
+    name = f"{asked.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
+    folder = report or REPORTS / name
+    if via not in VIAS:
+        raise CommandError(f"invalid --via {via!r}", hint=f"use one of: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
+    processes = min(workers or max(1, usable_cores() // 2), clients)
+    plan = Plan(
+        workload=asked,
+        table=table or f"load-{name}",
+        keep_table=keep or table is not None,
+        via=via,
+        endpoints=endpoints_of(endpoint, data, via),
+        region=region,
+        sign=sign or any(".amazonaws.com" in url for url in endpoint or ()),
+        seed=chosen,
+        workers=processes,
+        clients=clients,
+        rate=rate,
+        warmup_s=warmup,
+        seconds=seconds,
+        verify=verify,
+        command=f"{TRIZONE} {shlex.join(sys.argv[1:])}" + ("" if seed is not None else f" --seed {chosen}"),
+    )
+    _make_folder(folder)
+    try:
+        found = _play(plan, ClusterFolder(data), quiet=as_json)
+        saved.save(folder, found)
+    finally:
+        # Without a result nothing is left of the run: only an empty folder can be removed so.
+        with contextlib.suppress(OSError):
+            folder.rmdir()
+    if as_json:
+        typer.echo(results.to_json(found).decode())
+    else:
+        show_result(found, folder)
+    if not _is_good(found):
+        raise typer.Exit(EXIT_INTERRUPTED if found.interrupted else EXIT_FAILED)
+
+
+@app.command("report")
+def show_report(path: ResultArgument) -> None:
+    """Print a saved result and write its HTML report to the same directory.
+
+    Example: trizone load report load-reports/RUN
+    """
+    found = result_of(path)
+    folder = path if path.is_dir() else path.parent
+    saved.save_report(folder, found)
+    show_result(found, folder)
+    if not _is_good(found):
+        raise typer.Exit(EXIT_FAILED)
+
+
+@app.command("compare")
+def compare_results(
+    first: FirstArgument, second: SecondArgument, report: PageOption = None, as_json: JsonOption = False
+) -> None:
+    """Compare two runs and show whether each difference exceeds their second-to-second variation.
+
+    Example: trizone load compare before/result.json after/result.json
+    Example: trizone load compare before after --report compared.html
+    """
+    runs = result_of(first), result_of(second)
+    found = compare(*runs)
+    if report is not None:
+        write_whole(report, render_comparison(*runs, found))
+    if as_json:
+        typer.echo(json.dumps(asdict(found), indent=1))
+    else:
+        show_comparison(found)
+
+
+def _is_good(found: LoadResult) -> bool:
+    return not found.interrupted and found.all.done > 0 and (found.verification is None or found.verification.held)
+
+
+def _play(plan: Plan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
+    """One run with its display. Raises CommandError, or InterruptedByUser when there is nothing to show."""
+    try:
+        return asyncio.run(_run(plan, quiet=quiet))
+    except RunFailed as error:
+        hint = f"check the cluster with `{TRIZONE} status{folder.option}`, or run `{TRIZONE} up{folder.up_option}`"
+        raise CommandError(str(error), hint=hint if "not sent" in str(error) else "") from error
+    except asyncio.CancelledError:
+        _warn("interrupted before anything was measured")
+        raise InterruptedByUser from None
+
+
+async def _run(plan: Plan, *, quiet: bool) -> LoadResult:
+    one = Run(plan, _warn)
+    task = asyncio.create_task(one.run())
+
+    def end() -> None:
+        # The first Ctrl-C ends the load in order; the next one, or one before the load began, gives it up.
+        if not one.interrupt() and not task.cancelling():
+            task.cancel()
+
+    loop = asyncio.get_running_loop()
+    for number in STOP_SIGNALS:
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            loop.add_signal_handler(number, end)
+    display = None if quiet else asyncio.create_task(Progress(out, one).show())
+    try:
+        return await task
+    finally:
+        if display is not None:
+            display.cancel()
+            await asyncio.gather(display, return_exceptions=True)
+
+
+def _warn(text: str) -> None:
+    # Not to standard output: that may be JSON.
+    show(err, escape(text))
+
+
+def _make_folder(folder: Path) -> None:
+    """Before minutes are spent on a result that cannot be saved."""
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        hint = "choose another directory with --report DIR"
+        reason = f"cannot save the results in {folder}: {error.strerror}"
+        raise CommandError(reason, hint=hint, exit_code=EXIT_USAGE) from error

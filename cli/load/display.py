@@ -1,0 +1,113 @@
+"""The tables of a result and of a comparison, as a person sees them.
+
+Used by load.cli. Law: every error that was counted is shown, or said to be left out.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cli.console import out, say, show
+from load import saved
+from load.compare import Comparison
+from load.result import ALL, NOT_SENT, KindTotal, LoadResult
+from local.tables import FittedTable
+from runtime.plurals import counted
+
+ERRORS_SHOWN = 10
+VERDICTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
+
+
+def show_result(found: LoadResult, folder: Path) -> None:
+    """A whole result, and where it is."""
+    how = f"open loop at {found.rate:g}/s" if found.rate else "closed loop"
+    clients = counted(found.clients, "client")
+    show(out, f"[bold]{found.workload}[/], {found.seconds:g} s, {how}, {clients}, seed {found.seed}")
+    show(out, total_table(found))
+    for line in error_lines(found.totals, found.messages):
+        say(line)
+    if found.contention:
+        show(out, contention_table(found))
+    checked = found.verification
+    if checked is not None:
+        word = "[bold green]nothing is missing[/]"
+        if not checked.held:
+            word = "[bold red]WRITES MISSING OR WRONG[/]" if checked.is_violated else "[bold yellow]INCOMPLETE[/]"
+        show(
+            out,
+            f"verified  {word}: {counted(checked.items, 'item')},"
+            f" {counted(checked.acknowledged, 'acknowledged write')},"
+            f" {checked.unknown:,} unknown; missing {counted(checked.missing_items, 'item')} and"
+            f" {counted(checked.missing_updates, 'update')}, wrong {checked.wrong:,}, unread {checked.unread:,}",
+            soft_wrap=True,
+        )
+        for line in checked.examples:
+            say(f"  {line}")
+    if found.machine_load is not None and found.machine_load.overloaded:
+        say(f"machine   overloaded: {found.machine_load}. Latencies include time spent waiting for a CPU.")
+    if found.interrupted:
+        say("interrupted: the results cover only part of the run")
+    say(f"result    {folder / saved.RESULT}")
+    say(f"report    {folder / saved.REPORT}")
+
+
+def total_table(result: LoadResult) -> FittedTable:
+    """Rate and latencies of each operation."""
+    headings = (
+        "done",
+        "per s",
+        "mean ms",
+        "p50",
+        "p90",
+        "p99",
+        "p99.9",
+        "max",
+        "errors",
+        *(["not sent"] if result.all.not_sent else []),
+    )
+    table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "done"), lines=False)
+    for one in (total for total in result.totals if total.kind != NOT_SENT):
+        times = (one.mean_ms, one.p50_ms, one.p90_ms, one.p99_ms, one.p999_ms, one.max_ms)
+        errors = [f"[red]{one.failed - one.not_sent:,}[/]" if one.failed > one.not_sent else "0"]
+        errors += [f"{one.not_sent:,}"] if result.all.not_sent else []
+        table.add_row(one.kind, f"{one.done:,}", f"{one.per_s:,.0f}", *(f"{value:.2f}" for value in times), *errors)
+    return table
+
+
+def contention_table(result: LoadResult) -> FittedTable:
+    """How many transactions were cancelled with each share of hot items."""
+    headings = ("hot items", "per s", "cancelled", "p50 ms", "p99 ms")
+    table = FittedTable("transactions", *headings, numbers=headings, drops=("p50 ms",), lines=False)
+    for one in result.contention:
+        figures = f"{one.done / max(1, one.seconds):,.0f}", f"{one.cancelled_share:.1%}"
+        table.add_row(one.kind, f"{one.hot_items:.4g}", *figures, f"{one.p50_ms:.2f}", f"{one.p99_ms:.2f}")
+    return table
+
+
+def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list[str]:
+    """How often each error came, the frequent ones first, with the message of the first."""
+    rows = sorted(
+        ((count, one.kind, code) for one in totals if one.kind != ALL for code, count in one.errors.items()),
+        reverse=True,
+    )
+    lines = [
+        f"{count:8,} {kind}: {code}" + (f" ({messages[code][:120]})" if code in messages else "")
+        for count, kind, code in rows[:ERRORS_SHOWN]
+    ]
+    left = len(rows) - ERRORS_SHOWN
+    return lines + ([f"         and {counted(left, 'other error type')}"] if left > 0 else [])
+
+
+def show_comparison(found: Comparison) -> None:
+    """What differs from the first run to the second."""
+    headings = ("", "metric", "first", "second", "ratio", "significant")
+    table = FittedTable(*headings, numbers=("first", "second", "ratio"), wraps=("significant",), lines=False)
+    before = ""
+    for one in found.differences:
+        ratio = "" if one.ratio is None else f"{one.ratio:.2f}"
+        kind = one.kind if one.kind != before else ""
+        table.add_row(kind, one.figure, f"{one.first:,.2f}", f"{one.second:,.2f}", ratio, VERDICTS[one.is_real])
+        before = one.kind
+    show(out, table)
+    for line in found.unlike:
+        say(f"the runs differ: {line}")

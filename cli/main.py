@@ -1,0 +1,416 @@
+"""The `trizone` command: start, watch, look at and stop a cluster of local processes.
+
+Called by the entry point of the distribution (trizone_server.__main__). Law: exit code 0 is success, 1 failure, 2 wrong
+usage; what went wrong is one text with what to do next, never a traceback. Printing never fails: a terminal that is
+gone must not keep a cluster from being stopped.
+"""
+
+from __future__ import annotations
+
+import importlib.metadata
+import json
+import os
+import pkgutil
+import signal
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from rich.markup import escape
+from typer.core import TyperGroup
+
+from cli import interrupts
+from cli.completion import asked_command
+from cli.console import err, fall_silent, out, say, show
+from cli.faults import fault
+from cli.history import history
+from cli.init import init
+from cli.options import DataOption, JsonOption, NameArgument
+from cli.partitions import partition
+from cli.regions.commands import region
+from cli.regions.lifecycle import end_region, process_in, say_of, start_region, up_regions
+from cli.staleness import index, replica
+from cli.status import health, index_lag, status
+from cli.streams.commands import stream
+from cli.tail import follow_file, tail_file
+from cli.transactions import transactions
+from cli.upgrade import upgrade
+from local.admin import Operator
+from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser, explain
+from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.invocation import TRIZONE
+from local.processes import ProcessRecord, send, wait_for_end
+from local.signals import StopRequests
+from local.starting import bring_up, first_command, installed_client, resolve_here, warn_of_risks, with_faults
+from local.status import process_table
+from local.supervisor import Say, Supervisor
+from runtime import compiled
+from runtime.clock import SystemClock
+from topology.settings import ClusterSettings
+
+# How long `down` waits for a foreground `up` to stop everything, beyond what its processes may take.
+SUPERVISOR_MARGIN_S = 10.0
+
+# Imported only when they are used, so that `trizone up` does not wait for a chaos runner to load.
+LAZY_COMMANDS = {
+    "backup": "cli.backups.commands:app",
+    "chaos": "cli.chaos.commands:app",
+    "doctor": "cli.inspection.doctor:doctor",
+    "export": "cli.transfer.export_command:export_table",
+    "import": "cli.transfer.import_command:import_files",
+    "inspect": "cli.inspection.commands:app",
+    "load": "cli.load.commands:app",
+    "trigger": "cli.triggers.commands:app",
+}
+
+
+class _RootGroup(TyperGroup):
+    """Typer's help shows `<bool>` after every flag, as if it took a value. This removes it from all commands."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        commands: list[Any] = [self]
+        while commands:
+            command = commands.pop()
+            commands += getattr(command, "commands", {}).values()
+            for parameter in command.get_params(ctx):
+                if getattr(parameter, "is_flag", False):
+                    parameter.metavar = ""
+        return super().parse_args(ctx, args)
+
+
+app = typer.Typer(
+    name="trizone",
+    cls=_RootGroup,
+    no_args_is_help=True,
+    pretty_exceptions_enable=False,
+    rich_markup_mode="rich",
+    help="A DynamoDB you can run, look inside and break: replicated over three availability zones.",
+)
+ttl = typer.Typer(no_args_is_help=True, help="Time to live: expired items.")
+app.add_typer(ttl, name="ttl")
+app.add_typer(index, name="index")
+app.add_typer(replica, name="replica")
+app.add_typer(stream, name="stream")
+app.add_typer(region, name="region")
+app.add_typer(fault, name="fault")
+app.add_typer(history, name="history")
+app.add_typer(partition, name="partition")
+app.add_typer(upgrade, name="upgrade")
+
+
+RebuildOption = Annotated[
+    bool,
+    typer.Option("--rebuild", help="The node lost its data: set aside what is left and rebuild it from its peers."),
+]
+
+
+@app.command()
+def up(
+    config: Annotated[Path, typer.Option("--config", help="The settings file.")] = DEFAULT_CONFIG,
+    data: DataOption = DEFAULT_FOLDER,
+    http_port: Annotated[
+        int | None, typer.Option("--http-port", min=1, max=65535, help="The first router's port; the next count up.")
+    ] = None,
+    detach: Annotated[bool, typer.Option("--detach", help="Return when the cluster serves.")] = False,
+    fault_injection: Annotated[
+        bool, typer.Option("--fault-injection", help="Let `trizone fault` and chaos runs break nodes, for this run.")
+    ] = False,
+    regions: Annotated[
+        str | None, typer.Option("--regions", metavar="A,B", help="A cluster for each of these regions, connected.")
+    ] = None,
+) -> None:
+    """Start a cluster, or what is missing of it, and look after it until Ctrl-C.
+
+    Example: trizone up                                  by ./cluster.yaml, if any
+    Example: trizone up --data other --http-port 8001    a second cluster
+    Example: trizone up --fault-injection                to break it on purpose
+    Example: trizone up --regions us-east-1,us-west-1    for global tables
+    """
+    folder = ClusterFolder(data)
+    if regions is not None or folder.regions():
+        up_regions(folder, regions, config, http_port, detach=detach, faults=fault_injection)
+        return
+    if root := folder.regions_root:
+        # By another file, or on other ports, it would be cut off from the rest.
+        raise CommandError(
+            f"{folder.path} is one of several regions, which get their settings together",
+            hint=f"{TRIZONE} start {folder.path.name}{root.option}",
+            exit_code=EXIT_USAGE,
+        )
+    # A folder knows its own cluster: `up` works from anywhere once it was made.
+    is_own = folder.exists and (
+        config.resolve() == folder.settings_path or (config == DEFAULT_CONFIG and not config.exists())
+    )
+    wanted = folder.own_settings() if is_own else settings_to_start(config)
+    if not is_own and not config.exists():
+        say(f"no {config} here: built-in settings (`{TRIZONE} init` writes them into one, to be changed)")
+    for_one_run = fault_injection and not wanted.fault_injection.enabled
+    if for_one_run:
+        wanted = with_faults(wanted)
+    folder.create()
+    with folder.lock(), StopRequests() as stops:
+        settings = _resolve(folder, wanted, None if is_own else config, http_port, for_one_run)
+        warn_of_risks(settings, say)
+        cluster = Supervisor(folder, settings, stops, say, die_with_parent=not detach)
+        say(f"processes start {compiled.describe()}")
+        bring_up(cluster, folder, say)
+        if detach:
+            _show_cluster(cluster, settings, folder)
+            say(f"stop it with: {TRIZONE} down{folder.option}")
+            return
+        try:
+            _show_cluster(cluster, settings, folder)
+            say("Ctrl-C stops the cluster; its data stays.")
+            cluster.watch()
+        finally:
+            try:
+                say("stopping")
+            finally:
+                cluster.stop_all()
+
+
+app.command()(init)
+
+
+def _resolve(
+    folder: ClusterFolder,
+    wanted: ClusterSettings,
+    config: Path | None,
+    http_port: int | None,
+    faults_for_one_run: bool,
+) -> ClusterSettings:
+    """The settings to run with, remembered in the folder. `config`: the file they come from; None: the folder's own."""
+    commands = folder.commands
+    if config is not None:
+        commands = replace(commands, up=f"{TRIZONE} up{config_option(config)}{folder.option}")
+    resolved = resolve_here(folder, wanted, http_port, commands)
+    folder.remember(resolved, faults_for_one_run=faults_for_one_run)
+    if config is not None:
+        folder.remember_source(config)
+    return resolved.settings
+
+
+def _show_cluster(cluster: Supervisor, settings: ClusterSettings, folder: ClusterFolder) -> None:
+    endpoint = settings.routers[0].endpoint
+    show(out)
+    show(out, process_table(cluster.status()))
+    show(out)
+    show(out, f"endpoint  [bold]{endpoint}[/]", soft_wrap=True)
+    say(f"try       {first_command(settings, installed_client())}")
+    say(f"look      {settings.routers[0].console} or {TRIZONE} status{folder.option}")
+
+
+@app.command()
+def down(data: DataOption = DEFAULT_FOLDER) -> None:
+    """Stop a cluster, or all regions of a folder; the data stays. Does nothing when it is stopped already.
+
+    Example: trizone down
+    """
+    folder = ClusterFolder(data)
+    places: list[tuple[ClusterFolder, Say]] = [(one, say_of(name)) for name, one in folder.regions().items()]
+    clusters = [(one, one.settings(), tell) for one, tell in places or [(folder, say)] if one.exists]
+    if not clusters:
+        say(f"nothing is running in {folder.path}: there is no cluster in that folder; --data names another one")
+        return
+    holder = folder.supervisor()
+    if holder is not None:
+        _stop_supervisor(holder, [settings for _, settings, _ in clusters])
+    with folder.lock(), StopRequests() as stops:
+        stopped = sum(
+            Supervisor(one, settings, stops, tell, die_with_parent=False).stop_all() for one, settings, tell in clusters
+        )
+    if holder is None and stopped == 0:
+        say(f"nothing is running in {folder.path}")
+
+
+def _stop_supervisor(holder: ProcessRecord, clusters: list[ClusterSettings]) -> None:
+    """Let the foreground `up` stop its cluster itself, so that it ends in order too."""
+    send(holder, signal.SIGTERM)
+    # It stops routers and nodes one after the other, each within their drain time.
+    patience_s = sum(2 * settings.timeouts.drain_ms / 1000 + SUPERVISOR_MARGIN_S for settings in clusters)
+    if not wait_for_end([holder], patience_s):
+        raise CommandError(
+            f"`trizone up` (pid {holder.pid}) did not stop within {patience_s:g} s",
+            hint=f"kill -9 {holder.pid} ends it and its processes",
+        )
+    say(f"trizone up (pid {holder.pid}) stopped its cluster")
+
+
+app.command()(status)
+app.command()(health)
+app.command()(transactions)
+
+
+@app.command()
+def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: RebuildOption = False) -> None:
+    """Start one process, or one region of `up --regions`, again and wait until it answers.
+
+    Example: trizone start n1
+    """
+    folder = ClusterFolder(data)
+    if name in folder.regions() and not rebuild:
+        start_region(folder, name)
+        return
+    folder, name = process_in(folder, name)
+    settings = folder.settings()
+    with StopRequests() as stops:
+        cluster = Supervisor(folder, settings, stops, say, die_with_parent=False)
+        title = cluster.title(name)
+        options: tuple[str, ...] = ()
+        if rebuild:
+            _set_data_aside(cluster, folder, settings, name)
+            options = ("--rebuild",)
+        if not cluster.start_one(name, *options):
+            say(f"{title} runs already")
+        elif rebuild:
+            say(f"{title} is being rebuilt from its peers: `{TRIZONE} status{folder.option}` shows how far it is")
+
+
+def _set_data_aside(cluster: Supervisor, folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
+    title = cluster.title(name)
+    if name not in cluster.node_names:
+        raise CommandError(f"{title} has no data to be rebuilt", hint="name a node", exit_code=EXIT_USAGE)
+    if name in cluster.running():
+        raise CommandError(
+            f"{title} runs: its data is in use",
+            hint=f"{TRIZONE} stop {name}{folder.option} first, if it is to be rebuilt",
+        )
+    aside = folder.set_data_aside(settings.node(name).data_folder, SystemClock().wall_ms())
+    if aside is not None:
+        say(f"{title}: what was left of its data is now {aside}")
+
+
+@app.command()
+def stop(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
+    """Stop one process, or one region, gracefully: a node hands its leaderships over first.
+
+    Example: trizone stop n1
+    """
+    _end_one(name, data, signal.SIGTERM)
+
+
+@app.command()
+def kill(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
+    """Kill one process, or one region, with SIGKILL, as a crash would, to see what clients notice.
+
+    Example: trizone kill n1
+    """
+    _end_one(name, data, signal.SIGKILL)
+
+
+def _end_one(name: str, data: Path, number: signal.Signals) -> None:
+    folder = ClusterFolder(data)
+    if name in folder.regions():
+        end_region(folder, name, number)
+        return
+    folder, name = process_in(folder, name)
+    with StopRequests() as stops:
+        cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
+        title = cluster.title(name)
+        if not cluster.stop_one(name, number):
+            raise CommandError(f"{title} is not running", hint=f"{TRIZONE} start {name}{folder.option}")
+
+
+@app.command()
+def logs(
+    name: NameArgument,
+    data: DataOption = DEFAULT_FOLDER,
+    lines: Annotated[int, typer.Option("--lines", "-n", min=0, max=100_000, help="How many of the last lines.")] = 50,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing until Ctrl-C.")] = False,
+) -> None:
+    """Print the log of one process (JSON lines).
+
+    Example: trizone logs n1 --follow
+    """
+    folder, name = process_in(ClusterFolder(data), name)
+    with StopRequests() as stops:
+        cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
+        title = cluster.title(name)
+        path = folder.log_path(name)
+        if not path.exists():
+            raise CommandError(f"{title} has no log yet", hint=f"{TRIZONE} start {name}{folder.option}")
+        position = tail_file(path, lines, _raw)
+        if follow:
+            follow_file(path, position, _raw, stops)
+
+
+def _raw(text: str) -> None:
+    typer.echo(text, nl=False)
+
+
+@ttl.command("sweep")
+def ttl_sweep(data: DataOption = DEFAULT_FOLDER) -> None:
+    """Delete every item that is expired now, without waiting for the next sweep.
+
+    Example: trizone ttl sweep
+    """
+    folder = ClusterFolder(data)
+    with Operator(folder.settings().nodes, folder.commands) as operator:
+        deleted = operator.sweep()
+    say(f"{deleted} expired {'item' if deleted == 1 else 'items'} deleted")
+
+
+index.command("lag")(index_lag)
+
+
+@app.command()
+def version(as_json: JsonOption = False) -> None:
+    """Print the version.
+
+    Example: trizone version
+    """
+    number = importlib.metadata.version("trizone-server")
+    typer.echo(json.dumps({"version": number}) if as_json else f"trizone {number}")
+
+
+def add_commands(asked: str) -> None:
+    """Add the lazy command named `asked`, or all of them if `asked` is empty."""
+    for name, target in LAZY_COMMANDS.items():
+        if asked in ("", name):
+            loaded = pkgutil.resolve_name(target)
+            if isinstance(loaded, typer.Typer):
+                app.add_typer(loaded, name=name)
+            else:
+                app.command(name)(loaded)
+
+
+def main() -> None:
+    """Run the command; translate every expected failure into a text and an exit code."""
+    add_commands(asked_command(sys.argv, os.environ))
+    run(app)
+
+
+def run(command: Callable[[], object]) -> None:
+    """Run a command line of this distribution: expected failures become texts, and the exit code tells them apart."""
+    interrupts.raise_them()
+    try:
+        command()
+    except CommandError as error:
+        sys.exit(_report(error))
+    except (InterruptedByUser, KeyboardInterrupt):
+        # Stopped as asked, but what the command was to do is not done.
+        sys.exit(EXIT_INTERRUPTED)
+    except BrokenPipeError:
+        # `trizone logs n1 | head`: the reader has seen enough.
+        fall_silent(out)
+        sys.exit(EXIT_FAILED)
+    except OSError as error:
+        sys.exit(_report(explain(error)))
+    finally:
+        interrupts.end_at_once()
+
+
+def _report(error: CommandError) -> int:
+    """Print what went wrong and what to do next; the exit code."""
+    for number, line in enumerate(str(error).splitlines()):
+        show(err, f"[red]error[/]: {escape(line)}" if number == 0 else escape(line))
+    if error.hint:
+        show(err, f"[bold]next[/]: {escape(error.hint)}")
+    return error.exit_code
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,77 @@
+"""Finds out why a table or a region was not found, so that the error can name the cause and the nearest name.
+
+Asks a router's admin port, and only after a command has found nothing. If the router does not respond, nothing is
+raised, and the caller reports what it knows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+
+from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from runtime.spelling import did_you_mean
+
+DEFAULT_REGION = "us-east-1"
+ANSWER_S_MAX = 5.0
+NAMES_SHOWN_MAX = 10
+
+
+def require_region(folder: ClusterFolder, region: str) -> None:
+    """Raises CommandError if the region is not the default one, is not configured and has no table."""
+    if region not in (DEFAULT_REGION, folder.settings().regions.own):
+        with suppress(Unanswered, Refused):
+            _check_region(folder, region, _local_regions(_connect(folder)))
+
+
+def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int = EXIT_FAILED) -> None:
+    """Raises CommandError if the region has no such table."""
+    with suppress(Unanswered, Refused):
+        api = _connect(folder)
+        names = _table_names(api, region)
+        if table in names:
+            return
+        text, regions = f"there is no table {table!r} in {region}", _local_regions(api)
+        for other in regions:
+            if other != region and table in _table_names(api, other):
+                hint = f"use --region {other}"
+                raise CommandError(f"{text}, but there is one in {other}", hint=hint, exit_code=exit_code)
+        _check_region(folder, region, regions)
+        more = ", ..." if len(names) > NAMES_SHOWN_MAX else ""
+        hint = f"its tables: {', '.join(names[:NAMES_SHOWN_MAX])}{more}" if names else "create the table first"
+        raise CommandError(text + did_you_mean(table, names), hint=hint, exit_code=exit_code)
+
+
+def _connect(folder: ClusterFolder) -> ConsoleApi:
+    return best_api(folder.settings(), folder.cluster_id(), ANSWER_S_MAX)
+
+
+def _local_regions(api: ConsoleApi) -> list[str]:
+    return [one["name"] for one in api.post("regions")["regions"] if one["is_local"]]
+
+
+def _check_region(folder: ClusterFolder, region: str, regions: list[str]) -> None:
+    known = {DEFAULT_REGION, *regions}
+    if region not in known:
+        raise CommandError(
+            f"region {region!r} is not configured and has no table{did_you_mean(region, known)}",
+            hint=f"`{TRIZONE} region list{folder.option}` shows the regions",
+            exit_code=EXIT_USAGE,
+        )
+
+
+def _table_names(api: ConsoleApi, region: str) -> list[str]:
+    return list(table_names(partial(api.post, "dynamodb/ListTables", region=region)))
+
+
+def table_names(list_tables: Callable[[Json], Json]) -> Iterator[str]:
+    """The names on all pages. `list_tables` sends one ListTables request."""
+    page = list_tables({})
+    yield from page["TableNames"]
+    while "LastEvaluatedTableName" in page:
+        page = list_tables({"ExclusiveStartTableName": page["LastEvaluatedTableName"]})
+        yield from page["TableNames"]

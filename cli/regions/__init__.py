@@ -1,0 +1,1 @@
+"""`trizone region`, and starting and stopping several regions."""

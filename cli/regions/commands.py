@@ -1,0 +1,138 @@
+"""`trizone region`: how far regions are behind each other, and the knobs for programs that are tested against that.
+
+Added to the command by tools.cli. Law: a change that only one end of a link has taken is never told as a success.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cli.backup_lines import printable
+from cli.console import out, say, show
+from cli.options import DataOption, JsonOption
+from cli.regions.view import link_line, region_tables
+from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from topology.region_links import DELAY_MS_MAX
+
+ANSWER_S_MAX = 30.0
+
+region = typer.Typer(help="Regions: global tables, and the lag between each two. Alone: list.")
+FirstArgument = Annotated[str, typer.Argument(metavar="A", help="A region, such as us-east-1.")]
+SecondArgument = Annotated[str, typer.Argument(metavar="B", help="Another one.")]
+
+
+def delay_ms_of(text: str) -> int:
+    """`250`, `250ms` or `1.5s` in milliseconds. Raises CommandError."""
+    found = re.fullmatch(r"(\d{1,9})(?:ms)?|(\d{1,9}(?:\.\d{1,3})?)s", text)
+    if found and (delay_ms := int(found[1]) if found[1] else round(float(found[2]) * 1000)) <= DELAY_MS_MAX:
+        return delay_ms
+    hint = f"give one such as 250ms or 1.5s; `{TRIZONE} region pause` holds writes back for longer"
+    raise CommandError(f"{text!r} is no time from 0 to {DELAY_MS_MAX // 1000}s", hint=hint, exit_code=EXIT_USAGE)
+
+
+@region.callback(invoke_without_command=True)
+def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List, or hand the options on to the sub-command."""
+    if context.invoked_subcommand is None:
+        list_regions(data, as_json)
+    else:
+        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+
+
+@region.command("list")
+def list_regions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show regions, global tables, and how far each region is behind each other one.
+
+    Example: trizone region list
+    """
+    report = _post(data, "regions")
+    lost = [one["name"] for one in report["regions"] if one["is_lost"]]
+    if as_json:
+        typer.echo(json.dumps(report, indent=2))
+    else:
+        for table in region_tables(report):
+            show(out, table)
+        if not report["tables"]:
+            say("no global table: UpdateTable with ReplicaUpdates adds a region to a table")
+        for link in report["links"]:
+            say(printable(link_line(link, lost)))
+    if lost:
+        raise typer.Exit(EXIT_FAILED)
+
+
+@region.command()
+def delay(
+    first: FirstArgument,
+    second: SecondArgument,
+    time: Annotated[str, typer.Argument(metavar="TIME", help="Such as 250ms or 1.5s; 0: none.")],
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Let everything between two regions take so much longer, each way.
+
+    Example: trizone region delay us-east-1 us-west-1 2s
+    Example: trizone region delay us-east-1 us-west-1 0
+    """
+    _change(data, {"first": first, "second": second, "delay_ms": delay_ms_of(time)}, as_json=as_json)
+
+
+@region.command()
+def pause(
+    first: FirstArgument, second: SecondArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
+) -> None:
+    """Cut two regions off from each other until they are resumed.
+
+    Example: trizone region pause us-east-1 us-west-1
+    """
+    _change(data, {"first": first, "second": second, "is_paused": True}, as_json=as_json)
+
+
+@region.command()
+def resume(
+    first: FirstArgument, second: SecondArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
+) -> None:
+    """End a pause: the regions catch up. A delay stays.
+
+    Example: trizone region resume us-east-1 us-west-1
+    """
+    _change(data, {"first": first, "second": second, "is_paused": False}, as_json=as_json)
+
+
+def _change(data: Path, change: Json, *, as_json: bool) -> None:
+    answer = _post(data, "links", change)
+    if as_json:
+        typer.echo(json.dumps(answer, indent=2))
+    for name, why in answer["missed"].items():
+        text = f"only one end of the link is changed, for {name} did not confirm it: {why}"
+        raise CommandError(printable(text), hint=f"run this again when {name} is back")
+    if not as_json:
+        say(link_line(answer["link"]))
+
+
+def _post(data: Path, path: str, request: Json | None = None) -> Json:
+    folder = ClusterFolder(data)
+    try:
+        return _connect(folder).post(path, request)
+    except Refused as error:
+        hint = f"correct that; `{TRIZONE} region list{folder.option}` shows what there is"
+        raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
+    except Unanswered as error:
+        raise CommandError(printable(str(error)), hint=folder.commands.status) from error
+
+
+def _connect(folder: ClusterFolder) -> ConsoleApi:
+    """Of several regions any will do, for each asks the others."""
+    *firsts, last = folder.regions().values() or [folder]
+    for one in firsts:
+        with suppress(Unanswered):
+            return best_api(one.settings(), one.cluster_id(), ANSWER_S_MAX)
+    return best_api(last.settings(), last.cluster_id(), ANSWER_S_MAX)

@@ -1,0 +1,190 @@
+"""Several regions in one data folder: `trizone up --regions`, and `start`, `stop` and `kill` of a whole region.
+
+Called by tools.cli. Laws: each region is an ordinary cluster in a subfolder; no settings are written unless those of
+all regions fit; when one region does not start, what was started of the others is stopped again.
+"""
+
+from __future__ import annotations
+
+import secrets
+import signal
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from cli.console import say
+from local.errors import EXIT_USAGE, CommandError, unknown_name
+from local.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
+from local.invocation import TRIZONE, Commands
+from local.region_layout import connected, for_region, ports_of, region_names
+from local.resolve import Resolved
+from local.signals import StopRequests
+from local.starting import (
+    bring_up,
+    first_command,
+    installed_client,
+    resolve_here,
+    running_in,
+    warn_of_risks,
+    with_faults,
+)
+from local.supervisor import Say, Supervisor
+from runtime import compiled
+from runtime.spelling import did_you_mean
+from topology.settings import ClusterSettings
+
+
+def say_of(region: str) -> Say:
+    """Lines about one region."""
+    return lambda line: say(f"{region}: {line}")
+
+
+def up_regions(
+    root: ClusterFolder, asked: str | None, config: Path, http_port: int | None, *, detach: bool, faults: bool
+) -> None:
+    """`trizone up` for the regions that are `asked`; None: those of the folder."""
+    names = _names(root, asked, config)
+    is_own = not config.exists() and (config == DEFAULT_CONFIG or config.resolve() == root.settings_path)
+    kept = {name: folder for name, folder in root.regions().items() if is_own and folder.exists}
+    wanted = {name: kept[name].own_settings() if name in kept else _wanted(name, config) for name in names}
+    commands = replace(root.commands, up=_up_command(names, config) + root.option)
+    root.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with root.lock(), StopRequests() as stops, ExitStack() as stopping:
+        to_run = {name: with_faults(one) if faults else one for name, one in wanted.items()}
+        resolved = _resolve(root, to_run, http_port, commands)
+        for name, one in resolved.items():
+            root.region(name).create()
+            root.region(name).remember(one, faults_for_one_run=faults and not wanted[name].fault_injection.enabled)
+        root.remember_regions(names)
+        if not kept:
+            root.remember_source(config)
+        warn_of_risks(resolved[names[0]].settings, say)
+        say(f"processes start {compiled.describe()}")
+        clusters = []
+        for name, one in resolved.items():
+            cluster = Supervisor(root.region(name), one.settings, stops, say_of(name), die_with_parent=not detach)
+            clusters.append(cluster)
+            stopping.callback(cluster.stop_all, but=cluster.running())
+            bring_up(cluster, root.region(name), say_of(name))
+        stopping.pop_all()
+        _show(root, [one.settings for one in resolved.values()])
+        if detach:
+            say(f"stop them with: {commands.down}")
+            return
+        for cluster in clusters:
+            stopping.callback(cluster.stop_all)
+        say("Ctrl-C stops all regions; their data stays.")
+        if not Supervisor.watch_all(clusters, stops):
+            raise CommandError("every process of every region has ended", hint=f"start them again: {commands.up}")
+        say("stopping")
+
+
+def _up_command(names: list[str], config: Path) -> str:
+    return f"{TRIZONE} up --regions {','.join(names)}{config_option(config)}"
+
+
+def _names(root: ClusterFolder, asked: str | None, config: Path) -> list[str]:
+    """The folder's first, so that they keep their ports."""
+    known = list(root.regions())
+    names = known if asked is None else region_names(asked)
+    if root.exists:
+        raise CommandError(
+            f"{root.path} holds one cluster, which cannot be divided into regions",
+            hint=f"give them a folder of their own: {_up_command(names, config)} --data world",
+            exit_code=EXIT_USAGE,
+        )
+    if missing := [name for name in known if name not in names]:
+        raise CommandError(
+            f"--regions leaves out {', '.join(missing)} of the regions in {root.path}",
+            hint="name all of them, or start others in another folder with --data DIR",
+            exit_code=EXIT_USAGE,
+        )
+    return list(dict.fromkeys(known + names))
+
+
+def _wanted(name: str, config: Path) -> ClusterSettings:
+    settings = settings_to_start(config)
+    if settings.regions.own:
+        raise CommandError(
+            f"{config} is for the one region {settings.regions.own}, and cannot be that of several",
+            hint="take regions.own and regions.others out of it, or start it alone, without --regions",
+            exit_code=EXIT_USAGE,
+        )
+    return for_region(settings, name)
+
+
+def _resolve(
+    root: ClusterFolder, wanted: Mapping[str, ClusterSettings], http_port: int | None, commands: Commands
+) -> dict[str, Resolved]:
+    before = {name: root.region(name).settings() for name in wanted if root.region(name).exists}
+    running = [name for name, one in before.items() if running_in(root.region(name), one)]
+    # These follow the first region's, and may pass from one region to another.
+    http_ports = {router.http_port for one in before.values() for router in one.routers}
+    resolved: dict[str, Resolved] = {}
+    for name, one in wanted.items():
+        taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports
+        taken |= ports_of(done.settings for done in resolved.values())
+        resolved[name] = resolve_here(
+            root.region(name), one, http_port, commands, taken=taken, keeps_ports=bool(running)
+        )
+        http_port = max(router.http_port for router in resolved[name].settings.routers) + 1
+    tokens = (one.regions.token for one in (*wanted.values(), *before.values()))
+    token = next(filter(None, tokens), secrets.token_hex(32))
+    joined = connected({name: one.settings for name, one in resolved.items()}, token)
+    for name in running:
+        if (before[name].regions.others, before[name].regions.token) != (joined[name].regions.others, token):
+            raise CommandError(
+                f"{name} runs, and would not learn of a new region, port or token",
+                hint=f"stop all with `{commands.down}`, then try again",
+                exit_code=EXIT_USAGE,
+            )
+    return {name: replace(one, settings=joined[name]) for name, one in resolved.items()}
+
+
+def _show(root: ClusterFolder, regions: list[ClusterSettings]) -> None:
+    width = max(len(one.regions.own) for one in regions)
+    say("")
+    for one in regions:
+        name, router = one.regions.own, one.routers[0]
+        say(f"{name:{width}}  endpoint {router.endpoint}  console {router.console}  SDK {router.grpc_address}")
+    last = f"{regions[-1].regions.own}{root.option}"
+    say("")
+    say(f"try       {first_command(regions[0], installed_client())}")
+    say(f"look      {TRIZONE} status{root.option}")
+    say(f"lose one  {TRIZONE} kill {last}, and back with {TRIZONE} start {last}")
+
+
+def process_in(root: ClusterFolder, name: str) -> tuple[ClusterFolder, str]:
+    """The cluster of a process and its name there: among regions it is `us-east-1/n1`. Raises CommandError."""
+    regions = root.regions()
+    if not regions:
+        return root, name
+    region, _, process = name.partition("/")
+    if region not in regions and (process or did_you_mean(region, regions)):
+        raise unknown_name("region", region, regions)
+    if not process:
+        raise CommandError(
+            f"{name!r} is no process of the regions {', '.join(regions)}",
+            hint=f"name it with its region, as in {region if region in regions else next(iter(regions))}/n1",
+            exit_code=EXIT_USAGE,
+        )
+    return regions[region], process
+
+
+def start_region(root: ClusterFolder, name: str) -> None:
+    """Start what is missing of it, and wait until it serves."""
+    folder = root.region(name)
+    with StopRequests() as stops:
+        cluster = Supervisor(folder, folder.settings(), stops, say_of(name), die_with_parent=False)
+        bring_up(cluster, folder, say_of(name))
+
+
+def end_region(root: ClusterFolder, name: str, number: signal.Signals) -> None:
+    """Stop its processes in order, or with SIGKILL all at once."""
+    folder = root.region(name)
+    with StopRequests() as stops:
+        cluster = Supervisor(folder, folder.settings(), stops, say_of(name), die_with_parent=False)
+        ended = cluster.kill_some(sorted(cluster.running())) if number == signal.SIGKILL else cluster.stop_all()
+    if not ended:
+        raise CommandError(f"region {name} is not running", hint=f"{TRIZONE} start {name}{root.option}")

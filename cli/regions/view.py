@@ -1,0 +1,52 @@
+"""The overview of regions (router.regions.overview) in tables and lines for `trizone region`. Pure.
+
+Law: a lag that is not known is shown as that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from rich.markup import escape
+
+from cli.backup_lines import printable
+from local.console_api import Json
+from local.tables import FittedTable
+
+
+def time_text(time_ms: int | None) -> str:
+    """`250 ms`, `2.5 s`."""
+    if time_ms is None:
+        return "unknown"
+    return f"{time_ms} ms" if time_ms < 1000 else f"{time_ms / 1000:.1f} s"
+
+
+def link_line(link: Json, lost: Collection[str] = ()) -> str:
+    """How a link is disturbed. `lost`: the regions that do not respond."""
+    is_down = link["first"] in lost or link["second"] in lost
+    parts = ["paused" if link["is_paused"] else "down" if is_down else "open"]
+    if link["delay_ms"]:
+        parts.append(f"delayed by {time_text(link['delay_ms'])} each way")
+    uneven = "; one end has missed a change: make it again" if link["is_uneven"] else ""
+    return f"the link between {link['first']} and {link['second']} is {', '.join(parts)}{uneven}"
+
+
+def region_tables(report: Json) -> list[FittedTable]:
+    """Regions, global tables and pairs, as far as there are any."""
+    regions = FittedTable("region", "cluster", "state", wraps=("state",), drops=("cluster",))
+    for one in report["regions"]:
+        state = f"lost: {one['problem']}" if one["is_lost"] else "answers"
+        _add(regions, one["name"], "this" if one["is_local"] else "another", state)
+    tables = FittedTable("global table", "consistency", "regions", wraps=("regions",))
+    for one in report["tables"]:
+        members = [name if state == "ACTIVE" else f"{name} ({state.lower()})" for name, state in one["members"].items()]
+        _add(tables, one["name"], one["consistency"].lower(), ", ".join(members))
+    pairs = FittedTable("from", "to", "lag", "state", numbers=("lag",), wraps=("state",))
+    for one in report["pairs"]:
+        more = {"waiting": f": {one['problem']}", "copying": f": {one['copied_items']:,} items so far"}
+        _add(pairs, one["source"], one["target"], time_text(one["lag_ms"]), one["state"] + more.get(one["state"], ""))
+    return [table for table in (regions, tables, pairs) if table.row_count]
+
+
+def _add(table: FittedTable, *cells: str) -> None:
+    table.add_row(*(escape(printable(cell)) for cell in cells))

@@ -1,0 +1,91 @@
+"""`trizone replica` and `trizone index`: how late readers see writes, for programs that are tested against it.
+
+Added to the command by tools.cli. Law: as there: expected failures are CommandErrors that say what to do next.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from cli.console import say
+from cli.options import DataOption, SettingOption, value_or_setting
+from local.admin import Operator
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from topology.settings import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
+from wire import catalog_pb2 as pb
+
+# A delay is for looking at staleness; an hour of changes would fill the outboxes of a busy cluster.
+INDEX_DELAY_MS_MAX = 3_600_000
+
+replica = typer.Typer(no_args_is_help=True, help="Replicas: how old the items are that plain reads see.")
+index = typer.Typer(no_args_is_help=True, help="Global indexes: how far they are behind their tables.")
+
+
+@replica.command("delay")
+def replica_delay(
+    delay_ms: Annotated[
+        int | None, typer.Argument(metavar="MS", min=0, max=REPLICA_DELAY_MS_MAX, help="0: none.")
+    ] = None,
+    setting: SettingOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Let plain reads see what was there so long ago; strong reads and what is durable are as ever.
+
+    Example: trizone replica delay 2000
+    Example: trizone replica delay 0
+    Example: trizone replica delay --setting
+    """
+    value = value_or_setting(delay_ms, is_setting=setting)
+    folder = ClusterFolder(data)
+    settings = folder.settings()
+    with Operator(settings.nodes, folder.commands) as operator:
+        operator.tune(pb.REPLICA_DELAY_MS, value)
+    held_ms = settings.replication.replica_delay_ms if value is None else value
+    say(f"plain reads see a write {held_ms} ms after it at the earliest" if held_ms else "no delay")
+
+
+@index.command("wait")
+def index_wait(
+    wait_ms: Annotated[int | None, typer.Argument(metavar="MS", min=0, max=INDEX_WAIT_MS_MAX, help="0: none.")] = None,
+    setting: SettingOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Answer writes when their entries are in the global indexes, or after so long, whatever is there by then.
+
+    Example: trizone index wait 1000
+    Example: trizone index wait 0
+    Example: trizone index wait --setting
+    """
+    value = value_or_setting(wait_ms, is_setting=setting)
+    folder = ClusterFolder(data)
+    settings = folder.settings()
+    operation_ms = settings.timeouts.operation_ms
+    if value is not None and value >= operation_ms:
+        raise CommandError(
+            f"{value} ms must be less than timeouts.operation_ms ({operation_ms} ms): nobody waits longer",
+            hint="give less, or let operations take longer in cluster.yaml",
+            exit_code=EXIT_USAGE,
+        )
+    with Operator(settings.nodes, folder.commands) as operator:
+        operator.tune(pb.INDEX_WAIT_MS, value)
+    held_ms = settings.timeouts.index_wait_ms if value is None else value
+    say(f"writes wait at most {held_ms} ms for their entries in global indexes" if held_ms else "writes do not wait")
+
+
+@index.command("delay")
+def index_delay(
+    delay_ms: Annotated[int, typer.Argument(metavar="MS", min=0, max=INDEX_DELAY_MS_MAX, help="0: none.")],
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Let every change reach the global indexes only when it is this old, to see what readers of stale indexes see.
+
+    Example: trizone index delay 5000
+    Example: trizone index delay 0
+    """
+    folder = ClusterFolder(data)
+    with Operator(folder.settings().nodes, folder.commands) as operator:
+        operator.set_index_delay(delay_ms)
+    say(f"changes reach global indexes {delay_ms} ms after the write at the earliest" if delay_ms else "no delay")

@@ -1,0 +1,150 @@
+"""`trizone status`, `trizone health` and `trizone index lag`: how a cluster and its processes are.
+
+Added to the command by tools.cli. Law: a cluster that cannot take writes is never said to be well, and the answer comes
+within seconds however broken it is.
+"""
+
+from __future__ import annotations
+
+import json
+
+import typer
+
+from cli.background import background_warnings
+from cli.console import out, say, show
+from cli.options import DataOption, JsonOption, NameArgument
+from cli.regions.lifecycle import process_in
+from local.errors import EXIT_FAILED, CommandError, unknown_name
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from local.probe import NodeProbe, ask_cluster
+from local.processes import ProcessTable
+from local.starting import running_in
+from local.status import (
+    ClusterStatus,
+    collect,
+    damage_lines,
+    fault_lines,
+    form_lines,
+    history_lines,
+    index_lag_table,
+    leader_lines,
+    loss_lines,
+    move_lines,
+    next_lines,
+    partition_table,
+    process_table,
+    summary,
+    trouble_lines,
+)
+from topology.settings import ClusterSettings, is_loopback
+
+
+def look(folder: ClusterFolder, settings: ClusterSettings) -> ClusterStatus:
+    """Ask every process of the cluster now."""
+    pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
+    cluster_id = folder.cluster_id()
+    return collect(settings, cluster_id, *ask_cluster(settings, cluster_id), pids)
+
+
+def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:
+    """Only a router that serves is asked: another would keep the status waiting."""
+    serving = [settings.router(router.id) for router in found.routers if router.takes_writes]
+    return background_warnings(settings, serving[0], found.cluster_id, folder.option) if serving else {}
+
+
+def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show every node, router, partition and replica. Exit code 1 when clients cannot write to every partition.
+
+    It also warns of failed background work: triggers, backups, exports, imports and replication between regions.
+
+    Example: trizone status --json
+    """
+    root = ClusterFolder(data)
+    regions = root.regions()
+    documents = {}
+    for region, folder in (regions or {"": root}).items():
+        settings = folder.settings()
+        found = look(folder, settings)
+        by_report = _warnings(folder, settings, found)
+        warnings = [line for lines in by_report.values() for line in lines]
+        documents[region] = found.to_json() | {"warnings": warnings}
+        if by_report.get("backups"):
+            documents[region]["backup_warnings"] = by_report["backups"]
+        if as_json:
+            continue
+        if region:
+            show(out, f"\n[bold]region {region}[/]")
+        if region and not running_in(folder, settings):
+            say(f"nothing of it runs: {TRIZONE} start {region}{root.option}")
+        else:
+            _show_status(folder, settings, found, warnings)
+    if as_json:
+        typer.echo(json.dumps({"regions": documents} if regions else documents[""], indent=2))
+    if not all(document["healthy"] for document in documents.values()):
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus, warnings: list[str]) -> None:
+    show(out, process_table(found))
+    show(out, partition_table(found))
+    for lines in (form_lines, leader_lines, move_lines, damage_lines, loss_lines, fault_lines):
+        for line in lines(found):
+            say(line)
+    for line in warnings:
+        say(f"warning: {line}")
+    for line in (*history_lines(found, settings.streams.when_full), summary(found), *trouble_lines(found)):
+        say(line)
+    # Elsewhere something else starts the processes.
+    if all(is_loopback(node.host) for node in settings.nodes):
+        for line in next_lines(found, folder.option, folder.up_option):
+            say(line)
+
+
+def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
+    """Ask one process of this machine, or of this container, whether it serves. Exit code 1 when it does not.
+
+    A router serves when every partition takes writes through it; a node when it answers, whatever became of the others.
+
+    Example: trizone health n1
+    """
+    folder, name = process_in(ClusterFolder(data), name)
+    settings = folder.settings()
+    router = next((one for one in settings.routers if one.id == name), None)
+    node = next((one for one in settings.nodes if one.id == name), None)
+    # Dialled where it is bound, not by its name: it serves although its network may be cut off.
+    if router is not None:
+        own = router.model_copy(update={"http_host": router.bind_host})
+        _, (answer,) = ask_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
+        reason = answer.reason
+    elif node is not None:
+        with NodeProbe([node.model_copy(update={"host": node.bind_host})], folder.cluster_id()) as probe:
+            reason = probe.ask()[0].reason
+    else:
+        raise unknown_name("process", name, settings.zones)
+    if reason:
+        raise CommandError(f"{name} does not serve: {reason}", hint=f"{TRIZONE} status{folder.option}")
+    say(f"{name} serves")
+
+
+def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show for each partition how many changes its global indexes lack, and how old the oldest is.
+
+    Example: trizone index lag
+    """
+    folder = ClusterFolder(data)
+    settings = folder.settings()
+    # Leaders know it; routers have no part in it.
+    with NodeProbe(settings.nodes, folder.cluster_id()) as probe:
+        found = collect(settings, folder.cluster_id(), probe.ask(), (), {})
+    if as_json:
+        lags = [
+            {"partition": row.id, "backlog_records": row.index_backlog_records, "lag_ms": row.index_lag_ms}
+            for row in found.partitions
+            if row.id != 0
+        ]
+        typer.echo(json.dumps(lags, indent=2))
+    else:
+        show(out, index_lag_table(found))
+    if not found.is_led:
+        raise typer.Exit(EXIT_FAILED)

@@ -1,0 +1,262 @@
+"""`trizone stream`: print a table's changes, list streams, and the knobs for programs that are tested against them.
+
+Added to the command by tools.cli. Law: shards are followed by the SDK alone, which only `tail` imports: everything else
+works where it is not installed.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import asdict
+from typing import Annotated
+
+import typer
+
+from cli.console import note, out, say, show
+from cli.name_lookup import DEFAULT_REGION, require_region, require_table
+from cli.options import DataOption, JsonOption, SettingOption, value_or_setting
+from cli.streams.view import (
+    HistoryRow,
+    best_replicas,
+    human_line,
+    json_line,
+    open_shards,
+    stream_row,
+    stream_table,
+    usage_line,
+)
+from local.admin import Operator
+from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from local.probe import NodeProbe, reachable_host
+from local.processes import wait_for_end
+from local.signals import StopRequests
+from local.stream_api import StreamsApi
+from runtime.clock import SystemClock
+from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN, join_address
+from topology.stream_readers import partial_read_warning, unread_partitions
+from wire import catalog_pb2 as pb
+
+ROLLOVER_TIMEOUT_S = 30.0
+_LOOK_INTERVAL_S = 0.05
+
+stream = typer.Typer(help="Streams: the changes of tables, in order. Without a command: list them.")
+
+
+def _checked_region(name: str) -> str:
+    if name and not re.fullmatch(r"[a-z0-9-]{1,32}", name):
+        raise typer.BadParameter(f"{name!r} is not the name of a region, such as {DEFAULT_REGION}")
+    return name
+
+
+RegionOption = Annotated[
+    str,
+    typer.Option(
+        "--region",
+        help=f"The table's region. Default: {DEFAULT_REGION}, or this cluster's if it is one of several regions.",
+        callback=_checked_region,
+    ),
+]
+
+
+def _region_in(folder: ClusterFolder, given: str) -> str:
+    """The region to ask. Raises CommandError if another cluster serves it."""
+    regions = folder.settings().regions
+    if any(other.name == given for other in regions.others):
+        root = folder.regions_root
+        option = root.region(given).option if root else " --data and that cluster's folder"
+        text = f"region {given} is served by another cluster; this one serves {regions.own}"
+        raise CommandError(text, hint=f"run the command with{option}", exit_code=EXIT_USAGE)
+    return given or (regions.own if regions.others else DEFAULT_REGION)
+
+
+@stream.callback(invoke_without_command=True)
+def alone(
+    context: typer.Context, region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
+) -> None:
+    """List the streams, or pass the options on to the sub-command."""
+    if context.invoked_subcommand is None:
+        list_streams(region, data, as_json)
+    else:
+        context.default_map = {context.invoked_subcommand: {"region": region, "data": data, "as_json": as_json}}
+
+
+@stream.command()
+def tail(
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="A table's name, or the ARN of a stream.")],
+    from_start: Annotated[bool, typer.Option("--from-start", help="Begin at the oldest record, not now.")] = False,
+    no_follow: Annotated[bool, typer.Option("--no-follow", help="Print the records that there are, and end.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="One record of GetRecords a line.")] = False,
+    region: RegionOption = "",
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Print the changes of a table as they happen, until Ctrl-C or the end of its stream.
+
+    Example: trizone stream tail Orders
+    Example: trizone stream tail Orders --from-start --no-follow --json
+    """
+    folder = ClusterFolder(data)
+    addresses, region = _sdk_addresses(folder), _region_in(folder, region)
+    try:
+        from trizone import Client, errors
+    except ImportError as error:
+        raise CommandError(
+            f"Trizone's client is not installed here ({error})", hint="pip install ./client, in a clone of Trizone"
+        ) from error
+    line = json_line if as_json else human_line
+    try:
+        with Client(addresses, region=region) as db:
+            # From now and not to follow would never print anything.
+            changes = db.changes(table, start="oldest" if from_start or no_follow else "latest", follow=not no_follow)
+            changes.open()
+            if not no_follow:
+                note(f"following {table}; Ctrl-C ends it")
+            for batch in filter(None, changes.batches()):
+                typer.echo("\n".join([line(change.record) for change in batch]))
+    except errors.ResourceNotFoundException as error:
+        if table.startswith("arn:"):
+            raise _no_stream(f"there is no stream {table!r} in {region}", folder) from error
+        require_table(folder, region, table)
+        raise _no_stream(f"{table!r} has no stream in {region}", folder) from error
+    except errors.ValidationException as error:
+        raise CommandError(error.message, hint=f"{TRIZONE} stream tail --help", exit_code=EXIT_USAGE) from error
+    except errors.TrimmedDataAccessException as error:
+        hint = "the same with --from-start begins at the oldest that is left"
+        raise CommandError("records were trimmed before they were read", hint=hint) from error
+    except errors.TrizoneError as error:
+        raise CommandError(f"the stream cannot be read: {error}", hint=folder.commands.status) from error
+    if not no_follow:
+        note("the stream is disabled, and has no more records")
+
+
+def _sdk_addresses(folder: ClusterFolder) -> list[str]:
+    routers = [router for router in folder.settings().routers if router.grpc_port]
+    if not routers:
+        raise CommandError("no router has a port for the SDK", hint="give one a grpc_port in cluster.yaml")
+    return [join_address(reachable_host(router.http_host), router.grpc_port) for router in routers]
+
+
+def _no_stream(message: str, folder: ClusterFolder) -> CommandError:
+    hint = f"{TRIZONE} stream list{folder.option} shows the streams; UpdateTable with StreamSpecification enables one"
+    return CommandError(message, hint=hint)
+
+
+@stream.command("list")
+def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show every stream with its size, its shards, and how many of them nobody reads.
+
+    Example: trizone stream list
+    """
+    folder = ClusterFolder(data)
+    settings, region = folder.settings(), _region_in(folder, region)
+    with NodeProbe(settings.nodes, folder.cluster_id()) as probe:
+        nodes = [answer.status for answer in probe.ask() if answer.status is not None]
+    replicas = best_replicas(nodes)
+    api = StreamsApi(settings.routers, region, folder.commands)
+    rows = [
+        stream_row(described, replicas, settings.partitions.count, unread_partitions(described["StreamArn"], nodes))
+        for described in api.streams()
+    ]
+    if not rows:
+        try:
+            require_region(folder, region)
+        except CommandError as error:
+            note(str(error))
+    usage = [HistoryRow(one.partition, one.history_bytes, one.history_bytes_max) for one in replicas]
+    if as_json:
+        found = {"streams": [asdict(row) for row in rows], "partitions": [asdict(row) for row in usage]}
+        typer.echo(json.dumps(found, indent=2))
+    else:
+        show(out, stream_table(rows) if rows else f"no streams in {region}")
+        say(usage_line(usage))
+        for row in rows:
+            if warning := partial_read_warning(row.table, len(row.unread_shards), row.open_shards):
+                say(f"warning: {warning}")
+
+
+@stream.command()
+def delay(
+    delay_ms: Annotated[
+        int | None, typer.Argument(metavar="MS", min=0, max=STREAM_DELAY_MS_MAX, help="0: none.")
+    ] = None,
+    setting: SettingOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Show records to readers only when they are this old, to see what a late stream does to a program.
+
+    Example: trizone stream delay 2000
+    Example: trizone stream delay --setting
+    """
+    value, folder = value_or_setting(delay_ms, is_setting=setting), ClusterFolder(data)
+    held_ms = _tune(folder, pb.STREAM_DELAY_MS, value, folder.settings().streams.delay_ms)
+    say(f"readers see a record {held_ms} ms after its write at the earliest" if held_ms else "no delay")
+
+
+@stream.command()
+def retention(
+    retention_ms: Annotated[
+        int | None, typer.Argument(metavar="MS", min=STREAM_RETENTION_MS_MIN, max=DAY_MS, help="At most 24 hours.")
+    ] = None,
+    setting: SettingOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Keep the records of all streams for this long; older ones are deleted for good.
+
+    Example: trizone stream retention 60000
+    Example: trizone stream retention --setting
+    """
+    value, folder = value_or_setting(retention_ms, is_setting=setting, example="60000 is a minute"), ClusterFolder(data)
+    held_ms = _tune(folder, pb.STREAM_RETENTION_MS, value, folder.settings().streams.retention_ms)
+    say(f"records are kept for {held_ms} ms")
+
+
+def _tune(folder: ClusterFolder, tunable: pb.Tunable, value: int | None, setting: int) -> int:
+    """What holds afterwards."""
+    with Operator(folder.settings().nodes, folder.commands) as operator:
+        operator.tune(tunable, value)
+    return setting if value is None else value
+
+
+@stream.command()
+def rollover(
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="A table with a stream.")],
+    region: RegionOption = "",
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Close the shards of a table's stream, and wait until each has a child.
+
+    Example: trizone stream rollover Orders
+    """
+    folder = ClusterFolder(data)
+    settings, region = folder.settings(), _region_in(folder, region)
+    api = StreamsApi(settings.routers, region, folder.commands)
+    described = next((one for one in api.streams(table) if one["StreamStatus"] == "ENABLED"), None)
+    if described is None:
+        require_table(folder, region, table)
+        raise _no_stream(f"{table!r} has no enabled stream in {region}", folder)
+    parents = open_shards(described)
+    with Operator(settings.nodes, folder.commands) as operator:
+        operator.roll_over(region, described["TableName"])
+    _wait_closed(api, described["StreamArn"], parents, folder)
+    say(f"{len(parents)} {'shard' if len(parents) == 1 else 'shards'} of {table} rolled over")
+
+
+def _wait_closed(api: StreamsApi, arn: str, parents: set[str], folder: ClusterFolder) -> None:
+    """While a stream is enabled, the log entry that closes a shard opens its child."""
+    until_s = SystemClock.monotonic() + ROLLOVER_TIMEOUT_S
+    with StopRequests() as stops:
+        while (described := api.describe(arn)) is not None and described["StreamStatus"] == "ENABLED":
+            left = parents & open_shards(described)
+            if not left:
+                return
+            if SystemClock.monotonic() > until_s:
+                raise CommandError(
+                    f"{len(left)} of {len(parents)} shards have no child after {ROLLOVER_TIMEOUT_S:g} s",
+                    hint=f"with very many shards some must be trimmed first; else {folder.commands.status}",
+                )
+            wait_for_end([], _LOOK_INTERVAL_S, stops.wake)
+            if stops.take():
+                raise InterruptedByUser
+    raise _no_stream("the stream was disabled meanwhile", folder)

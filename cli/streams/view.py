@@ -1,0 +1,156 @@
+"""Streams and their records as lines, tables and values. Pure.
+
+Called by tools.stream_commands. Law: what users have stored is shown as text; nothing of it can steer a terminal.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from rich.filesize import decimal
+from rich.markup import escape
+
+from dynamo.streams.names import partition_of
+from local.tables import FittedTable
+from topology.condition import best_informed
+from topology.placement import CATALOG_PARTITION
+from wire import data_pb2 as pb
+
+
+def json_line(record: Mapping[str, Any]) -> str:
+    """A record of GetRecords for programs."""
+    return _printable(json.dumps(record, ensure_ascii=False, separators=(",", ":")))
+
+
+def human_line(record: Mapping[str, Any]) -> str:
+    """Time, event, key, and the other attributes of the images that the record has."""
+    change = record["dynamodb"]
+    moment = datetime.fromtimestamp(change["ApproximateCreationDateTime"], UTC)
+    parts = [f"{moment:%Y-%m-%dT%H:%M:%SZ}", record["eventName"], _attributes(change["Keys"])]
+    for label, member in (("old", "OldImage"), ("new", "NewImage")):
+        if member in change:
+            rest = {name: value for name, value in change[member].items() if name not in change["Keys"]}
+            parts.append(f"{label} {{{_attributes(rest)}}}")
+    if "userIdentity" in record:
+        parts.append("(expired)")
+    return _printable("  ".join(parts))
+
+
+def _printable(line: str) -> str:
+    """JSON leaves DEL, the C1 controls and marks of direction as they are; its escapes for them mean the same."""
+    if line.isprintable():
+        return line
+    return "".join(letter if letter.isprintable() else json.dumps(letter)[1:-1] for letter in line)
+
+
+def _attributes(item: Mapping[str, Any]) -> str:
+    return " ".join(f"{name if name.isidentifier() else _json(name)}={_value(value)}" for name, value in item.items())
+
+
+def _value(encoded: Mapping[str, Any]) -> str:
+    ((kind, value),) = encoded.items()
+    match kind:
+        case "N":
+            return str(value)
+        case "B":
+            return f"base64:{value}"
+        case "NULL":
+            return "null"
+        case "M":
+            return f"{{{_attributes(value)}}}"
+        case "L":
+            return f"[{', '.join(map(_value, value))}]"
+        case "SS" | "NS" | "BS":
+            return f"<<{', '.join(_value({kind[0]: member}) for member in value)}>>"
+    return _json(value)
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)
+
+
+@dataclass(frozen=True, slots=True)
+class StreamRow:
+    """One stream. `size_bytes`: of one replica of each partition; None: not every partition told it."""
+
+    table: str
+    label: str
+    arn: str
+    status: str
+    view: str
+    shards: int
+    open_shards: int
+    size_bytes: int | None
+    # The ids of the open shards that nobody reads.
+    unread_shards: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryRow:
+    """What one partition keeps of all streams, of all regions, and may keep."""
+
+    partition: int
+    history_bytes: int
+    history_bytes_max: int
+
+
+def open_shards(description: Mapping[str, Any]) -> set[str]:
+    """The ids of those that take records, from DescribeStream's answer."""
+    return {one["ShardId"] for one in description["Shards"] if "EndingSequenceNumber" not in one["SequenceNumberRange"]}
+
+
+def best_replicas(nodes: Iterable[pb.NodeStatus]) -> list[pb.ReplicaStatus]:
+    """One of each data partition: its leader, if that has answered."""
+    by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
+    for node in nodes:
+        for replica in node.replicas:
+            by_partition.setdefault(replica.partition, {})[node.node_id] = replica
+    best = [best_informed(by_partition[number]) for number in sorted(by_partition) if number != CATALOG_PARTITION]
+    return [replica for replica in best if replica is not None]
+
+
+def stream_row(
+    description: Mapping[str, Any], replicas: Sequence[pb.ReplicaStatus], partitions: int, unread: Collection[int]
+) -> StreamRow:
+    """From DescribeStream's answer, `best_replicas`, and the partitions in which the stream is not read."""
+    arn = description["StreamArn"]
+    # A replica names its largest streams only.
+    told = [one for one in replicas if arn in one.stream_bytes or sum(one.stream_bytes.values()) == one.history_bytes]
+    return StreamRow(
+        table=description["TableName"],
+        label=description["StreamLabel"],
+        arn=arn,
+        status=description["StreamStatus"],
+        view=description["StreamViewType"],
+        shards=len(description["Shards"]),
+        open_shards=len(open_shards(description)),
+        size_bytes=sum(one.stream_bytes.get(arn, 0) for one in told) if len(told) >= partitions else None,
+        unread_shards=tuple(sorted(shard for shard in open_shards(description) if partition_of(shard) in unread)),
+    )
+
+
+def stream_table(rows: Iterable[StreamRow]) -> FittedTable:
+    """A stream a line."""
+    numbers = ("shards", "open", "unread", "size")
+    table = FittedTable("table", "label", "status", "view", *numbers, numbers=numbers, drops=("label", "open", "view"))
+    for row in rows:
+        size = "-" if row.size_bytes is None else decimal(row.size_bytes)
+        shards = map(str, (row.shards, row.open_shards, len(row.unread_shards)))
+        table.add_row(escape(row.table), row.label, row.status, row.view, *shards, size)
+    return table
+
+
+def usage_line(rows: Sequence[HistoryRow]) -> str:
+    """All partitions together, and the one that will reach its limit first."""
+    if not rows:
+        return "no node tells how much the records take"
+    fullest = max(rows, key=lambda row: row.history_bytes / max(1, row.history_bytes_max))
+    used, limit = sum(row.history_bytes for row in rows), sum(row.history_bytes_max for row in rows)
+    return (
+        f"records take {decimal(used)} of {decimal(limit)}; in the fullest partition ({fullest.partition})"
+        f" {decimal(fullest.history_bytes)} of {decimal(fullest.history_bytes_max)}"
+    )

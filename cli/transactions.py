@@ -1,0 +1,125 @@
+"""`trizone transactions`: which transactions hold items, how the last ones ended, and where they were in conflict.
+
+Added to the command by tools.cli. Law: what a node did not tell is said, never left out in silence.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+
+import grpc
+import typer
+from rich.markup import escape
+
+from cli.console import out, say, show
+from cli.options import DataOption, JsonOption
+from local.errors import EXIT_FAILED, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.probe import PROBE_TIMEOUT_S, reachable_host
+from local.tables import FittedTable
+from topology.settings import ClusterSettings, join_address
+from topology.transaction_view import OpenRow, TransactionsView, view_of
+from wire.services import CHANNEL_OPTIONS
+from wire.transaction_reports import ask_transactions
+
+ROWS_SHOWN = 20
+
+
+def look(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
+    """Ask every node now."""
+    channels = {
+        node.id: grpc.insecure_channel(
+            join_address(reachable_host(node.host), node.port), options=list(CHANNEL_OPTIONS)
+        )
+        for node in settings.nodes
+    }
+    try:
+        return view_of(ask_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
+    finally:
+        for channel in channels.values():
+            channel.close()
+
+
+def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show open transactions, those that ended lately, and items in conflict. Exit code 1 when one is stalled.
+
+    Example: trizone transactions
+    Example: trizone transactions --json
+    """
+    folder = ClusterFolder(data)
+    settings = folder.settings()
+    found = look(settings, folder.cluster_id())
+    if len(found.silent) == len(settings.nodes):
+        reasons = ", ".join(f"{node}: {reason}" for node, reason in found.silent.items())
+        raise CommandError(f"no node answers: {reasons}", hint=folder.commands.status)
+    if as_json:
+        typer.echo(json.dumps(found.to_json(), indent=2))
+    else:
+        for table in tables(found):
+            show(out, table)
+        for node, reason in found.silent.items():
+            say(f"{node} is not heard: {reason}")
+        say(found.summary)
+    if found.stalled:
+        raise typer.Exit(EXIT_FAILED)
+
+
+def tables(found: TransactionsView) -> list[FittedTable]:
+    """Those of the three tables that have a row."""
+    shown = []
+    if found.open:
+        headings = ("transaction", "since", "locked, ms", "partitions", "items", "state")
+        table = FittedTable(
+            *headings,
+            title=_title("open transactions", len(found.open)),
+            numbers=("locked, ms",),
+            wraps=("items", "state"),
+            drops=("since",),
+        )
+        for one in found.open[:ROWS_SHOWN]:
+            table.add_row(
+                one.id, _moment(one.began_at_ms), str(one.locked_ms), _list(one.partitions), _items(one), _state(one)
+            )
+        shown.append(table)
+    if found.ended:
+        title = _title("ended lately", len(found.ended))
+        columns = ("transaction", "ended", "", "tables", "locked, ms", "partitions")
+        table = FittedTable(*columns, title=title, numbers=("locked, ms",), wraps=("tables",), drops=("partitions",))
+        for ended in found.ended[:ROWS_SHOWN]:
+            names, where = escape(", ".join(ended.tables)), _list(ended.partitions)
+            table.add_row(ended.id, _moment(ended.ended_at_ms), ended.ending, names, str(ended.locked_ms), where)
+        shown.append(table)
+    if found.contended:
+        title = _title("items in conflict", len(found.contended))
+        table = FittedTable("table", "key", "region", "conflicts", title=title, numbers=("conflicts",), wraps=("key",))
+        for row in found.contended[:ROWS_SHOWN]:
+            place = row.item
+            table.add_row(*map(escape, (place.table_text, place.key_text, place.region)), str(row.conflicts))
+        shown.append(table)
+    return shown
+
+
+def _title(what: str, rows: int) -> str:
+    return what if rows <= ROWS_SHOWN else f"{what}: {ROWS_SHOWN} of {rows} (--json shows all)"
+
+
+def _items(one: OpenRow) -> str:
+    shown = [escape(f"{item.table_text} {item.key_text}") for item in one.first_items]
+    left = one.items - len(shown)
+    return "\n".join([*shown, *([f"and {left} more"] if left > 0 else [])])
+
+
+def _state(one: OpenRow) -> str:
+    if not one.is_stalled:
+        return "under way"
+    reason = f": no leader of partition {_list(one.unheard)} answers" if one.unheard else ""
+    return f"[red]stalled[/]{reason}"
+
+
+def _list(numbers: tuple[int, ...]) -> str:
+    return ", ".join(map(str, numbers))
+
+
+def _moment(wall_ms: int) -> str:
+    return datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"

@@ -1,0 +1,218 @@
+"""`trizone import`: write the items of local files into a table.
+
+Laws: every file is checked to its end before the first item is written, so a wrong encoding never leaves half a table;
+of records with the same key the last one stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Annotated, Final
+
+import typer
+
+from cli.backup_lines import printable
+from cli.backups.names import check_table_name
+from cli.backups.options import tell
+from cli.backups.progress import bar
+from cli.console import note
+from cli.options import DataOption, JsonOption
+from cli.transfer.client import CONNECTIONS_MAX, TableClient, key_members
+from cli.transfer.inputs import InputFile, find_inputs, read_inputs
+from cli.transfer.options import FormatOption, RegionOption, checked_delimiter, checked_encoding
+from dynamo.indexes import IndexDefinition, IndexKind
+from dynamo.keys import KeyAttribute, KeySchema
+from local.console_api import Json
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.plurals import counted
+from services.imports.checks import Put, Rules
+from services.imports.csv_items import CsvOptions
+from services.imports.files import Reader
+from services.imports.text import Encoding
+
+ERRORS_SHOWN_MAX: Final = 20
+# Repeated keys are counted among this many; remembering more would take too much memory.
+KEYS_REMEMBERED_MAX: Final = 1_000_000
+# Of one BatchWriteItem.
+_REQUEST_ITEMS_MAX: Final = 25
+_TYPES: Final = ("S", "N", "B")
+
+
+@dataclass(slots=True)
+class _Counts:
+    valid: int = 0
+    invalid: int = 0
+    repeated: int = 0
+    written: int = 0
+    errors: list[str] = field(default_factory=list)
+
+
+def import_files(
+    table: Annotated[str, typer.Argument(help="The table to write to.")],
+    files: Annotated[list[Path], typer.Argument(metavar="FILE", help="Files or folders; - is standard input.")],
+    key: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME[:S|N|B]", help="Create the table with this partition key. Repeat for a sort key."),
+    ] = None,
+    file_format: FormatOption = None,
+    encoding: Annotated[str, typer.Option(help="The encoding of files that are not Unicode, such as cp1252.")] = "",
+    delimiter: Annotated[str, typer.Option(help="The CSV delimiter. Default: detected from the header.")] = "",
+    header: Annotated[str, typer.Option(metavar="NAME,...", help="Column names for CSV files without a header.")] = "",
+    column: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME:S|N|B", help="The type of a CSV column that is not a key. Default: S. Repeatable."),
+    ] = None,
+    skip_invalid: Annotated[bool, typer.Option("--skip-invalid", help="Import the valid records anyway.")] = False,
+    region: RegionOption = "",
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Load CSV, DynamoDB JSON or Ion files into a table. Nothing is written if a record is invalid.
+
+    Example: trizone import Stock stock.csv --key id:N --encoding cp1252
+    Example: trizone import Orders orders.json.gz more/
+    """
+    check_table_name(table)
+    named = Encoding(checked_encoding(encoding), "--encoding")
+    names = [name.strip() for name in header.split(",")] if header else []
+    csv = CsvOptions((), _typed("--column", column or (), None), checked_delimiter(delimiter), names)
+    keys, counts = _typed("--key", key or (), "S"), _Counts()
+    with closing(TableClient(ClusterFolder(data), table, region)) as client, TemporaryDirectory() as scratch:
+        description = client.describe()
+        if description is None and not keys:
+            raise client.missing("to create it, name its key: --key NAME, or --key NAME:N for a number")
+        reader = _reader(description, keys, csv)._replace(encoding=named)
+        inputs = find_inputs(files, file_format, Path(scratch))
+        _check(inputs, reader, counts)
+        if counts.invalid and not (skip_invalid and counts.valid):
+            hint = "correct the input" + (", or add --skip-invalid to import the rest" if counts.valid else "")
+            total = counts.invalid + counts.valid
+            raise CommandError(f"nothing was imported; invalid records: {counts.invalid:,} of {total:,}", hint=hint)
+        if description is None:
+            client.create(keys)
+        _write(inputs, reader, client, counts)
+    _report(table, counts, is_new=description is None, as_json=as_json)
+
+
+def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, str]:
+    """Attribute types by name, from values such as `id:N`."""
+    types = {}
+    for one in given:
+        name, colon, kind = one.rpartition(":")
+        name, kind = (name, kind.upper()) if colon else (one, default or "")
+        if not name or kind not in _TYPES or name in types:
+            hint = "give each attribute once, as NAME:S (string), NAME:N (number) or NAME:B (base64 binary)"
+            raise CommandError(f"{option}: {one!r} is not valid", hint=hint, exit_code=EXIT_USAGE)
+        types[name] = kind
+    return types
+
+
+def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> Reader:
+    """For the described table, or for a new one with these keys."""
+    if len(keys) > 2:
+        hint = "give the partition key, and then the sort key if there is one"
+        raise CommandError("--key is given more than twice", hint=hint, exit_code=EXIT_USAGE)
+    description = description or key_members(keys)
+    types = {one["AttributeName"]: one["AttributeType"] for one in description["AttributeDefinitions"]}
+    rules = _rules(description, types)
+    actual = [(name, types[name]) for name in rules.schema.names]
+    if keys and list(keys.items()) != actual:
+        text = f"{description['TableName']} exists with the key {', '.join(map(':'.join, actual))}"
+        raise CommandError(printable(text), hint="leave out --key, or name a new table", exit_code=EXIT_USAGE)
+    if other := [name for name, kind in csv.types.items() if types.get(name, kind) != kind]:
+        text = f"--column: {other[0]!r} is a key attribute of type {types[other[0]]}"
+        raise CommandError(text, hint="leave out that --column", exit_code=EXIT_USAGE)
+    if csv.names and (lacking := [name for name in rules.schema.names if name not in csv.names]):
+        text = f"--header lacks the key attribute {lacking[0]!r}"
+        raise CommandError(text, hint="name every column, separated by commas", exit_code=EXIT_USAGE)
+    options = csv._replace(keys=rules.schema.names, types={**csv.types, **types}, required=tuple(csv.types))
+    return Reader("", rules, options)
+
+
+def _rules(description: Json, types: Json) -> Rules:
+    def attributes(keyed: Json, role: str) -> tuple[KeyAttribute, ...]:
+        names = [one["AttributeName"] for one in keyed["KeySchema"] if one["KeyType"] == role]
+        return tuple(KeyAttribute(name, types[name]) for name in names)
+
+    schema = KeySchema(*attributes(description, "HASH"), *attributes(description, "RANGE"))
+    kinds = {"LocalSecondaryIndexes": IndexKind.LOCAL, "GlobalSecondaryIndexes": IndexKind.GLOBAL}
+    indexes = [
+        IndexDefinition(0, one["IndexName"], kind, schema, attributes(one, "HASH"), attributes(one, "RANGE"), None)
+        for member, kind in kinds.items()
+        for one in description.get(member, ())
+        if one.get("IndexStatus") != "DELETING"
+    ]
+    return Rules(schema, indexes)
+
+
+def _check(inputs: Sequence[InputFile], reader: Reader, counts: _Counts) -> None:
+    seen: set[int] = set()
+    unreadable = ""
+    try:
+        with bar("checking") as show:
+            for file, batch in read_inputs(inputs, reader, show):
+                for one in batch.records:
+                    if isinstance(one, Put):
+                        counts.valid += 1
+                        counts.repeated += hash(one.key) in seen
+                        if len(seen) < KEYS_REMEMBERED_MAX:
+                            seen.add(hash(one.key))
+                    else:
+                        counts.invalid += 1
+                        if len(counts.errors) < ERRORS_SHOWN_MAX or (one.ends_file and not unreadable):
+                            # The readers' advice names the members of ImportTable.
+                            reason = one.reason.replace("a HeaderList", "--header").replace(
+                                "the Delimiter", "--delimiter"
+                            )
+                            counts.errors.append(printable(f"{file.title}, {one.place}: {reason}"))
+                        if one.ends_file:
+                            unreadable = unreadable or printable(file.title)
+    except KeyboardInterrupt:
+        note("interrupted; nothing was imported")
+        raise
+    for line in counts.errors:
+        note(line)
+    if counts.invalid > len(counts.errors):
+        note(f"and {counts.invalid - len(counts.errors):,} more")
+    if unreadable:
+        # Also with --skip-invalid: nobody knows how many records the rest of it has.
+        text = f"nothing was imported; {unreadable} cannot be read to its end"
+        raise CommandError(text, hint="correct that file, or leave it out")
+
+
+def _write(inputs: Sequence[InputFile], reader: Reader, client: TableClient, counts: _Counts) -> None:
+    pool = ThreadPoolExecutor(CONNECTIONS_MAX)
+    try:
+        with bar(f"importing into {client.table}") as show:
+            for _, batch in read_inputs(inputs, reader, show):
+                puts = [one for one in batch.records if isinstance(one, Put)]
+                # A batch has each key once and ends before the next begins, which keeps the order of equal keys.
+                records = list({put.key: put.record for put in puts}.values())
+                requests = [records[at : at + _REQUEST_ITEMS_MAX] for at in range(0, len(records), _REQUEST_ITEMS_MAX)]
+                list(pool.map(client.put_all, requests))
+                counts.written += len(puts)
+        if counts.written != counts.valid:
+            raise CommandError("a file changed during the import", hint="run the command again")
+    except (KeyboardInterrupt, CommandError):
+        total = counted(counts.valid, "item")
+        note(f"stopped after at least {counts.written:,} of {total}; it is safe to run the import again")
+        raise
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+
+
+def _report(table: str, counts: _Counts, *, is_new: bool, as_json: bool) -> None:
+    items = counts.written - counts.repeated
+    parts = [f"imported {counted(items, 'item')} into {'the new table ' if is_new else ''}{table}"]
+    if counts.repeated:
+        parts.append(f"records replaced by a later one with the same key: {counts.repeated:,}")
+    if counts.invalid:
+        parts.append(f"invalid records skipped: {counts.invalid:,}")
+    row = {"table": table, "created": is_new, "items": items, "replaced": counts.repeated, "skipped": counts.invalid}
+    tell(row | {"errors": counts.errors}, "; ".join(parts), as_json)

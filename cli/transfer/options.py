@@ -1,0 +1,64 @@
+"""The options that `trizone import` and `trizone export` share, and how their values are read. Pure."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from local.errors import EXIT_USAGE, CommandError
+from runtime.texts import codec_name
+
+_COMPRESSED: Final = (".gz", ".zst")
+_DELIMITERS: Final = {"": "", "tab": "\t", "\\t": "\t", **{one: one for one in ",;:|\t "}}
+
+
+class Format(StrEnum):
+    """The format of a file."""
+
+    CSV = "csv"
+    JSON = "json"
+    ION = "ion"
+
+
+_ENDINGS: Final = {
+    **dict.fromkeys((".csv", ".tsv"), Format.CSV),
+    **dict.fromkeys((".json", ".jsonl", ".ndjson"), Format.JSON),
+    **dict.fromkeys((".ion", ".10n"), Format.ION),
+}
+
+FormatOption = Annotated[
+    Format | None,
+    typer.Option(
+        "--format", case_sensitive=False, help="The file format (json is DynamoDB JSON). Default: by file name."
+    ),
+]
+RegionOption = Annotated[str, typer.Option(help="The table's region. Default: the cluster's own, or us-east-1.")]
+
+
+def ending_of(path: Path) -> str:
+    """The extension that names the format: `.csv` for `stock.CSV.gz`."""
+    return (path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path).suffix.lower()
+
+
+def format_of(path: Path) -> Format | None:
+    """The format that a file's name indicates."""
+    return _ENDINGS.get(ending_of(path))
+
+
+def checked_encoding(given: str) -> str:
+    """The value of --encoding. Raises CommandError."""
+    if given and not codec_name(given):
+        hint = 'name one such as cp1252 (Excel\'s "ANSI" in Western Europe and the Americas), shift_jis or utf-16'
+        raise CommandError(f"--encoding: there is no encoding {given!r}", hint=hint, exit_code=EXIT_USAGE)
+    return given and codec_name(given)
+
+
+def checked_delimiter(given: str) -> str:
+    """The value of --delimiter. Raises CommandError."""
+    if given not in _DELIMITERS:
+        hint = "give one of , ; : | and a space in quotes, or the word tab"
+        raise CommandError(f"--delimiter: {given!r} is not supported", hint=hint, exit_code=EXIT_USAGE)
+    return _DELIMITERS[given]

@@ -1,0 +1,164 @@
+"""What `trizone trigger` asks of a cluster: calls to a router, and names registered in the data folder.
+
+Law: every failure is a CommandError that says what to do next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+from urllib.parse import quote
+
+import orjson
+
+from cli.name_lookup import require_table
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from local.probe import ask_routers, reachable_host
+from runtime.clock import SystemClock
+from runtime.files import write_whole
+from runtime.spelling import did_you_mean
+from services.http_calls import Request
+from services.jobs.client import Json
+from services.triggers.batches import Failure
+from services.triggers.names import Names, name_in
+from services.triggers.processes import OUTPUT_BYTES_MAX, ProcessLimit, ProcessPool
+from services.triggers.programs import program_of
+from services.triggers.specs import MAPPING, MAPPINGS_PATH, STATUS_PATH, destination_of, function_arn
+from topology.function_settings import DestinationSettings, FunctionSettings
+from topology.settings import join_address
+
+ANSWER_S_MAX = 60.0
+
+
+def _mode(named: FunctionSettings | DestinationSettings) -> int:
+    """Environment variables may be secrets."""
+    return 0o600 if isinstance(named, FunctionSettings) and named.env else 0o644
+
+
+class TriggerOperator:
+    """For the cluster of one data folder."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self.folder = folder
+        self.settings = folder.settings()
+        self.names = Names(self.settings, folder.path)
+        self._list_hint = f"`{TRIZONE} trigger{folder.option}` lists all triggers"
+        # Asked with the cluster's id: another cluster may have taken the port.
+        ready = [one.router_id for one in ask_routers(self.settings.routers, folder.cluster_id()) if one.ready]
+        if not ready:
+            raise CommandError("no router answers", hint=folder.commands.status)
+        router = self._router = self.settings.router(ready[0])
+        self._endpoint = f"http://{join_address(reachable_host(router.http_host), router.http_port)}"
+
+    def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:
+        """A call of Lambda, or with `operation` one of DynamoDB."""
+        headers = {"Authorization": f"AWS4-HMAC-SHA256 Credential=trizone/0/{quote(region)}/lambda/aws4_request"}
+        if operation:
+            headers["X-Amz-Target"] = f"DynamoDB_20120810.{operation}"
+        request = Request(self._endpoint + path)
+        try:
+            request.connect(ANSWER_S_MAX)
+            response = request.send(method, orjson.dumps(body) if body else b"", headers)
+            answer: Json = orjson.loads(response.body)
+        except (OSError, ValueError) as error:
+            raise CommandError(f"the router does not answer: {error}", hint=self.folder.commands.status) from error
+        text = str(answer.get("message") or answer.get("Message"))
+        if response.status >= 500:
+            raise CommandError(text, hint=self.folder.commands.status)
+        if response.status >= 400:
+            hint = "check the table's name and --region" if operation else f"correct that; {self._list_hint}"
+            raise CommandError(text, hint=hint, exit_code=EXIT_USAGE)
+        return answer
+
+    def load(self, function: FunctionSettings, region: str) -> tuple[Failure | None, str]:
+        """Import a Python function once, as a worker would. Returns the failure, if any, and what it printed."""
+        arn, printed = function_arn(function.name, region), bytearray()
+        program = program_of(self.names.located(function), arn, self._router, os.environ)
+
+        def keep(output: bytes) -> None:
+            printed[:] = (printed + output)[-OUTPUT_BYTES_MAX:]
+
+        async def load_once() -> Failure | None:
+            pool = ProcessPool(program, 1, ProcessLimit(1), keep, SystemClock())
+            try:
+                return await pool.load()
+            finally:
+                await pool.end_idle(0)
+
+        return asyncio.run(load_once()), printed.decode(errors="replace")
+
+    def rows(self) -> list[Json]:
+        """Every trigger with its status."""
+        return list(self.call("GET", STATUS_PATH, "")["triggers"])
+
+    def find(self, given: str) -> Json:
+        """The one trigger with this function or table, or whose id begins so."""
+        rows = self.rows()
+        found = [row for row in rows if given in (row["id"], row["function"], row["table"])]
+        found = found or [row for row in rows if len(given) >= 4 and row["id"].startswith(given)]
+        if len(found) != 1:
+            text = f"{len(found)} triggers fit {given!r}: give the id" if found else f"there is no trigger {given!r}"
+            text += "" if found else did_you_mean(given, [row[key] for row in rows for key in ("function", "table")])
+            raise CommandError(text, hint=self._list_hint, exit_code=EXIT_USAGE)
+        return found[0]
+
+    def change(self, given: str, method: str, body: Json | None = None) -> Json:
+        """Update or delete a mapping; its configuration."""
+        row = self.find(given)
+        if row["kind"] != MAPPING:
+            hint = "use `aws dynamodb enable-kinesis-streaming-destination` and its `disable-` counterpart"
+            raise CommandError(f"{given} is a Kinesis destination", hint=hint, exit_code=EXIT_USAGE)
+        return self.call(method, f"{MAPPINGS_PATH}/{row['id']}", row["region"], body)
+
+    def stream_of(self, table: str, region: str) -> tuple[str, bool]:
+        """The ARN of a table's stream, and whether it had to be enabled for this."""
+        try:
+            described = self.call("POST", "/", region, {"TableName": table}, "DescribeTable")["Table"]
+        except CommandError as error:
+            if error.exit_code == EXIT_USAGE and not table.startswith("arn:"):
+                require_table(self.folder, region, table, EXIT_USAGE)
+            raise
+        if "StreamSpecification" in described:
+            return described["LatestStreamArn"], False
+        wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+        updated = self.call("POST", "/", region, {"TableName": table, "StreamSpecification": wanted}, "UpdateTable")
+        return updated["TableDescription"]["LatestStreamArn"], True
+
+    def add(self, request: Json, region: str, named: list[FunctionSettings | DestinationSettings]) -> Json:
+        """Register names and create a mapping with them. If it is refused, those that were new are forgotten."""
+        paths = [self.names.path_of(type(one), one.name) for one in named]
+        new = [path for path in paths if not path.exists()]
+        for one in named:
+            self._register(one)
+        try:
+            return self.call("POST", MAPPINGS_PATH, region, request)
+        except CommandError as error:
+            for path in new if error.exit_code == EXIT_USAGE else ():
+                path.unlink()
+            raise
+
+    def _register(self, named: FunctionSettings | DestinationSettings) -> None:
+        """Let routers and workers know a name."""
+        path = self.names.path_of(type(named), named.name)
+        try:
+            path.parent.mkdir(exist_ok=True)
+            write_whole(path, named.model_dump_json() + "\n", mode=_mode(named))
+        except OSError as error:
+            hint = f"put it under `{path.parent.name}:` in cluster.yaml, and give its name here"
+            raise CommandError(f"{path} cannot be written: {error.strerror}", hint=hint) from error
+
+    def unregister_unused(self, spec: Json) -> None:
+        """Forget the names of a removed mapping unless another has them: clients could still have that code run."""
+        others = [row["settings"] for row in self.rows() if row["kind"] == MAPPING]
+        for path in self._files_of(spec).difference(*map(self._files_of, others)):
+            if path.exists():
+                path.unlink()
+
+    def _files_of(self, spec: Json) -> set[Path]:
+        files = {self.names.path_of(FunctionSettings, name_in(spec["FunctionArn"]))}
+        if arn := destination_of(spec):
+            files.add(self.names.path_of(DestinationSettings, name_in(arn)))
+        return files

@@ -1,0 +1,270 @@
+"""`trizone trigger`: add, look at, pause and remove the functions that run for a table's changes.
+
+Added to the command through the entry points `trizone.commands`. Law: what a function said is shown as text.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Annotated
+
+import typer
+from rich.text import Text
+
+from cli.console import note, out, say, show
+from cli.options import DataOption, JsonOption
+from cli.tail import LOOK_INTERVAL_S
+from cli.triggers.admin import TriggerOperator
+from cli.triggers.definitions import FunctionOptions, new_destination, new_function, wrong
+from cli.triggers.logs import TriggerLog, printable
+from dynamo.filters import compile_pattern
+from local.errors import CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from local.processes import wait_for_end
+from local.signals import StopRequests
+from local.tables import FittedTable
+from router.http.authorization import DEFAULT_REGION
+from services.jobs.client import Json
+from services.triggers.names import name_in
+from topology.function_settings import FunctionSettings, is_url
+
+TRACEBACK_LINES_MAX = 40
+
+app = typer.Typer(help="Run a function for every change of a table. Alone: list the triggers.")
+TriggerArgument = Annotated[
+    str, typer.Argument(metavar="TRIGGER", help="Its function, its table, or the beginning of its id.")
+]
+
+
+@app.callback(invoke_without_command=True)
+def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List, or hand the options on to the sub-command."""
+    if context.invoked_subcommand is None:
+        list_triggers(data, as_json)
+    else:
+        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+
+
+@app.command()
+def add(
+    table: Annotated[str, typer.Argument(help="The table. It gets a stream if it has none.")],
+    function: Annotated[
+        str, typer.Argument(help="file.py:handler, module.handler, a URL, or a name under `functions:`.")
+    ],
+    name: Annotated[str, typer.Option(help="The function's name; else it is made from the file or URL.")] = "",
+    from_start: Annotated[bool, typer.Option("--from-start", help="Begin at the oldest record, not now.")] = False,
+    batch_size: Annotated[int, typer.Option(min=1, max=10_000, help="Records in one call, at most.")] = 100,
+    window: Annotated[int, typer.Option(min=0, max=300, help="Seconds to wait for a batch to fill.")] = 0,
+    lanes: Annotated[int, typer.Option(min=1, max=10, help="Batches of one shard at a time.")] = 1,
+    retries: Annotated[int | None, typer.Option(min=0, max=10_000, help="Give a batch up after so many.")] = None,
+    max_age: Annotated[int | None, typer.Option(min=60, max=604_800, help="Give up older records, seconds.")] = None,
+    bisect: Annotated[bool, typer.Option("--bisect", help="Halve a batch that fails.")] = False,
+    partial: Annotated[bool, typer.Option("--partial", help="The function returns batchItemFailures.")] = False,
+    filters: Annotated[list[str] | None, typer.Option("--filter", help="An event pattern; up to five.")] = None,
+    on_failure: Annotated[str, typer.Option(help="A folder, URL or configured name for what is given up.")] = "",
+    timeout: Annotated[int | None, typer.Option(min=1, max=900, help="Seconds for one call; else 30.")] = None,
+    tumbling: Annotated[int, typer.Option("--tumbling-window", min=0, max=900, help="Its length in seconds.")] = 0,
+    root: Annotated[str, typer.Option(help="The folder that imports start from. Default: the current one.")] = "",
+    python: Annotated[str, typer.Option(help="The interpreter or virtual environment that runs the function.")] = "",
+    env: Annotated[list[str] | None, typer.Option(help="NAME=VALUE, or NAME to pass on this shell's value.")] = None,
+    no_check: Annotated[bool, typer.Option("--no-check", help="Do not import the function first.")] = False,
+    region: Annotated[str, typer.Option(help="The table's region.")] = DEFAULT_REGION,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Call a function with the changes of a table from now on.
+
+    Example: trizone trigger add Orders totals.py:handler
+    Example: trizone trigger add Orders app.totals.handler --python .venv
+    Example: trizone trigger add Orders http://127.0.0.1:9000 --name audit
+    """
+    operator = TriggerOperator(ClusterFolder(data))
+    if tumbling and lanes > 1:
+        raise wrong("a tumbling window needs a single lane", "leave out --lanes or --tumbling-window")
+    defined = new_function(operator, function, FunctionOptions(name, timeout, root, python, tuple(env or ())))
+    destination = new_destination(operator, on_failure)
+    request: Json = {
+        "FunctionName": defined.name if defined else function,
+        "StartingPosition": "TRIM_HORIZON" if from_start else "LATEST",
+        "BatchSize": batch_size,
+        "MaximumBatchingWindowInSeconds": window,
+        "ParallelizationFactor": lanes,
+        "TumblingWindowInSeconds": tumbling,
+        "MaximumRetryAttempts": retries,
+        "MaximumRecordAgeInSeconds": max_age,
+        "BisectBatchOnFunctionError": bisect,
+        "FunctionResponseTypes": ["ReportBatchItemFailures"] if partial else [],
+        "FilterCriteria": {"Filters": [_filter(pattern) for pattern in filters or ()]},
+    }
+    if on_failure:
+        arn = f"arn:aws:s3:::{destination.name if destination else on_failure}"
+        request["DestinationConfig"] = {"OnFailure": {"Destination": arn}}
+    if not no_check:
+        _check_import(operator, defined or operator.names.function(function), region)
+    request["EventSourceArn"], is_new = operator.stream_of(table, region)
+    if is_new:
+        note(f"{table} has a stream now, with new and old images")
+    _tell(operator.add(request, region, [one for one in (defined, destination) if one]), "added", as_json)
+
+
+@app.command("list")
+def list_triggers(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show all triggers and Kinesis destinations with lag, errors and the last message.
+
+    Example: trizone trigger list
+    """
+    folder = ClusterFolder(data)
+    rows = TriggerOperator(folder).rows()
+    if as_json:
+        typer.echo(json.dumps({"triggers": rows}, indent=2))
+    elif not rows:
+        say(f"no triggers; add one with `{TRIZONE} trigger add TABLE file.py:handler{folder.option}`")
+    else:
+        numbers = ("lag, ms", "delivered", "discarded", "errors")
+        headings = ("id", "table", "function", "state", *numbers, "last message")
+        shown = FittedTable(*headings, numbers=numbers, wraps=headings[-1:], drops=numbers[1:3], lines=False)
+        for row in rows:
+            cells = [row[key] for key in ("table", "function", "state", "lag_ms", *numbers[1:])]
+            shown.add_row(*map(_text, (row["id"][:8], *cells, _last_message(row))))
+        show(out, shown)
+
+
+@app.command("show")
+def show_trigger(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show the status and settings of one trigger.
+
+    Example: trizone trigger show totals
+    """
+    operator = TriggerOperator(ClusterFolder(data))
+    row = operator.find(trigger)
+    with suppress(LookupError):
+        function = operator.names.function(row["function"])
+        # The values of variables may be secrets.
+        row |= function.model_dump(exclude={"name"}) | {"env": sorted(function.env)}
+    if as_json:
+        typer.echo(json.dumps(row, indent=2))
+        return
+    settings = row.pop("settings")
+    row |= {"last_error": _with_age(row["last_error"], row), "last_message": _last_message(row)}
+    for key, value in (row | settings).items():
+        show(out, Text(f"{key:<32}") + _text(value), soft_wrap=True)
+
+
+@app.command()
+def logs(
+    trigger: TriggerArgument,
+    data: DataOption = DEFAULT_FOLDER,
+    lines: Annotated[int, typer.Option("--lines", "-n", min=0, max=100_000, help="How many of the last lines.")] = 50,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing until Ctrl-C.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Print a function's output and failures as plain text.
+
+    Example: trizone trigger logs totals --follow
+    """
+    folder = ClusterFolder(data)
+    operator = TriggerOperator(folder)
+    trigger_id = operator.find(trigger)["id"]
+    paths = [folder.log_path(router.id) for router in operator.settings.routers]
+    if not any(path.exists() for path in paths):
+        hint = f"in containers, search the routers' output for {trigger_id}"
+        raise CommandError(f"there is no router log in {folder.path}", hint=hint)
+    if operator.settings.logging.level not in ("debug", "info"):
+        note("the function's output is logged only while logging.level is info or debug")
+    log = TriggerLog(paths, trigger_id)
+    _print_lines(log.read(lines), as_json)
+    with StopRequests() as stops:
+        while follow and not stops.take():
+            wait_for_end([], LOOK_INTERVAL_S, stops.wake)
+            _print_lines(log.read(), as_json)
+
+
+@app.command()
+def enable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Let a trigger go on where it was disabled.
+
+    Example: trizone trigger enable totals
+    """
+    _tell(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": True}), "enabled", as_json)
+
+
+@app.command()
+def disable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Pause a trigger after the calls that are under way. It keeps its place.
+
+    Example: trizone trigger disable totals
+    """
+    _tell(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": False}), "disabled", as_json)
+
+
+@app.command()
+def remove(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Remove a trigger and its checkpoints. The table keeps its stream.
+
+    Example: trizone trigger remove totals
+    """
+    operator = TriggerOperator(ClusterFolder(data))
+    removed = operator.change(trigger, "DELETE")
+    operator.unregister_unused(removed)
+    _tell(removed, "removed", as_json)
+
+
+def _tell(mapping: Json, done: str, as_json: bool) -> None:
+    if as_json:
+        typer.echo(json.dumps(mapping, indent=2))
+    else:
+        table = mapping["EventSourceArn"].split("/")[1]
+        say(f"trigger {mapping['UUID'][:8]} {done}: {table} -> {name_in(mapping['FunctionArn'])}")
+
+
+def _text(value: object) -> Text:
+    """Neither markup nor the control characters of a terminal."""
+    text = "-" if value is None else value if isinstance(value, str) else json.dumps(value)
+    return Text(printable(text).replace("\t", " "))
+
+
+def _filter(pattern: str) -> Json:
+    try:
+        compile_pattern(pattern)
+    except ValueError as error:
+        raise wrong(f"--filter: {error}", """write it like '{"eventName": ["INSERT"]}'""") from error
+    return {"Pattern": pattern}
+
+
+def _check_import(operator: TriggerOperator, function: FunctionSettings, region: str) -> None:
+    if is_url(function.target):
+        return
+    failure, printed = operator.load(function, region)
+    if failure is None:
+        return
+    for line in printed.splitlines()[-TRACEBACK_LINES_MAX:]:
+        note(printable(line))
+    hint = "fix the function, or add it anyway with --no-check"
+    if "ModuleNotFoundError" in failure.reason or "ImportError" in failure.reason:
+        hint = "name the project's folder with --root, or an interpreter that has its packages with --python"
+    raise wrong(printable(failure.reason), hint)
+
+
+def _age(age_ms: int) -> str:
+    units = (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000))
+    unit, unit_ms = next((one for one in units if age_ms >= 2 * one[1]), ("s", 1000))
+    return f"{age_ms // unit_ms} {unit} ago"
+
+
+def _with_age(text: str, row: Json) -> str:
+    """An error's text with its age, which routers of older versions do not report."""
+    age_ms = row.get("last_error_age_ms")
+    return text if age_ms is None else f"{text} ({_age(age_ms)})"
+
+
+def _last_message(row: Json) -> str:
+    message: str = row["last_message"][:200]
+    return _with_age(message, row) if row["result"].startswith("PROBLEM") else message
+
+
+def _print_lines(lines: Iterable[tuple[str, str]], as_json: bool) -> None:
+    for at, text in lines:
+        typer.echo(json.dumps({"time": at, "text": text}) if as_json else f"{at[:23]}Z  {printable(text)}")

@@ -1,0 +1,141 @@
+"""From the arguments of `trizone trigger add` to the function and failure destination that it registers.
+
+Law: every failure is a CommandError that names the wrong argument.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import blake2b
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from pydantic import ValidationError
+
+from cli.triggers.admin import TriggerOperator
+from local.errors import EXIT_USAGE, CommandError
+from local.invocation import TRIZONE
+from services.triggers.names import Named
+from topology.function_settings import DestinationSettings, FunctionSettings, handler_in, is_url
+from topology.settings import reason_of
+
+_NOTATIONS: Final = "give file.py:handler, module.handler or a URL"
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionOptions:
+    """The options that describe a function, as they were typed."""
+
+    name: str = ""
+    timeout_s: int | None = None
+    root: str = ""
+    python: str = ""
+    env: tuple[str, ...] = ()
+
+
+def wrong(text: str, hint: str) -> CommandError:
+    """A usage error."""
+    return CommandError(text, hint=hint, exit_code=EXIT_USAGE)
+
+
+def new_function(operator: TriggerOperator, given: str, options: FunctionOptions) -> FunctionSettings | None:
+    """The function to register; None if `given` is the name of a known function."""
+    if ":" not in given and not given.endswith(".py"):
+        try:
+            operator.names.function(given)
+        except LookupError as error:
+            if not all(handler_in(given)):
+                raise wrong(str(error), _NOTATIONS) from error
+        else:
+            if options != FunctionOptions():
+                hint = "leave out --name, --timeout, --root, --python and --env"
+                raise wrong(f"{given} is a function that has its settings already", hint)
+            return None
+    fields, natural_name = _located(given, options.root)
+    name = options.name or re.sub(r"[^A-Za-z0-9_]+", "-", natural_name).strip("-")[:64] or "function"
+    if options.timeout_s:
+        fields["timeout_ms"] = options.timeout_s * 1000
+    wanted = _checked(
+        FunctionSettings, name=name, python=_interpreter(options.python), env=_variables(options.env), **fields
+    )
+    taken = [one.name for one in operator.settings.functions] + [row["function"] for row in operator.rows()]
+    with suppress(LookupError):
+        if name in taken and (known := operator.names.function(name)) != wanted:
+            # The same file, named from another folder, is the same function.
+            is_same_file = not options.root and Path(handler_in(wanted.target)[0]).is_absolute()
+            if is_same_file and known == wanted.model_copy(update={"root": known.root}):
+                return known
+            raise wrong(f"there is a function {name} with other settings", "give this one another name with --name")
+    return wanted
+
+
+def new_destination(operator: TriggerOperator, given: str) -> DestinationSettings | None:
+    """The failure destination to register; None if `given` is empty or the name of a configured one."""
+    if not given or any(one.name == given for one in operator.settings.failure_destinations):
+        return None
+    target = given if "://" in given else str(Path(given).absolute())
+    digest = blake2b(target.encode(errors="replace"), digest_size=6).hexdigest()
+    return _checked(DestinationSettings, name=f"failures-{digest}", target=target)
+
+
+def _checked(kind: type[Named], **fields: Any) -> Named:
+    try:
+        return kind(**fields)
+    except ValidationError as error:
+        first = error.errors()[0]
+        # A whole mapping is not repeated: it may hold secrets.
+        subject = f"{first['input']!r} " if isinstance(first["input"], str) else ""
+        raise wrong(subject + reason_of(first), f"see `{TRIZONE} trigger add --help`") from error
+
+
+def _located(given: str, root: str) -> tuple[dict[str, Any], str]:
+    """The target and root as absolute paths, and a name that suits the function."""
+    if root and not Path(root).is_dir():
+        raise wrong(f"--root: there is no folder {root}", "give the folder that the function's imports start from")
+    root = root and os.path.abspath(root)
+    if is_url(given):
+        named = re.search(r"/functions/([^/]+)/invocations", given)
+        return {"target": given, "root": root}, named[1] if named else urlsplit(given).netloc
+    if "://" in given:
+        raise wrong(f"{given!r} is no valid URL", "write it like http://127.0.0.1:9000")
+    source, handler = handler_in(f"{given}:handler" if given.endswith(".py") else given)
+    if not source:
+        hint = _NOTATIONS + ("; for a module in another folder, add --root" if given.startswith(("/", ".")) else "")
+        raise wrong(f"{given!r} does not name a handler", hint)
+    here = Path.cwd()
+    if given.endswith((".py", f".py:{handler}")):
+        path = Path(source).absolute()
+        if not path.is_file():
+            raise wrong(f"there is no file {path}", _NOTATIONS)
+        is_below = not Path(source).is_absolute() and here in path.parent.parents and ".." not in path.parts
+        if not root and is_below and not (here / "__init__.py").exists():
+            root = str(here)
+        fields, stem = {"target": f"{path}:{handler}", "root": root}, path.stem
+    else:
+        fields, stem = {"target": given, "root": root or str(here)}, source.rpartition(".")[2]
+    return fields, stem if handler in ("handler", "lambda_handler") else f"{stem}-{handler}"
+
+
+def _interpreter(given: str) -> str:
+    if not given:
+        return ""
+    found = shutil.which(Path(given, "bin", "python") if Path(given).is_dir() else given)
+    if found is None:
+        raise wrong(f"--python: there is no interpreter {given}", "give a Python program or a virtual environment")
+    # Symbolic links are kept: that is how an interpreter finds its virtual environment.
+    return os.path.abspath(found)
+
+
+def _variables(given: tuple[str, ...]) -> dict[str, str]:
+    variables = {}
+    for entry in given:
+        name, has_value, value = entry.partition("=")
+        if not has_value and name not in os.environ:
+            raise wrong(f"--env: {name!r} has no value and is not set in this shell", "write it like --env STAGE=dev")
+        variables[name] = value if has_value else os.environ[name]
+    return variables

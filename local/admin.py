@@ -1,0 +1,171 @@
+"""What an operator asks nodes to do: sweep expired items, delay global indexes, move replicas.
+
+Called by the commands of tools.cli. Law: asking twice does no harm, so a call that failed is just made again; who did
+not answer is named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+
+from local.errors import CommandError
+from local.invocation import DEFAULT_COMMANDS, Commands
+from local.probe import reachable_host
+from local.processes import wait_for_end
+from runtime.clock import SystemClock
+from runtime.plurals import counted
+from topology.settings import NodeSettings, join_address
+from wire import catalog_pb2
+from wire import data_pb2 as pb
+from wire.services import (
+    ADMIN_FINISH_UPGRADE,
+    ADMIN_MOVE,
+    ADMIN_ROLL_OVER,
+    ADMIN_SET_INDEX_DELAY,
+    ADMIN_SWEEP,
+    ADMIN_TUNE,
+    CHANNEL_OPTIONS,
+)
+
+# A sweep reads every row of its tables.
+SWEEP_TIMEOUT_S = 600.0
+COMMAND_TIMEOUT_S = 5.0
+# A healthy catalog has no leader during an election, and seems to have none when its leadership goes to a node that was
+# just asked. So all are asked again for some election time-outs.
+LEADER_WAIT_S = 3.0
+ROUND_PAUSE_S = 0.05
+
+
+class Operator:
+    """Channels to all nodes of a cluster; close it."""
+
+    def __init__(
+        self, nodes: Sequence[NodeSettings], commands: Commands = DEFAULT_COMMANDS, leader_wait_s: float = LEADER_WAIT_S
+    ) -> None:
+        """`commands`: what a person types for this cluster (ClusterFolder.commands)."""
+        self._commands = commands
+        self._leader_wait_s = leader_wait_s
+        self._channels = {
+            node.id: grpc.insecure_channel(
+                join_address(reachable_host(node.host), node.port), options=list(CHANNEL_OPTIONS)
+            )
+            for node in nodes
+        }
+
+    def __enter__(self) -> Operator:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for channel in self._channels.values():
+            channel.close()
+
+    def sweep(self) -> int:
+        """Have every node delete what is expired in the partitions it leads; the number of items deleted.
+
+        Raises CommandError when a node did not answer: others may have taken its partitions over meanwhile.
+        """
+        waiting = {
+            node: self._sweep_call(channel).future(pb.SweepRequest(), timeout=SWEEP_TIMEOUT_S)
+            for node, channel in self._channels.items()
+        }
+        deleted, silent = 0, []
+        for node, future in waiting.items():
+            try:
+                deleted += future.result().deleted
+            except grpc.RpcError as error:
+                silent.append(f"{node} ({_reason(error)})")
+        if silent:
+            raise CommandError(
+                f"{counted(deleted, 'expired item')} deleted, but no answer from {', '.join(silent)}",
+                hint=self._hint(len(silent), "the same again, once every partition has a leader"),
+            )
+        return deleted
+
+    @staticmethod
+    def _sweep_call(channel: grpc.Channel) -> Any:
+        return channel.unary_unary(
+            ADMIN_SWEEP,
+            request_serializer=pb.SweepRequest.SerializeToString,
+            response_deserializer=pb.SweepReply.FromString,
+        )
+
+    def set_index_delay(self, index_delay_ms: int) -> None:
+        """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        request = pb.IndexDelayRequest(index_delay_ms=index_delay_ms)
+        self._ask_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "the delay was not set")
+
+    def tune(self, tunable: catalog_pb2.Tunable, value: int | None) -> None:
+        """Replace a setting of cluster.yaml; None: let it hold again. Raises CommandError when there is no leader."""
+        request = catalog_pb2.Tuning(tunable=tunable, value=value)
+        self._ask_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "the setting was not changed")
+
+    def roll_over(self, region: str, table_name: str) -> None:
+        """Ask for new shards of a table's stream. Raises CommandError when the catalog has no leader."""
+        request = catalog_pb2.RollOverStream(region=region, table_name=table_name)
+        self._ask_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "the shards were not rolled over")
+
+    def move(self, partition: int, target: Sequence[str]) -> None:
+        """Let the catalog say where the replicas of a partition shall be. Raises CommandError with why it does not."""
+        request = pb.MoveRequest(partition=partition, target_replicas=target)
+        reply: pb.MoveReply = self._ask_catalog_leader(
+            ADMIN_MOVE, request, pb.MoveReply, f"partition {partition} was not moved"
+        )
+        if not reply.accepted:
+            raise CommandError(f"partition {partition} is not moved: {reply.reason}", hint=self._commands.status)
+
+    def finish_upgrade(self, without: Sequence[str] = ()) -> int:
+        """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""
+        request = pb.FinishUpgradeRequest(without=without)
+        reply: pb.FinishUpgradeReply = self._ask_catalog_leader(
+            ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "the upgrade was not finished"
+        )
+        if not reply.accepted:
+            raise CommandError(f"the cluster stays at level {reply.level}: {reply.reason}", hint=self._commands.upgrade)
+        return reply.level
+
+    def _ask_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
+        """The answer of the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        deadline_s = None
+        while True:
+            refusals, silent, is_final = [], 0, False
+            for node, channel in self._channels.items():
+                call: Any = channel.unary_unary(
+                    method,
+                    request_serializer=type(request).SerializeToString,
+                    response_deserializer=reply_type.FromString,
+                )
+                try:
+                    reply = call(request, timeout=COMMAND_TIMEOUT_S)
+                except grpc.RpcError as error:
+                    refusals.append(f"{node}: {_reason(error)}")
+                    is_final |= error.code() == grpc.StatusCode.FAILED_PRECONDITION
+                    silent += 1
+                    continue
+                if reply.accepted or getattr(reply, "reason", ""):
+                    return reply
+                refusals.append(f"{node} does not lead the catalog")
+            now_s = SystemClock.monotonic()
+            deadline_s = deadline_s or now_s + self._leader_wait_s
+            if is_final:
+                # The cluster's level does not allow the command, so asking again would not help.
+                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=self._commands.finish_upgrade)
+            if silent == len(self._channels) or now_s >= deadline_s:
+                hint = self._hint(silent, "the same again, once the catalog has a leader")
+                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=hint)
+            wait_for_end([], ROUND_PAUSE_S)
+
+    def _hint(self, silent: int, otherwise: str) -> str:
+        """What to do when so many nodes did not answer."""
+        return f"start the cluster: {self._commands.up}" if silent == len(self._channels) else otherwise
+
+
+def _reason(error: grpc.RpcError) -> str:
+    # Every error of a call is also the call, which the type stubs do not say.
+    code: grpc.StatusCode = error.code()
+    if code == grpc.StatusCode.FAILED_PRECONDITION:
+        # Refused with a text for people.
+        return str(error.details())
+    return code.name.lower().replace("_", " ")

@@ -1,0 +1,85 @@
+"""Questions about this machine's ports, for tools.resolve.
+
+Law: a port is called free only after it was really bound.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import socket
+from collections.abc import Mapping
+from hashlib import blake2b
+from pathlib import Path
+
+from local.errors import EXIT_USAGE, CommandError
+
+# Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
+# that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
+# (TCP connects to itself), and the node could not start again.
+CHOSEN_PORT_MIN = 10_000
+# FIRST-LAST replaces that range. A port is probed some time before its process binds it, so clusters that start at the
+# same time need ranges that do not overlap.
+RANGE_VARIABLE = "TRIZONE_PORT_RANGE"
+EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
+# Where the kernel does not say: the first port of Linux's default range.
+EPHEMERAL_MIN = 32_768
+
+
+def is_free(host: str, port: int) -> bool:
+    """Can a server bind this port now? True for a host that is not of this machine: its process will say so itself."""
+    try:
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    except OSError:
+        return True
+    for family, kind, protocol, _, address in addresses:
+        with socket.socket(family, kind, protocol) as probe:
+            # As servers do: a port whose last connections are in TIME_WAIT is free.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind(address)
+                # Two sockets may bind with SO_REUSEADDR; only one may listen.
+                probe.listen(1)
+            except OSError as error:
+                if error.errno in _BUSY:
+                    return False
+    return True
+
+
+# In use, or below 1024 and not for us.
+_BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
+
+
+def spare_ports(folder: Path, environment: Mapping[str, str] = os.environ) -> list[int]:
+    """The ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
+
+    The order starts at another port for each folder, and is the same at each call.
+    """
+    ports = _chosen_range(environment.get(RANGE_VARIABLE, ""))
+    digest = blake2b(str(folder).encode(), digest_size=8).digest()
+    start = int.from_bytes(digest, "big") % len(ports)
+    return [*ports[start:], *ports[:start]]
+
+
+def _chosen_range(text: str) -> range:
+    if not text:
+        return range(CHOSEN_PORT_MIN, ephemeral_begin())
+    found = re.fullmatch(r"([0-9]{1,5})-([0-9]{1,5})", text)
+    if found is None or not 1 <= int(found[1]) <= int(found[2]) <= 65535:
+        raise CommandError(
+            f"invalid {RANGE_VARIABLE} {text!r}: expected FIRST-LAST with ports from 1 to 65535",
+            hint=f"for example {RANGE_VARIABLE}=20000-20499",
+            exit_code=EXIT_USAGE,
+        )
+    return range(int(found[1]), int(found[2]) + 1)
+
+
+def ephemeral_begin() -> int:
+    """The first port the kernel gives to outgoing connections, where chosen ports must end."""
+    try:
+        begin = int(EPHEMERAL_RANGE.read_text().split()[0])
+    except (OSError, ValueError, IndexError):
+        begin = EPHEMERAL_MIN
+    # A machine tuned for clients may leave nothing below its range.
+    return begin if begin > CHOSEN_PORT_MIN + 1000 else EPHEMERAL_MIN

@@ -1,0 +1,121 @@
+"""What `trizone up` does for each cluster, be it the only one or one of several regions."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import sys
+from collections.abc import Callable, Collection
+from pathlib import Path
+
+from local.admin import Operator
+from local.errors import CommandError
+from local.folder import ClusterFolder
+from local.invocation import Commands, shortest
+from local.ports import is_free, spare_ports
+from local.processes import ProcessTable, usable_cores, wait_for_end
+from local.resolve import Resolved, resolve
+from local.supervisor import Say, Supervisor
+from runtime.clock import SystemClock
+from topology.settings import ClusterSettings, FaultInjectionSettings, is_loopback
+
+FINISH_TIMEOUT_S = 3.0
+FINISH_POLL_S = 0.2
+
+
+def with_faults(settings: ClusterSettings) -> ClusterSettings:
+    """The same with fault injection."""
+    return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
+
+
+def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
+    """The names of its live processes."""
+    return frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
+
+
+def resolve_here(
+    folder: ClusterFolder,
+    wanted: ClusterSettings,
+    http_port: int | None,
+    commands: Commands,
+    *,
+    taken: Collection[int] = (),
+    keeps_ports: bool = False,
+) -> Resolved:
+    """tools.resolve for this machine. `taken` are ports of clusters that may not listen yet."""
+    return resolve(
+        wanted,
+        folder=folder.path,
+        previous=folder.previous(),
+        http_port=http_port,
+        running=running_in(folder, wanted),
+        is_free=lambda host, port: port not in taken and is_free(host, port),
+        spare_ports=spare_ports(folder.path),
+        cores=usable_cores(),
+        commands=commands,
+        keeps_ports=keeps_ports,
+    )
+
+
+def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
+    """Say who else can change or break the cluster."""
+    listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
+    if listening:
+        say(
+            f"warning: not only this machine reaches nodes {', '.join(listening)}: gRPC is neither encrypted nor"
+            " authenticated, so whoever reaches their ports can read and change all data"
+        )
+    if settings.fault_injection.enabled:
+        say("warning: fault injection is on: whoever can read fault-token in the data folder can break this cluster")
+
+
+def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:
+    """Start what is missing; if that is everything, an upgrade is finished with it."""
+    is_whole_start = not cluster.running()
+    cluster.up()
+    if is_whole_start:
+        with Operator(folder.settings().nodes, folder.commands) as operator:
+            finish_after_start(operator, say)
+
+
+def installed_client() -> str:
+    """How to call the AWS CLI, on the path or beside this Python; else `curl`; empty if neither is installed."""
+    if shutil.which("aws"):
+        return "aws"
+    if beside := shutil.which("aws", path=Path(sys.executable).parent):
+        return shlex.quote(str(shortest(Path(beside))))
+    return "curl" if shutil.which("curl") else ""
+
+
+def first_command(settings: ClusterSettings, client: str) -> str:
+    """A command that lists the cluster's tables with `client`, a result of `installed_client`."""
+    region, endpoint = settings.regions.own or "us-east-1", settings.routers[0].endpoint
+    if not client:
+        return f"any DynamoDB client with endpoint {endpoint} and region {region}; `pip install awscli` installs one"
+    if client == "curl":
+        return (
+            f"curl {shlex.quote(endpoint)} --aws-sigv4 aws:amz:{region}:dynamodb --user local:local"
+            " -H 'Content-Type: application/x-amz-json-1.0' -H 'X-Amz-Target: DynamoDB_20120810.ListTables' -d '{}'"
+        )
+    return (
+        f"AWS_ACCESS_KEY_ID=local AWS_SECRET_ACCESS_KEY=local {client} dynamodb list-tables"
+        f" --region {region} --endpoint-url {endpoint}"
+    )
+
+
+def finish_after_start(operator: Operator, say: Callable[[str], None]) -> None:
+    """All processes were started together, so none from before is left: let the cluster use this version at once.
+
+    Routers are known to the catalog's leader a moment after they serve. Without success the cluster works as before.
+    """
+    clock = SystemClock()
+    deadline = clock.monotonic() + FINISH_TIMEOUT_S
+    while True:
+        try:
+            operator.finish_upgrade()
+            return
+        except CommandError as error:
+            if clock.monotonic() > deadline:
+                say(f"{error}; {error.hint}")
+                return
+        wait_for_end([], FINISH_POLL_S)

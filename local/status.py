@@ -1,0 +1,444 @@
+"""The state of a cluster as values, tables and JSON, from what its processes answered.
+
+Called by `trizone status` and at the end of `trizone up`. Pure. Law: nothing is invented: what no process said is shown
+as unknown, and a leader is only who says so itself, in the highest term.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from rich.markup import escape
+
+from local.invocation import TRIZONE
+from local.probe import NodeAnswer, RouterAnswer
+from local.tables import FittedTable
+from runtime.compiled import COMPILED, INTERPRETED
+from topology.catalog import bootstrap_catalog
+from topology.condition import Figures, best_informed, leader_of, named, role_of
+from topology.settings import ClusterSettings
+from wire import data_pb2 as pb
+
+HISTORY_WARNING_PERCENT = 80
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaRow:
+    """One replica. Indexes are of the partition's log; None: its node did not answer."""
+
+    node: str
+    # leader, follower, candidate, installing, rebuilding, learner; deposed: it has a successor and does not know it
+    # yet; leaving: the group does not count it; down
+    role: str
+    commit_index: int | None
+    applied_index: int | None
+    last_index: int | None
+    lag: int | None  # entries the leader has and this replica has not applied; None: not known
+    # Records of streams that it keeps, and its share of streams.node_bytes_max.
+    history_bytes: int | None = None
+    history_bytes_max: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionRow:
+    """One Raft group. Partition 0 is the catalog and owns no hashes."""
+
+    id: int
+    first_hash: str
+    leader: str
+    term: int
+    replicas: tuple[ReplicaRow, ...]
+    # Changes that its global indexes lack, and the age of the oldest; None: no leader said so.
+    index_backlog_records: int | None = None
+    index_lag_ms: int | None = None
+    # Where its replicas are being moved; empty: nowhere.
+    target_replicas: tuple[str, ...] = ()
+    # Since when writes may be missing for good, in milliseconds since the Unix epoch: no disk had them. 0: none are.
+    missing_since_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRow:
+    """One node process."""
+
+    id: str
+    az: str
+    address: str
+    up: bool
+    reason: str
+    pid: int | None
+    leads: int
+    peers: tuple[str, ...]
+    routers: int
+    uptime_s: float
+    # Can it be told to break things, and what it was told (node.faults)?
+    fault_injection: bool = False
+    faults: tuple[str, ...] = ()
+    # Why its store was set aside when it started; empty: it was whole.
+    damage: str = ""
+    compiled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RouterRow:
+    """One router process."""
+
+    id: str
+    az: str
+    endpoint: str
+    # For the SDK; empty without that door.
+    grpc_address: str
+    # It serves eventual reads at least.
+    ready: bool
+    # Why not everything; empty: everything.
+    reason: str
+    pid: int | None
+    # Can every partition be written through it?
+    takes_writes: bool = False
+    compiled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterStatus:
+    """Everything `trizone status` shows."""
+
+    cluster: str
+    cluster_id: str
+    nodes: tuple[NodeRow, ...]
+    routers: tuple[RouterRow, ...]
+    partitions: tuple[PartitionRow, ...]
+    # The AZ in which leaders are preferred; empty: they are spread.
+    leaders_az: str = ""
+
+    @property
+    def figures(self) -> Figures:
+        """What is counted of it, as the console does."""
+        return Figures(
+            nodes=len(self.nodes),
+            nodes_up=sum(node.up for node in self.nodes),
+            routers=len(self.routers),
+            routers_serving=sum(router.takes_writes for router in self.routers),
+            leaders={partition.id: partition.leader for partition in self.partitions},
+        )
+
+    @property
+    def with_leader(self) -> int:
+        """How many data partitions have a leader."""
+        return self.figures.with_leader
+
+    @property
+    def catalog_leader(self) -> str:
+        """Who leads the catalog group; empty: nobody."""
+        return self.figures.catalog_leader
+
+    @property
+    def is_led(self) -> bool:
+        """Does every partition, the catalog included, have a leader? All that is known where no router was asked."""
+        return self.figures.is_led
+
+    @property
+    def healthy(self) -> bool:
+        """Can clients write to every partition?"""
+        return self.figures.takes_writes
+
+    def to_json(self) -> dict[str, Any]:
+        """The whole status as JSON values."""
+        return {"healthy": self.healthy, **asdict(self)}
+
+
+def collect(
+    settings: ClusterSettings,
+    cluster_id: str,
+    nodes: Sequence[NodeAnswer],
+    routers: Sequence[RouterAnswer],
+    pids: Mapping[str, int],
+) -> ClusterStatus:
+    """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
+    answers = {answer.node_id: answer for answer in nodes}
+    by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
+    for answer in nodes:
+        for replica in answer.status.replicas if answer.status is not None else ():
+            by_partition.setdefault(replica.partition, {})[answer.node_id] = replica
+    # Where no replica can be asked, the placement of a new cluster says where the replicas are.
+    first = {part.id: part for part in bootstrap_catalog(settings, cluster_id).partitions}
+    partitions = tuple(
+        _partition_row(
+            number,
+            first[number].first_hash.hex() if number in first and number != 0 else "",
+            by_partition.get(number, {}),
+            first[number].replicas if number in first else (),
+        )
+        for number in sorted(first.keys() | by_partition.keys())
+    )
+    router_answers = {answer.router_id: answer for answer in routers}
+    return ClusterStatus(
+        cluster=settings.cluster.name,
+        cluster_id=cluster_id,
+        nodes=tuple(
+            _node_row(node.id, node.az, node.address, answers.get(node.id), partitions, pids) for node in settings.nodes
+        ),
+        routers=tuple(
+            RouterRow(
+                id=router.id,
+                az=router.az,
+                endpoint=router.endpoint,
+                grpc_address=router.grpc_address,
+                ready=router.id in router_answers and router_answers[router.id].ready,
+                reason=router_answers[router.id].reason if router.id in router_answers else "not asked",
+                pid=pids.get(router.id),
+                takes_writes=router.id in router_answers and router_answers[router.id].takes_writes,
+                compiled=router.id in router_answers and router_answers[router.id].compiled,
+            )
+            for router in settings.routers
+        ),
+        partitions=partitions,
+        leaders_az=settings.leaders_az,
+    )
+
+
+def _partition_row(
+    number: int, first_hash: str, replicas: Mapping[str, pb.ReplicaStatus], placed: Sequence[str]
+) -> PartitionRow:
+    leader = leader_of(replicas)
+    known = replicas.get(leader)
+    last_index = known.last_index if known is not None else None
+    told = best_informed(replicas)
+    members = {*told.voters, *told.learners} if told is not None else set(placed)
+    return PartitionRow(
+        id=number,
+        first_hash=first_hash,
+        leader=leader,
+        term=known.term if known is not None else max((replica.term for replica in replicas.values()), default=0),
+        replicas=tuple(
+            _replica_row(node, replicas.get(node), last_index, is_member=node in members, is_leader=node == leader)
+            for node in sorted(members | set(replicas))
+        ),
+        index_backlog_records=known.index_backlog_records if known is not None else None,
+        index_lag_ms=known.index_lag_ms if known is not None else None,
+        target_replicas=tuple(told.target_replicas) if told is not None else (),
+        missing_since_ms=max((replica.missing_since_ms for replica in replicas.values()), default=0),
+    )
+
+
+def _replica_row(
+    node: str, replica: pb.ReplicaStatus | None, last_index: int | None, *, is_member: bool, is_leader: bool
+) -> ReplicaRow:
+    if replica is None:
+        return ReplicaRow(node, "down", None, None, None, None)
+    # The answers are taken one after the other: a replica may be seen later than its leader, and ahead of it.
+    lag = max(0, last_index - replica.applied_index) if last_index is not None else None
+    if not is_member:
+        # Its group goes on without it: what it lacks is of no interest, and it is about to be deleted.
+        return ReplicaRow(node, "leaving", replica.commit_index, replica.applied_index, replica.last_index, None)
+    role = role_of(replica, is_leader=is_leader)
+    indexes = (replica.commit_index, replica.applied_index, replica.last_index)
+    return ReplicaRow(node, role, *indexes, lag, replica.history_bytes, replica.history_bytes_max)
+
+
+def _node_row(
+    name: str,
+    az: str,
+    address: str,
+    answer: NodeAnswer | None,
+    partitions: Sequence[PartitionRow],
+    pids: Mapping[str, int],
+) -> NodeRow:
+    status = answer.status if answer is not None else None
+    reason = answer.reason if answer is not None else "not asked"
+    if status is None and name not in pids:
+        reason = f"not running ({reason})"
+    return NodeRow(
+        id=name,
+        az=az,
+        address=address,
+        up=status is not None,
+        reason=reason,
+        pid=status.pid if status is not None and status.pid else pids.get(name),
+        leads=sum(1 for partition in partitions if partition.leader == name),
+        peers=tuple(sorted(status.connected_peers)) if status is not None else (),
+        routers=status.connected_routers if status is not None else 0,
+        uptime_s=status.uptime_s if status is not None else 0.0,
+        fault_injection=status is not None and status.fault_injection,
+        faults=tuple(status.faults) if status is not None else (),
+        damage=status.damage if status is not None else "",
+        compiled=status is not None and status.compiled,
+    )
+
+
+def process_table(status: ClusterStatus) -> FittedTable:
+    """Nodes and routers, one a line."""
+    table = FittedTable(
+        *("process", "AZ", "address", "pid", "state", "leads", "peers"),
+        title=f"cluster {escape(status.cluster)}",
+        numbers=("pid", "leads"),
+        wraps=("state",),
+        drops=("peers", "pid", "leads", "AZ"),
+    )
+    for node in status.nodes:
+        state = "[green]up[/]" if node.up else f"[red]down[/]: {escape(node.reason)}"
+        leads = str(node.leads) if node.up else ""
+        table.add_row(f"node {node.id}", node.az, node.address, _text(node.pid), state, leads, " ".join(node.peers))
+    for router in status.routers:
+        state = "[green]serves[/]" if router.takes_writes else f"[red]{escape(_state(router))}[/]"
+        table.add_row(f"router {router.id}", router.az, router.endpoint, _text(router.pid), state, "", "")
+        if router.grpc_address:
+            table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
+    return table
+
+
+def _state(router: RouterRow) -> str:
+    """What is wrong with a router, to be read after its name."""
+    return router.reason if router.ready else f"is down: {router.reason}"
+
+
+def partition_table(status: ClusterStatus) -> FittedTable:
+    """Every partition with its leader and, a line each, its replicas."""
+    numbers = ("term", "commit", "applied", "last", "lag")
+    table = FittedTable(
+        *("partition", "from hash", "leader", "term", "replica", "role", "commit", "applied", "last", "lag"),
+        title="partitions",
+        numbers=numbers,
+        drops=("from hash", "commit", "last", "term", "applied"),
+    )
+    for partition in status.partitions:
+        name = str(partition.id) if partition.id else "0 catalog"
+        leader = partition.leader or "[red]none[/]"
+        # Eight hex digits tell slices apart; --json has all thirty-two.
+        head = (name, partition.first_hash[:8], leader, str(partition.term))
+        for number, replica in enumerate(partition.replicas):
+            table.add_row(
+                *(head if number == 0 else ("", "", "", "")),
+                replica.node,
+                "[red]down[/]" if replica.role == "down" else replica.role,
+                *map(_text, (replica.commit_index, replica.applied_index, replica.last_index, replica.lag)),
+                end_section=number == len(partition.replicas) - 1,
+            )
+    return table
+
+
+def index_lag_table(status: ClusterStatus) -> FittedTable:
+    """How far the global indexes are behind the items of each data partition."""
+    table = FittedTable(
+        *("partition", "leader", "records", "oldest, ms"),
+        title="changes on their way to global indexes",
+        numbers=("partition", "records", "oldest, ms"),
+    )
+    for partition in status.partitions:
+        if partition.id != 0:
+            leader = partition.leader or "[red]none[/]"
+            numbers = map(_text, (partition.index_backlog_records, partition.index_lag_ms))
+            table.add_row(str(partition.id), leader, *numbers)
+    return table
+
+
+def leader_lines(status: ClusterStatus) -> list[str]:
+    """Why one AZ leads everything, where that is wanted."""
+    return [f"leaders are preferred in {status.leaders_az} (partitions.leaders: one_az)"] if status.leaders_az else []
+
+
+def form_lines(status: ClusterStatus) -> list[str]:
+    """Which processes run compiled modules, and which their sources."""
+    answering = [(node.id, node.compiled) for node in status.nodes if node.up]
+    answering += [(router.id, router.compiled) for router in status.routers if router.ready]
+    by_form: dict[str, list[str]] = {}
+    for name, is_compiled in answering:
+        by_form.setdefault(COMPILED if is_compiled else INTERPRETED, []).append(name)
+    return [f"{form}: {', '.join(names)}" for form, names in by_form.items()]
+
+
+def damage_lines(status: ClusterStatus) -> list[str]:
+    """A line for every node whose store was found damaged when it started."""
+    return [
+        f"store of {node.id} was damaged, rebuilt from its peers: {node.damage}" for node in status.nodes if node.damage
+    ]
+
+
+def loss_lines(status: ClusterStatus) -> list[str]:
+    """A line for every partition whose replicas all forgot what they had acknowledged."""
+    return [
+        f"partition {partition.id}: writes since {_moment(partition.missing_since_ms)} may be missing: no disk has them"
+        for partition in status.partitions
+        if partition.missing_since_ms
+    ]
+
+
+def _moment(wall_ms: int) -> str:
+    return datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def move_lines(status: ClusterStatus) -> list[str]:
+    """A line for every partition whose replicas are being moved."""
+    return [
+        f"partition {partition.id} is being moved to {', '.join(partition.target_replicas)}"
+        for partition in status.partitions
+        if partition.target_replicas
+    ]
+
+
+def fault_lines(status: ClusterStatus) -> list[str]:
+    """A warning where fault injection is on, and a line for every fault in force."""
+    able = [node.id for node in status.nodes if node.fault_injection]
+    if not able:
+        return []
+    faults = [f"fault on {node.id}: {text}" for node in status.nodes for text in node.faults]
+    return [f"warning: fault injection is on in {', '.join(able)}", *faults]
+
+
+def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
+    """A warning for every partition of which a replica is near its limit of stream records, or at it."""
+    effect = "writes to tables with a stream are refused" if when_full == "throttle" else "the oldest are deleted early"
+    lines = []
+    for partition in status.partitions:
+        percents = {
+            replica.node: 100 * replica.history_bytes // replica.history_bytes_max
+            for replica in partition.replicas
+            if replica.history_bytes and replica.history_bytes_max
+        }
+        near = [node for node, percent in percents.items() if percent >= HISTORY_WARNING_PERCENT]
+        head = f"warning: stream records of partition {partition.id}"
+        # Shares may differ from node to node, and only the leader's has an effect.
+        if percents.get(partition.leader, 0) >= 100:
+            lines.append(f"{head} have filled their limit: {effect}")
+        elif near:
+            lines.append(f"{head} take {max(percents.values())} % of their limit on {', '.join(near)}")
+    if lines:
+        lines.append(f"for more room raise streams.node_bytes_max, or shorten `{TRIZONE} stream retention`")
+    return lines
+
+
+def next_lines(status: ClusterStatus, option: str, up_option: str) -> list[str]:
+    """What brings back what is down. `option`: what a command needs to find the cluster's folder, `up_option`: `up`."""
+    # Who has a pid and does not answer is paused or busy: starting it again does nothing.
+    down = [node.id for node in status.nodes if not node.up and node.pid is None]
+    down += [router.id for router in status.routers if not router.ready and router.pid is None]
+    if len(down) == len(status.nodes) + len(status.routers):
+        return [f"next: {TRIZONE} up{up_option}"]
+    return [f"next: {TRIZONE} start {name}{option}" for name in down]
+
+
+def trouble_lines(status: ClusterStatus) -> list[str]:
+    """Why clients cannot write; nothing where they can."""
+    if status.healthy:
+        return []
+    leaderless = [partition.id for partition in status.partitions if not partition.leader]
+    if len(leaderless) == len(status.partitions):
+        return ["clients cannot write: no partition has a leader"]
+    if leaderless:
+        return [f"clients cannot write everything: no leader for {named(leaderless)}"]
+    return [f"clients cannot write: {_listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
+
+
+def summary(status: ClusterStatus) -> str:
+    """One line: is the cluster whole?"""
+    return status.figures.summary
+
+
+def _listed(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
+
+
+def _text(value: int | None) -> str:
+    return "-" if value is None else str(value)

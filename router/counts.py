@@ -1,0 +1,88 @@
+"""The counters of a router, updated on the event loop as plain integers. router.metrics exports them.
+
+Invariant: counting costs the hot path a few additions, never a label lookup or a lock.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final
+
+LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (
+    0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.015, 0.02, 0.03, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0,
+)  # fmt: skip
+BATCH_BOUNDS: Final = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024)
+
+
+class Histogram:
+    """Counts by upper bound (inclusive), not cumulated, and the sum."""
+
+    __slots__ = ("_bounds", "counts", "total")
+
+    def __init__(self, bounds: Sequence[float]) -> None:
+        self._bounds = tuple(bounds)
+        self.counts = [0] * (len(bounds) + 1)
+        self.total = 0.0
+
+    def observe(self, value: float) -> None:
+        """Count one value."""
+        self.counts[bisect_left(self._bounds, value)] += 1
+        self.total += value
+
+    def buckets(self) -> list[tuple[str, float]]:
+        """Cumulated, as Prometheus wants them."""
+        result: list[tuple[str, float]] = []
+        running = 0
+        for bound, count in zip((*map(str, self._bounds), "+Inf"), list(self.counts), strict=True):
+            running += count
+            result.append((bound, running))
+        return result
+
+
+class StreamCounts:
+    """One node's stream."""
+
+    __slots__ = ("connected", "connects", "frames_received", "frames_sent", "received_batches", "sent_batches")
+
+    def __init__(self) -> None:
+        self.connected = 0
+        self.connects = 0
+        self.frames_sent = 0
+        self.frames_received = 0
+        self.sent_batches = Histogram(BATCH_BOUNDS)
+        self.received_batches = Histogram(BATCH_BOUNDS)
+
+
+class Counts:
+    """Everything counted in this process. `operations` are the names that `metric` indexes."""
+
+    def __init__(self, operations: Sequence[str]) -> None:
+        self.operations = tuple(operations)
+        self.latency = [Histogram(LATENCY_BOUNDS_S) for _ in operations]
+        self.errors: dict[tuple[int, str], int] = {}
+        self.in_flight = 0
+        self.connections = 0
+        self.connections_refused = 0
+        self.sdk_sessions = 0
+        self.retries = 0
+        self.repeats = 0
+        # Answers that HTTP gave itself because it could not take the request, by status.
+        self.http_refusals: dict[int, int] = {}
+        self.late_results = 0
+        self.streams: dict[str, StreamCounts] = {}
+
+    def observe(self, metric: int, error_code: str, elapsed_s: float) -> None:
+        """One request has been answered; `error_code` is empty on success."""
+        self.latency[metric].observe(elapsed_s)
+        if error_code:
+            key = (metric, error_code)
+            self.errors[key] = self.errors.get(key, 0) + 1
+
+    def refuse(self, status: int) -> None:
+        """A request was refused before any operation saw it."""
+        self.http_refusals[status] = self.http_refusals.get(status, 0) + 1
+
+    def stream(self, node_id: str) -> StreamCounts:
+        """The counters of one node's stream."""
+        return self.streams.setdefault(node_id, StreamCounts())

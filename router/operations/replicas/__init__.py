@@ -1,0 +1,1 @@
+"""The rules of UpdateTable and DescribeTable for replicas of global tables. Pure."""

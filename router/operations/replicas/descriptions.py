@@ -1,0 +1,87 @@
+"""What a TableDescription says of a table's other regions. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from dynamo.arns import table_arn
+from router.operations.replicas.shared_settings import settings_for
+from topology.members import others_of, own_member, replicas_of
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+# Members of a table's settings. The first has, by region, why a replica that was asked for here was not made.
+FAILED_REPLICAS: Final = "FailedReplicas"
+DISASSOCIATION_PROTECTION: Final = "DisassociationProtectionEnabled"
+# The one member of each of these structures.
+OVERRIDES: Final = {
+    "ProvisionedThroughputOverride": "ReadCapacityUnits",
+    "OnDemandThroughputOverride": "MaxReadRequestUnits",
+}
+_MODE: Final = {"GlobalTableSettingsReplicationMode": "ENABLED_WITH_OVERRIDES"}
+
+
+def member_status(member: pb.Member) -> str:
+    """ReplicaStatus or WitnessStatus."""
+    if member.state == pb.MEMBER_LEAVING:
+        return "DELETING"
+    return pb.MemberState.Name(member.state).removeprefix("MEMBER_")
+
+
+def is_changing(group: pb.GlobalTable | None) -> bool:
+    """Whether this replica leaves, or waits for one that was added or removed here."""
+    return group is not None and (
+        own_member(group).state == pb.MEMBER_LEAVING
+        or any(
+            group.own_id == (one.source_id if one.state == pb.MEMBER_CREATING else one.remover_id)
+            for one in others_of(group)
+        )
+    )
+
+
+def failed_replicas(table: TableInfo) -> dict[str, dict[str, Any]]:
+    """Their ReplicaDescriptions by region."""
+    return {
+        region: {"RegionName": region, "ReplicaStatus": "CREATION_FAILED", "ReplicaStatusDescription": reason}
+        for region, reason in table.settings.get(FAILED_REPLICAS, {}).items()
+    }
+
+
+def describe_regions(table: TableInfo) -> dict[str, Any]:
+    """Nothing for an ordinary table."""
+    group, replicas = table.global_table, failed_replicas(table)
+    if group is None:
+        return {"Replicas": list(replicas.values())} if replicas else {}
+    if group.is_legacy:
+        return {"GlobalTableVersion": "2017.11.29"}
+    replicas |= {
+        region: _replica(table.name, group, one) for region, one in replicas_of(group).items() if region != table.region
+    }
+    shown: dict[str, Any] = {"GlobalTableVersion": "2019.11.21", "Replicas": list(replicas.values()), **_MODE}
+    if not group.is_strong:
+        return shown | {DISASSOCIATION_PROTECTION: table.settings.get(DISASSOCIATION_PROTECTION, True)}
+    for one in others_of(group):
+        if one.is_witness:
+            shown["GlobalTableWitnesses"] = [{"RegionName": one.region, "WitnessStatus": member_status(one)}]
+    return shown | {"MultiRegionConsistency": "STRONG"}
+
+
+def _replica(table_name: str, group: pb.GlobalTable, member: pb.Member) -> dict[str, Any]:
+    by_index = settings_for(group, member.id, only_overrides=True)
+    own = by_index.pop("")
+    shown: dict[str, Any] = {
+        "RegionName": member.region,
+        "ReplicaStatus": member_status(member),
+        "ReplicaArn": table_arn(member.region, table_name),
+        **_MODE,
+        **_overrides(own),
+    }
+    if "TableClass" in own:
+        shown["ReplicaTableClassSummary"] = {"TableClass": own["TableClass"]}
+    if by_index:
+        shown["GlobalSecondaryIndexes"] = [{"IndexName": name, **_overrides(one)} for name, one in by_index.items()]
+    return shown
+
+
+def _overrides(values: dict[str, Any]) -> dict[str, Any]:
+    return {structure: {name: values[name]} for structure, name in OVERRIDES.items() if name in values}

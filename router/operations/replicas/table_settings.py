@@ -1,0 +1,110 @@
+"""Between the settings of one table and those that it shares: which they are, and what following them means. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Any, Final
+
+import orjson
+
+from dynamo.indexes import IndexDefinition, IndexKind, IndexState
+from dynamo.keys import KeyAttribute
+from dynamo.requests.indexes import IndexRequest
+from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS
+from router.operations.index_messages import index_message
+from router.operations.replicas.shared_settings import DEFINITION, Key, share
+from router.operations.table_description import LAST_ON_DEMAND_MS, LAST_TABLE_CLASS_MS, billing_mode, index_settings
+from router.operations.throughput_changes import Settings
+from topology.tables import TableInfo, definition_of
+from wire import catalog_pb2 as pb
+
+_WHOLE: Final = ("BillingMode", LAST_ON_DEMAND_MS, "TableClass", LAST_TABLE_CLASS_MS, "TimeToLive")
+# Shared member by member: a replica may have its own for reads.
+_STRUCTURES: Final = {
+    "ProvisionedThroughput": UNITS,
+    "OnDemandThroughput": ("MaxReadRequestUnits", "MaxWriteRequestUnits"),
+    "WarmThroughput": ("ReadUnitsPerSecond", "WriteUnitsPerSecond"),
+}
+
+
+def index_definition(index: IndexDefinition) -> Settings:
+    """What makes it the same index in another region."""
+    return {
+        "Partition": [[key.name, key.type] for key in index.partition],
+        "Sort": [[key.name, key.type] for key in index.sort],
+        "Projection": index_settings(index)["Projection"],
+    }
+
+
+def index_request(kind: IndexKind, name: str, definition: Settings, settings: Settings) -> IndexRequest:
+    """The reverse of `index_definition`."""
+    projection = definition["Projection"]
+    return IndexRequest(
+        name=name,
+        kind=kind,
+        partition=tuple(KeyAttribute(*key) for key in definition["Partition"]),
+        sort=tuple(KeyAttribute(*key) for key in definition["Sort"]),
+        projection=projection["ProjectionType"],
+        included=tuple(projection.get("NonKeyAttributes", ())),
+        settings={"Projection": projection, **settings},
+    )
+
+
+def shared_index(shared: Mapping[str, Settings], name: str) -> pb.Index:
+    """A global index of `settings_for`, for a catalog command."""
+    return index_message(index_request(IndexKind.GLOBAL, name, shared[name][DEFINITION], following({}, shared, name)))
+
+
+def _values(settings: Settings, index_name: str = "") -> dict[Key, Any]:
+    values = {name: settings[name] for name in _WHOLE if name in settings}
+    for structure in _STRUCTURES:
+        values |= settings.get(structure, {})
+    return {Key(index_name, name): value for name, value in values.items()}
+
+
+def _index_values(index: IndexDefinition, settings: Settings | None = None) -> dict[Key, Any]:
+    return _values(settings or index_settings(index), index.name) | {
+        Key(index.name, DEFINITION): index_definition(index)
+    }
+
+
+def values_of(table: TableInfo) -> dict[Key, Any]:
+    """All that a table has to share."""
+    values = _values(table.settings)
+    for index in table.global_indexes:
+        if index.state is not IndexState.DELETING:
+            values |= _index_values(index)
+    return values
+
+
+def sharing(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
+    """The group with what a client's change makes different. Raises LimitExceededException."""
+    before = values_of(table)
+    after = _values(orjson.loads(change.settings_json) if change.settings_json else table.settings)
+    changed = {one.index_id: orjson.loads(one.settings_json) for one in change.index_settings}
+    for index in (*table.global_indexes, *(definition_of(one, table.key_schema) for one in change.add_indexes)):
+        if index.state is not IndexState.DELETING and index.index_id not in change.delete_indexes:
+            after |= _index_values(index, changed.get(index.index_id))
+    # Nothing but its definition is remembered of a deleted index.
+    kept = {"", *(key.index_name for key in after)}
+    keys = [key for key in before | after if key.index_name in kept or key.name == DEFINITION]
+    result = deepcopy(group)
+    share(result, {key: after.get(key) for key in keys if after.get(key) != before.get(key)}, now_ms)
+    return result
+
+
+def following(settings: Settings, shared: Mapping[str, Settings], index_name: str = "") -> Settings:
+    """The settings of a table or of an index, with what `settings_for` gave in the place of their own."""
+    values = shared[index_name]
+    if billing_mode(shared[""]) == PAY_PER_REQUEST:
+        unused = "ProvisionedThroughput"
+    else:
+        # An index has none when it was added in one region while another left on-demand billing.
+        unused, values = "OnDemandThroughput", dict.fromkeys(UNITS, 1) | values
+    result = {name: value for name, value in settings.items() if name not in _WHOLE and name not in _STRUCTURES}
+    result |= {name: values[name] for name in _WHOLE if name in values}
+    for structure, names in _STRUCTURES.items():
+        if structure != unused and (members := {name: values[name] for name in names if name in values}):
+            result[structure] = members
+    return result

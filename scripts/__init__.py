@@ -1,0 +1,1 @@
+"""Build scripts and generators; not part of the wheel. See OVERVIEW.md."""

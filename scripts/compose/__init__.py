@@ -1,0 +1,1 @@
+"""The scripts behind `make up-compose`, `make test-compose` and `make engine`."""

@@ -1,0 +1,101 @@
+"""`make up-compose`: the cluster in containers, also where no image registry can be reached.
+
+Run by people. Builds the image of this source tree on a base that is at hand, finds or makes those of what stands
+beside, and hands over to `docker compose up`. Law: what cannot be had is left out and named, and the database never is.
+Exit status: that of compose; 1 when an image cannot be built, 3 when this machine has no engine.
+"""
+
+from __future__ import annotations
+
+import http.client
+import os
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import yaml
+
+from deploy.beside import Beside, ensure_beside
+from deploy.docker import EngineError, compose_command, reason_without_engine, run
+from deploy.image import cache_folder, ensure_image
+from deploy.project import FILE
+from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, say
+
+# Gives the balancer's ports to a router.
+WITHOUT_BALANCER = FILE.with_name("without-balancer.yaml")
+DETACHED = frozenset({"--detach", "-d"})
+SERVE_TIMEOUT_S = 120.0
+PROBE_TIMEOUT_S = 2.0
+LOOK_INTERVAL_S = 0.5
+
+
+def call(
+    compose: Sequence[str], options: Sequence[str], image: str, beside: Beside
+) -> tuple[list[str], Mapping[str, str]]:
+    """The command, and what it needs in its environment: every service but those without an image."""
+    services: Mapping[str, object] = yaml.safe_load(FILE.read_text(encoding="utf-8"))["services"]
+    names = [name for name in services if name not in beside.missing]
+    images = {f"TRIZONE_{service.upper()}_IMAGE": name for service, name in beside.images.items()}
+    files = [FILE] if "balancer" not in beside.missing else [FILE, WITHOUT_BALANCER]
+    command = [*compose, *(word for file in files for word in ("--file", str(file)))]
+    command += ["up", "--no-build", *options, *names]
+    return command, {"TRIZONE_IMAGE": image, **images}
+
+
+def main(options: Sequence[str], cache: Path | None = None) -> int:
+    """In the foreground it ends in compose, which takes the place of this process; else the exit status."""
+    if reason := reason_without_engine():
+        say(f"{reason}; start one (as root: make engine), or run the cluster without containers: make up")
+        return EXIT_CANNOT
+    try:
+        compose = compose_command()
+        cache = cache or cache_folder()
+        image = os.environ.get("TRIZONE_IMAGE") or ensure_image(say, cache)
+        beside = ensure_beside(say, cache)
+    except EngineError as error:
+        say(f"failed: {error}")
+        return EXIT_FAILED
+    for service, reason in beside.missing.items():
+        say(f"left out: {service}, whose image cannot be had ({reason})")
+    if "balancer" in beside.missing:
+        say("clients reach router r1 at the balancer's ports, and nobody else when it is down")
+    command, environment = call(compose, options, image, beside)
+    environment = {**os.environ, **environment}
+    if DETACHED.isdisjoint(options):
+        return os.execvpe(command[0], command, environment)
+    done = subprocess.run(command, env=environment, check=False)
+    return done.returncode or wait_until_served(command[: command.index("up")], environment, beside)
+
+
+def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], beside: Beside) -> int:
+    """Whoever started it in the background asks it next: return when the clients' port answers; the exit status."""
+    door = "balancer" if "balancer" not in beside.missing else "r1"
+    try:
+        address = run([*compose, "port", door, "8000"], environment=environment).split()[0]
+    except EngineError as error:
+        say(f"failed: {error}")
+        return EXIT_FAILED
+    endpoint = f"http://{address.replace('0.0.0.0', '127.0.0.1')}"
+    deadline = time.monotonic() + SERVE_TIMEOUT_S
+    while not _serves(endpoint):
+        if time.monotonic() > deadline:
+            say(f"{endpoint} does not serve after {SERVE_TIMEOUT_S:g} s: see `{' '.join(compose)} logs`")
+            return EXIT_FAILED
+        time.sleep(LOOK_INTERVAL_S)
+    say(f"the cluster serves at {endpoint}")
+    return 0
+
+
+def _serves(endpoint: str) -> bool:
+    try:
+        with urllib.request.urlopen(f"{endpoint}/writes", timeout=PROBE_TIMEOUT_S):
+            return True
+    except (OSError, http.client.HTTPException):
+        return False
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,144 @@
+"""What the manual shows of chaos runs: the README's picture, and the table of docs/reference/operating_under_fault.md.
+
+Run by people, by `make chaos-page`, with the folders of the runs. Laws: everything shown is taken from result.json; a
+run that is not given keeps its row.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable
+from html import escape
+from pathlib import Path
+
+from chaos.expect import worst_gaps
+from chaos.report.figures import FAILED_COLOR, KIND_COLORS
+from chaos.report.page import status_of
+from chaos.result import FaultSpan, RunResult, load
+from histories.percentiles import percentile
+
+ROOT = Path(__file__).resolve().parents[1]
+PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"
+README = ROOT / "README.md"
+# How the row of README.md begins that repeats figures of the page, and whose.
+REPEATED = "| longest time without writes when an AZ is killed, or falls silent, 50 times each |"
+MEASURED = ("failover-killed-50", "failover-silent-50")
+# The column of the longest time without writes.
+LONGEST = 6
+# Whose run is drawn.
+DRAWN = "az-lost-and-back"
+HEADING = "Client requests per second while an availability zone fails and recovers"
+TITLES = {"write": "writes", "read": "strong reads", "eventual": "eventual reads"}
+_WIDTH, _HEIGHT, _LEFT, _RIGHT, _TOP, _BOTTOM = 860, 300, 48, 16, 64, 40
+_STEP_S = 1.0
+
+
+def row(result: RunResult) -> str:
+    """Its line of the table."""
+    ok, refused, not_sent, unknown = (
+        sum(getattr(total, name) for total in result.totals) for name in ("ok", "failed", "not_sent", "unknown")
+    )
+    writes, reads = (worst_gaps([gap for gap in result.gaps if gap.kind == kind]) for kind in ("write", "eventual"))
+    cells = [f"`{result.scenario}`", f"{ok:,}", f"{refused + not_sent:,}", f"{unknown:,}"]
+    cells += [f"{percentile(writes, 0.5):,.0f}" if writes else "–"]
+    cells += [f"{found[-1]:,.0f}" if found else "–" for found in (writes, reads)]
+    return f"| {' | '.join([*cells, status_of(result)])} |"
+
+
+def with_rows(page: str, results: Iterable[RunResult]) -> str:
+    """The page's text with the lines of these runs in place of those that it has."""
+    for result in results:
+        line = row(result)
+        found = re.compile(rf"^\| `{re.escape(result.scenario)}` \|.*$", re.MULTILINE)
+        page, count = found.subn(line.replace("\\", r"\\"), page)
+        if not count:
+            raise ValueError(f"{PAGE} has no table row for {result.scenario}")
+    return page
+
+
+def repeated(page: str) -> str:
+    """The row of README.md, from the page's text."""
+    rows = {cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > LONGEST}
+    longest = ", ".join(f"{rows[name][LONGEST].strip()} ms" for name in MEASURED)
+    return f"{REPEATED} {longest} ([how](docs/reference/operating_under_fault.md)) |"
+
+
+def picture(result: RunResult) -> str:
+    """What clients were answered each second, as an SVG on a ground of its own: readable on light and dark pages."""
+    ends = max(sample.at_s + sample.width_s for sample in result.samples)
+    counts: dict[str, list[float]] = {kind: [0.0] * (int(ends / _STEP_S) + 1) for kind in (*TITLES, "errors")}
+    for sample in result.samples:
+        if sample.at_s >= 0:
+            place = int(sample.at_s / _STEP_S)
+            counts[sample.kind][place] += sample.ok / _STEP_S
+            counts["errors"][place] += (sample.failed + sample.unknown + sample.not_sent) / _STEP_S
+    # The last slice is not whole.
+    most = max(max(values[:-1]) for values in counts.values()) * 1.05
+    scale_x, scale_y = (_WIDTH - _LEFT - _RIGHT) / ends, (_HEIGHT - _TOP - _BOTTOM) / most
+
+    def x(at_s: float) -> float:
+        return round(_LEFT + at_s * scale_x, 1)
+
+    def y(rate: float) -> float:
+        return round(_HEIGHT - _BOTTOM - rate * scale_y, 1)
+
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {_WIDTH} {_HEIGHT}" font-family="sans-serif" '
+        f'font-size="12" fill="#24292f"><title>{escape(result.about)}</title>',
+        f'<rect width="{_WIDTH}" height="{_HEIGHT}" rx="8" fill="#ffffff"/>',
+        f'<text x="{_LEFT}" y="22" font-size="14" font-weight="bold">{HEADING}</text>',
+    ]
+    for fault in result.faults:
+        begin, end = x(fault.began_s), x(fault.ended_s)
+        parts.append(
+            f'<rect x="{begin}" y="{_TOP}" width="{round(end - begin, 1)}" height="{_HEIGHT - _TOP - _BOTTOM}" '
+            f'fill="#d55e00" fill-opacity="0.13"/><text x="{begin}" y="{_TOP - 5}" fill="#a04000">'
+            f"{escape(_words(result, fault))}</text>"
+        )
+    for rate in range(0, int(most) + 1, _grid(most)):
+        parts.append(
+            f'<path d="M{_LEFT} {y(rate)}H{_WIDTH - _RIGHT}" stroke="#d0d7de" stroke-width="0.6"/>'
+            f'<text x="{_LEFT - 6}" y="{y(rate) + 4}" text-anchor="end">{rate:,}</text>'
+        )
+    for second in range(0, int(ends) + 1, 10):
+        parts.append(f'<text x="{x(second)}" y="{_HEIGHT - _BOTTOM + 17}" text-anchor="middle">{second} s</text>')
+    legend = _LEFT
+    for kind, title in (*TITLES.items(), ("errors", "errors")):
+        color = KIND_COLORS.get(kind, FAILED_COLOR)
+        points = " ".join(f"{x((n + 0.5) * _STEP_S)},{y(rate)}" for n, rate in enumerate(counts[kind][:-1]))
+        parts.append(f'<polyline points="{points}" fill="none" stroke="{color}" stroke-width="1.8"/>')
+        parts.append(f'<path d="M{legend} {_HEIGHT - 10}h18" stroke="{color}" stroke-width="3"/>')
+        parts.append(f'<text x="{legend + 23}" y="{_HEIGHT - 6}">{title}</text>')
+        legend += 45 + 7 * len(title)
+    return "\n".join([*parts, "</svg>"]) + "\n"
+
+
+def _words(result: RunResult, fault: FaultSpan) -> str:
+    """`az-c is down (n3, r3)`."""
+    zones = result.cluster.nodes | result.cluster.routers
+    hit = sorted({zones[victim] for victim in fault.victims if victim in zones})
+    return f"{' and '.join(hit)} is down ({', '.join(fault.victims)})"
+
+
+def _grid(most: float) -> int:
+    """A round distance between lines, of which there are two to five."""
+    steps = (factor * 10**power for power in range(9) for factor in (1, 2, 5))
+    return next(int(step) for step in steps if most / step <= 5)
+
+
+def main(folders: list[str]) -> None:
+    """Write the page and the picture."""
+    results = [load(Path(folder) / "result.json") for folder in folders]
+    page = with_rows(PAGE.read_text(encoding="utf-8"), results)
+    PAGE.write_text(page, encoding="utf-8")
+    rows = README.read_text(encoding="utf-8").split("\n")
+    text = "\n".join(repeated(page) if line.startswith(REPEATED) else line for line in rows)
+    README.write_text(text, encoding="utf-8")
+    for result in results:
+        if result.scenario == DRAWN:
+            PICTURE.write_text(picture(result), encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

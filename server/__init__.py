@@ -1,0 +1,1 @@
+"""Wiring of the router and worker processes. See OVERVIEW.md."""

@@ -1,0 +1,37 @@
+"""Backups, recovery and schedules for the console's page, `trizone backup` and `trizone status`.
+
+Law: a cluster that never had a job is answered from the router's copy of the catalog: no node is asked.
+"""
+
+from __future__ import annotations
+
+import orjson
+
+from server.admin.desk import Desk
+from services.backups.schedule_api import change_schedule, schedule_rows
+from services.backups.status import overview
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.supervisor import signs_of_work
+from topology.job_kinds import UPKEEP
+
+
+async def backup_report(cluster: Cluster) -> Json:
+    """Backups, recovery windows, jobs and schedules of all regions. Raises DynamoError."""
+    if not signs_of_work(cluster.copy):
+        return {"backups": [], "recoveries": [], "jobs": [], "schedules": [], "archive_problem": ""}
+    upkeep = await cluster.jobs.get(UPKEEP, UPKEEP)
+    problem = upkeep.progress.get("problem", "") if upkeep else ""
+    return await overview(cluster) | {"schedules": await schedule_rows(cluster), "archive_problem": problem}
+
+
+class BackupDesk(Desk):
+    """Every method raises Refusal."""
+
+    def report(self) -> bytes:
+        """What `trizone backup list --json` prints."""
+        return orjson.dumps(self._answer(backup_report(self._cluster)))
+
+    def schedule(self, request: Json, region: str) -> bytes:
+        """Add, change or remove a schedule."""
+        return orjson.dumps(self._answer(change_schedule(self._cluster, region, request)))

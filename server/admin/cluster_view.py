@@ -1,0 +1,144 @@
+"""The cluster as the console draws it, from what its nodes said last.
+
+Called by router.admin.watcher for each snapshot. Pure: time is an argument. Law: nothing is invented: who did not
+answer is shown as such, and a leader is only who says so itself, in the highest term.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from server.admin import limits
+from topology.condition import best_informed, leader_of, role_of
+from topology.problems import Problem
+from wire import data_pb2 as pb
+
+UP, SILENT, DOWN = "up", "silent", "down"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSnapshot:
+    """What is known of a node: its state, why, and what it said last (only while it is up)."""
+
+    state: str
+    reason: str = ""
+    status: pb.NodeStatus | None = None
+
+
+class LagMemory:
+    """How long a follower has lacked something: what leaders had applied at the last snapshots."""
+
+    def __init__(self) -> None:
+        self._snapshots: deque[tuple[float, dict[int, int]]] = deque(maxlen=limits.LAG_SNAPSHOTS)
+
+    def add(self, now_s: float, applied: dict[int, int]) -> None:
+        """The leaders' applied indexes at this snapshot, by partition."""
+        self._snapshots.append((now_s, applied))
+
+    def behind_ms(self, partition: int, applied_index: int) -> int:
+        """For how long a replica at `applied_index` has lacked what its leader had; 0 when not even for one snapshot.
+
+        At most as long as is remembered.
+        """
+        now_s = since_s = self._snapshots[-1][0]
+        for taken_s, applied in reversed(self._snapshots):
+            if partition not in applied:
+                continue  # nobody led it then
+            if applied[partition] <= applied_index:
+                break
+            since_s = taken_s
+        return round(1000 * (now_s - since_s))
+
+
+def partitions_of(
+    snapshots: Mapping[str, NodeSnapshot], placed: Mapping[int, tuple[str, ...]], memory: LagMemory, now_s: float
+) -> list[dict[str, Any]]:
+    """Every partition with its leader and replicas; `placed` says where replicas are of which nobody speaks."""
+    by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {number: {} for number in placed}
+    for node, snapshot in snapshots.items():
+        for replica in snapshot.status.replicas if snapshot.status is not None else ():
+            by_partition.setdefault(replica.partition, {})[node] = replica
+    leaders = {number: leader_of(replicas) for number, replicas in by_partition.items()}
+    led = {number: by_partition[number][leader].applied_index for number, leader in leaders.items() if leader}
+    memory.add(now_s, led)
+    return [
+        _partition(number, by_partition[number], leaders[number], placed.get(number, ()), memory)
+        for number in sorted(by_partition)
+    ]
+
+
+def _partition(
+    number: int, replicas: Mapping[str, pb.ReplicaStatus], leader: str, placed: tuple[str, ...], memory: LagMemory
+) -> dict[str, Any]:
+    known = replicas.get(leader)
+    told = best_informed(replicas)
+    members = {*told.voters, *told.learners} if told is not None else set(placed)
+    return {
+        "id": number,
+        "leader": leader,
+        "term": known.term if known is not None else max((replica.term for replica in replicas.values()), default=0),
+        "index_lag_ms": known.index_lag_ms if known is not None else 0,
+        "moving_to": list(told.target_replicas) if told is not None else [],
+        "replicas": [
+            _replica(node, replicas.get(node), known, memory, is_leader=node == leader)
+            for node in sorted(members | set(replicas))
+        ],
+    }
+
+
+def _replica(
+    node: str, replica: pb.ReplicaStatus | None, leader: pb.ReplicaStatus | None, memory: LagMemory, *, is_leader: bool
+) -> dict[str, Any]:
+    if replica is None:
+        return {"node": node, "role": "unknown", "applied": None, "lag": None, "behind_ms": None}
+    role = role_of(replica, is_leader=is_leader)
+    if leader is None:
+        return {"node": node, "role": role, "applied": replica.applied_index, "lag": None, "behind_ms": None}
+    return {
+        "node": node,
+        "role": role,
+        "applied": replica.applied_index,
+        # Nodes answer one after the other: a replica may be seen later than its leader, and ahead of it.
+        "lag": max(0, leader.last_index - replica.applied_index),
+        "behind_ms": 0 if is_leader else memory.behind_ms(replica.partition, replica.applied_index),
+    }
+
+
+def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], str]) -> list[Problem]:
+    """Full disks, lost writes, and stream records that have reached their limit."""
+    found = [Problem("disk", f"the disk of {node.node_id} is full") for node in nodes if node.disk_full]
+    for replica in (replica for node in nodes for replica in node.replicas):
+        name = f"partition {replica.partition}"
+        if since_ms := replica.missing_since_ms:
+            found.append(
+                Problem("loss", f"{name} may have lost writes", f"writes since {time_text(since_ms)} are affected")
+            )
+        if replica.role == "leader" and 0 < replica.history_bytes_max <= replica.history_bytes:
+            found.append(Problem("records", f"the stream records of {name} have reached their size limit"))
+    return list({problem.subject: problem for problem in found}.values())
+
+
+def is_degraded(nodes: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether a node is not up, does not reach another one, or has an injected fault. `nodes`: results of `node_of`."""
+    names = {node["id"] for node in nodes}
+    return any(node["state"] != UP or node["faults"] or names - {node["id"], *node["peers"]} for node in nodes)
+
+
+def node_of(node: str, az: str, snapshot: NodeSnapshot, *, leads: int) -> dict[str, Any]:
+    """One node."""
+    status = snapshot.status
+    return {
+        "id": node,
+        "az": az,
+        "state": snapshot.state,
+        "reason": snapshot.reason,
+        "leads": leads,
+        "uptime_s": round(status.uptime_s) if status is not None else None,
+        "peers": sorted(status.connected_peers) if status is not None else [],
+        "faults": list(status.faults) if status is not None else [],
+        "can_break": status is not None and status.fault_injection,
+        "damage": status.damage if status is not None else "",
+    }

@@ -1,0 +1,185 @@
+"""The console of one router, wired: snapshots, requests, faults, and the server they are reached through.
+
+Made by router.process. Law: what is opened here is closed by `stop`; the event loop only runs the console's
+requests and its checks of background work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+import orjson
+from prometheus_client import CollectorRegistry, make_wsgi_app
+
+from router.http.authorization import DEFAULT_REGION, scope_of
+from router.regions.elsewhere import for_clients
+from runtime.clock import Clock, SystemClock
+from runtime.listening import bind_each
+from runtime.logs import get_logger
+from server.admin.app import Application, Refusal, Reply
+from server.admin.backups import BackupDesk
+from server.admin.calls import Caller
+from server.admin.faults import WrongFault, act
+from server.admin.nodes import WRONG_TOKEN
+from server.admin.peers import End, is_own_user
+from server.admin.problems import ProblemReader, checks_of
+from server.admin.regions import RegionDesk
+from server.admin.server import AdminServer
+from server.admin.snapshots import ClusterSnapshots, Surroundings
+from server.admin.traffic import read_counters
+from server.admin.transactions import TransactionReports
+from server.admin.triggers import trigger_status
+from server.admin.watcher import Feed
+from server.core import RouterCore
+from services.global_tables.status import SET_TIMEOUT_S
+from services.triggers.mappings import Mappings
+from services.triggers.names import Names
+from topology.settings import ClusterSettings, is_loopback
+
+log = get_logger()
+
+# Beyond the time that an operation may take: it ends by itself, with a reason.
+CALL_MARGIN_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """Which router of which cluster this is, and what lies in the cluster's folder."""
+
+    router_id: str
+    cluster_id: str
+    folder: Path
+    # Empty where fault injection is off, or the token is not known here.
+    fault_token: str = ""
+
+
+class RouterConsole:
+    """router.admin.app.Console of one router process. Made on its running loop."""
+
+    def __init__(
+        self,
+        settings: ClusterSettings,
+        identity: Identity,
+        core: RouterCore,
+        answering: Callable[[], str],
+        clock: Clock | None = None,
+    ) -> None:
+        self.token = secrets.token_urlsafe(24)
+        own = settings.router(identity.router_id)
+        self.host_names = frozenset({own.http_host, own.bind_host})
+        self._counts = core.counts
+        self._surroundings = Surroundings(settings, identity.router_id, core, identity.folder)
+        self.cluster_id = identity.cluster_id
+        self.own_region = settings.regions.own or DEFAULT_REGION
+        # Lent only within this machine, and there to our own user: to others its file is closed, too.
+        self._fault_token = identity.fault_token if is_loopback(own.bind_host) else ""
+        self._process_id = secrets.token_hex(8)
+        self._clock = clock or SystemClock()
+        self._transactions = TransactionReports(identity.cluster_id, self._clock.monotonic)
+        wait_s = settings.timeouts.operation_ms / 1000 + settings.timeouts.table_activation_ms / 1000 + CALL_MARGIN_S
+        operations = for_clients(core.operations, settings.regions)
+        self._caller = Caller(operations, asyncio.get_running_loop(), answering, wait_s)
+        mappings = Mappings(core.cluster, Names(settings, identity.folder))
+        self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)
+        problems = ProblemReader(checks_of(core.cluster, mappings), asyncio.get_running_loop())
+        snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)
+        self._feed = Feed(snapshots, self._clock)
+        self._backups = BackupDesk(core.cluster, wait_s)
+        self.region_desk = RegionDesk(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
+
+    def start(self) -> None:
+        """Start recording the cluster's history."""
+        self._feed.start()
+
+    def snapshots(self) -> Generator[bytes]:
+        """The cluster as it is, again and again. Raises TooManyViewers."""
+        return self._feed.join()
+
+    def counters(self) -> bytes:
+        """What this router has counted."""
+        return orjson.dumps(read_counters(self._counts))
+
+    def transactions(self) -> bytes:
+        """What the nodes say of transactions."""
+        return self._transactions.take(self._surroundings.places().addresses)
+
+    def triggers(self) -> bytes:
+        """The triggers with their status."""
+        return self._triggers()
+
+    def backups(self) -> bytes:
+        """Backups, recovery windows, jobs and schedules."""
+        return self._backups.report()
+
+    def regions(self) -> bytes:
+        """Regions, global tables, links and lags."""
+        return self.region_desk.report()
+
+    def link(self, body: bytes) -> bytes:
+        """Delay, pause or resume the link between two regions."""
+        return self.region_desk.link(body)
+
+    def schedule(self, request: dict[str, Any], region: str) -> bytes:
+        """Add, change or remove a schedule of backups."""
+        return self._backups.schedule(request, _checked_region(region or self.own_region))
+
+    def call(self, name: str, body: bytes, region: str, host: str) -> Reply:
+        """A DynamoDB operation, answered as the service does."""
+        answer = self._caller.call(name, body, region=_checked_region(region or self.own_region), host=host)
+        headers = [("X-Trizone-Served-By", answer.served_by)] if answer.served_by else []
+        return Reply(answer.body, status=answer.status, headers=headers)
+
+    def break_something(self, request: dict[str, Any], token: str, ends: tuple[End, End]) -> Reply:
+        """A fault button; the answer has, by node, why it did not take part, or an empty text."""
+        if not token and self._fault_token and is_own_user(*ends):
+            token = self._fault_token
+        if not token:
+            raise Refusal(HTTPStatus.UNAUTHORIZED, "the cluster's fault token is required")
+        try:
+            done = act(request, self._surroundings.places(), token)
+        except WrongFault as error:
+            raise Refusal(HTTPStatus.BAD_REQUEST, str(error)) from error
+        if WRONG_TOKEN in done.values():
+            raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
+        log.warning("console_fault", request=request, refused={node: why for node, why in done.items() if why})
+        self._feed.hurry()
+        return Reply(orjson.dumps({"nodes": done}))
+
+    def close(self) -> None:
+        """End every open page's stream, and the recording."""
+        self._feed.close()
+        self._transactions.close()
+
+
+def _checked_region(given: str) -> str:
+    """Judged as a client's: it becomes part of ARNs and of the catalog's keys."""
+    return scope_of(f"console/0/{given}/dynamodb/aws4_request".encode()).region
+
+
+def serve(console: RouterConsole, registry: CollectorRegistry, host: str, port: int) -> Callable[[], None]:
+    """Start the admin port; returns what stops it. Raises OSError when the port is taken."""
+    registry.register(console.region_desk)
+    application = Application(console, make_wsgi_app(registry))
+    servers: list[AdminServer] = []
+
+    def bind(one: str) -> None:
+        servers.append(AdminServer(one, port, application))
+
+    bind_each(host, port, bind)
+    for server in servers:
+        server.start()
+    console.start()
+
+    def stop() -> None:
+        console.close()
+        for server in servers:
+            server.stop()
+
+    return stop

@@ -1,0 +1,66 @@
+"""The console's fault buttons: from a button to rules, from rules to nodes.
+
+Called by router.admin.app. Law: every fault but a kill heals by itself, and nothing is broken without the cluster's
+fault token: the router has it, and lends it only to its own user on its own machine; everybody else brings it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from server.admin import limits
+from server.admin.nodes import tell_faults
+from wire import faults_pb2 as pb
+from wire.fault_rules import Rules, az_rules, machine_rule
+
+
+class WrongFault(ValueError):
+    """A request that cannot be; the text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Places:
+    """Who can be broken: AZs of nodes and routers by id, and where nodes are told."""
+
+    nodes: Mapping[str, str]
+    routers: Mapping[str, str]
+    addresses: Mapping[str, str]
+
+
+def rules_for(request: Mapping[str, Any], places: Places) -> Rules:
+    """What each node is told for a button. Raises WrongFault."""
+    action, target = request.get("action"), str(request.get("target", ""))
+    if action in ("kill", "pause") and target not in places.nodes:
+        raise WrongFault(f"node {target!r} does not exist in this cluster")
+    if action == "kill":
+        return {target: [machine_rule(for_s=1.0, kill=True)]}
+    if action == "pause":
+        for_s = _number(request, "seconds", limits.PAUSE_S_MAX)
+        return {target: [machine_rule(for_s=for_s, pause_ms=round(for_s * 1000))]}
+    if action not in ("cut", "delay"):
+        raise WrongFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal")
+    latency_ms = round(_number(request, "ms", limits.DELAY_MS_MAX)) if action == "delay" else 0
+    for_s = _number(request, "seconds", limits.FAULT_S_MAX)
+    try:
+        return az_rules(target, nodes=places.nodes, routers=places.routers, for_s=for_s, latency_ms=latency_ms)
+    except KeyError as error:
+        raise WrongFault(error.args[0]) from error
+
+
+def _number(request: Mapping[str, Any], name: str, most: float) -> float:
+    value = request.get(name)
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= most:
+        raise WrongFault(f"{name} must be a number from 1 to {most:g}")
+    return float(value)
+
+
+def act(request: Mapping[str, Any], places: Places, token: str) -> dict[str, str]:
+    """Do what a button asks for; by node why it did not take part, or "". Raises WrongFault."""
+    told: dict[str, Any]
+    if request.get("action") == "heal":
+        told = {node: pb.ClearFaultsRequest() for node in places.nodes}
+    else:
+        told = {node: pb.SetFaultsRequest(rules=rules, keep=True) for node, rules in rules_for(request, places).items()}
+    return tell_faults(places.addresses, told, token)

@@ -1,0 +1,148 @@
+"""Asks nodes how they are, and tells them what to break: the admin port's own calls, apart from the streams for data.
+
+Used by router.admin.watcher (state) and router.admin.faults. Runs in threads of the admin port. Law: a node that says
+nothing delays nobody: there is one question to each at a time, and what is not answered yet is read at a later
+snapshot.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping
+from typing import Any
+
+import grpc
+
+from runtime.clock import Clock
+from server.admin import limits
+from server.admin.cluster_view import DOWN, SILENT, UP, NodeSnapshot
+from wire import data_pb2 as pb
+from wire import faults_pb2
+from wire.services import ADMIN_STATUS, CHANNEL_OPTIONS, FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_SET
+
+WRONG_TOKEN = "invalid fault token"
+
+
+class _Node:
+    """One node: its channel, the question that is under way, the last answer."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self.channel = grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
+        self.asked: Any = None
+        self.snapshot = NodeSnapshot(SILENT, "no response yet")
+        self.heard_s = 0.0
+
+    def ask(self, answered: threading.Event) -> bool:
+        """Begin to ask, unless a question is under way; says which. Sets `answered` when the question has an end."""
+        if self.asked is not None:
+            return False
+        call: Any = self.channel.unary_unary(
+            ADMIN_STATUS,
+            request_serializer=pb.StatusRequest.SerializeToString,
+            response_deserializer=pb.NodeStatus.FromString,
+        )
+        self.asked = call.future(pb.StatusRequest(), timeout=limits.ANSWER_MAX_S)
+        self.asked.add_done_callback(lambda _: answered.set())
+        return True
+
+    def read(self, node_id: str, cluster_id: str, now_s: float) -> None:
+        """Take the answer if there is one by now."""
+        if self.asked is None or not self.asked.done():
+            return
+        asked, self.asked = self.asked, None
+        error = asked.exception()
+        if error is None:
+            status: pb.NodeStatus = asked.result()
+            self.heard_s = now_s
+            self.snapshot = NodeSnapshot(UP, status=status)
+            if (status.node_id, status.cluster_id) != (node_id, cluster_id):
+                self.snapshot = NodeSnapshot(DOWN, f"a different process is listening at {self.address}")
+        elif error.code() == grpc.StatusCode.UNAVAILABLE:
+            self.snapshot = NodeSnapshot(DOWN, "no connection")
+            # A channel that failed waits before it connects again: a node that was started would go unnoticed.
+            self.close()
+            self.channel = grpc.insecure_channel(self.address, options=list(CHANNEL_OPTIONS))
+
+    def close(self) -> None:
+        """Give up the connection and what is asked."""
+        self.channel.close()
+
+
+class StateReader:
+    """What every node said last. One thread uses it."""
+
+    def __init__(self, cluster_id: str, clock: Clock) -> None:
+        self._cluster_id = cluster_id
+        self._now_s = clock.monotonic
+        self._nodes: dict[str, _Node] = {}
+        self._answered = threading.Event()
+
+    def ask(self, addresses: Mapping[str, str], wait_s: float) -> None:
+        """Begin to ask the nodes at these addresses by id, and wait for answers at most `wait_s`."""
+        awaited = []
+        for node_id, address in addresses.items():
+            known = self._nodes.get(node_id)
+            if known is None or known.address != address:
+                if known is not None:
+                    known.close()
+                known = self._nodes[node_id] = _Node(address)
+            # Who has not answered the last question yet is not waited for again.
+            if known.ask(self._answered):
+                awaited.append(known)
+        until_s = self._now_s() + wait_s
+        while not all(node.asked.done() for node in awaited):
+            if not self._answered.wait(max(0.0, until_s - self._now_s())):
+                return
+            self._answered.clear()
+
+    def read(self) -> dict[str, NodeSnapshot]:
+        """What is known of each node now."""
+        now_s = self._now_s()
+        snapshots = {}
+        for node_id, node in self._nodes.items():
+            node.read(node_id, self._cluster_id, now_s)
+            is_stale = node.snapshot.state == UP and now_s - node.heard_s > limits.SILENT_AFTER_S
+            snapshots[node_id] = (
+                NodeSnapshot(SILENT, f"no response for {now_s - node.heard_s:.1f} s") if is_stale else node.snapshot
+            )
+        return snapshots
+
+    def close(self) -> None:
+        """Give up all connections."""
+        for node in self._nodes.values():
+            node.close()
+        self._nodes.clear()
+
+
+def tell_faults(addresses: Mapping[str, str], requests: Mapping[str, Any], token: str) -> dict[str, str]:
+    """Send each node its SetFaultsRequest or ClearFaultsRequest, all at once; by node why it did not take it, or ""."""
+    channels = {node: grpc.insecure_channel(addresses[node], options=list(CHANNEL_OPTIONS)) for node in requests}
+    try:
+        waiting = {}
+        for node, request in requests.items():
+            path = FAULTS_SET if isinstance(request, faults_pb2.SetFaultsRequest) else FAULTS_CLEAR
+            call: Any = channels[node].unary_unary(
+                path,
+                request_serializer=type(request).SerializeToString,
+                response_deserializer=faults_pb2.FaultsReply.FromString,
+            )
+            metadata = ((FAULT_TOKEN_METADATA, token),)
+            waiting[node] = call.future(request, timeout=limits.FAULT_CALL_S, metadata=metadata)
+        return {node: _refusal(future.exception()) for node, future in waiting.items()}
+    finally:
+        for channel in channels.values():
+            channel.close()
+
+
+def _refusal(error: Any) -> str:
+    if error is None:
+        return ""
+    said = {
+        grpc.StatusCode.UNAUTHENTICATED: WRONG_TOKEN,
+        grpc.StatusCode.UNIMPLEMENTED: "fault injection is disabled on this node",
+        grpc.StatusCode.DEADLINE_EXCEEDED: "timed out",
+        grpc.StatusCode.UNAVAILABLE: "no connection",
+    }
+    text: str = said.get(error.code()) or error.details() or error.code().name.lower()
+    return text

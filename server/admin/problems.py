@@ -1,0 +1,78 @@
+"""Polls the state of triggers, backups and regions for the console's header.
+
+Used by router.admin.snapshots in its thread, which never waits for the result. A cluster without jobs and without other
+regions is checked without asking any node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import Future
+from datetime import UTC, datetime
+
+from dynamo.errors import DynamoError
+from server.admin import limits
+from server.admin.backups import backup_report
+from services.global_tables.status import read_all
+from services.jobs.cluster import Cluster
+from services.jobs.supervisor import signs_of_work
+from services.triggers.mappings import Mappings
+from topology.problems import Problem, backup_problems, failed_jobs, region_problems, trigger_problems
+
+Check = Callable[[], Awaitable[list[Problem]]]
+
+
+def utc_text(time_ms: int) -> str:
+    """A time with its zone: the browser may be in another one than the router."""
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def checks_of(cluster: Cluster, mappings: Mappings) -> dict[str, Check]:
+    """By the console's page that shows the details."""
+
+    async def triggers() -> list[Problem]:
+        return list(trigger_problems(await mappings.status())) if signs_of_work(cluster.copy) else []
+
+    async def backups() -> list[Problem]:
+        report = await backup_report(cluster)
+        return [*backup_problems(report, utc_text), *failed_jobs(report, cluster.clock.wall_ms(), utc_text)]
+
+    async def regions() -> list[Problem]:
+        return list(region_problems(await read_all(cluster)))
+
+    return {"streams": triggers, "backups": backups, "regions": regions}
+
+
+class ProblemReader:
+    """Runs checks on the router's event loop and keeps their latest results. One thread uses it."""
+
+    def __init__(self, checks: Mapping[str, Check], loop: asyncio.AbstractEventLoop) -> None:
+        self._checks = checks
+        self._loop = loop
+        self._running: dict[str, Future[list[Problem]]] = {}
+        self._started_s: float | None = None
+        self._found: dict[str, list[Problem]] = {page: [] for page in checks}
+
+    def read(self, now_s: float, interval_s: float) -> dict[str, list[Problem]]:
+        """The latest results. Starts the checks again if they were last started `interval_s` ago."""
+        for page in [page for page, running in self._running.items() if running.done()]:
+            self._found[page] = self._running.pop(page).result()
+        if self._started_s is None or now_s - self._started_s >= interval_s:
+            self._started_s = now_s
+            for page in self._checks.keys() - self._running.keys():
+                self._running[page] = asyncio.run_coroutine_threadsafe(self._check(page), self._loop)
+        return dict(self._found)
+
+    async def _check(self, page: str) -> list[Problem]:
+        try:
+            async with asyncio.timeout(limits.PROBLEM_CHECK_S_MAX):
+                return await self._checks[page]()
+        except (DynamoError, TimeoutError):
+            # A problem is not over just because the cluster does not respond.
+            return self._found[page]
+
+    def close(self) -> None:
+        """Cancel the checks that are running."""
+        for running in self._running.values():
+            running.cancel()

@@ -1,0 +1,54 @@
+"""Regions and their links for the console's page, `trizone region` and Prometheus.
+
+Law: a scrape asks no other region, and without a global table neither the event loop nor a node.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+import orjson
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from runtime.logs import get_logger
+from server.admin.app import Refusal
+from server.admin.desk import Desk
+from services.global_tables.status import READ_TIMEOUT_S, read_all, read_own, set_link
+
+log = get_logger()
+
+
+class RegionDesk(Desk, Collector):
+    """That of one router."""
+
+    def report(self) -> bytes:
+        """What `trizone region --json` prints. Raises Refusal."""
+        return orjson.dumps(self._answer(read_all(self._cluster)))
+
+    def link(self, body: bytes) -> bytes:
+        """Delay, pause or resume a link. Raises Refusal."""
+        answer = self._answer(set_link(self._cluster, body))
+        log.warning("region_link_set", **answer)
+        return orjson.dumps(answer)
+
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        """Called by prometheus_client for each scrape."""
+        if all(table.global_table is None for table in self._cluster.copy.tables.by_id.values()):
+            return
+        try:
+            replicas = self._answer(read_own(self._cluster), READ_TIMEOUT_S)["replicas"]
+        except Refusal:
+            # The other metrics matter most when the loop is stuck.
+            return
+        lags = GaugeMetricFamily(
+            "trizone_region_lag_seconds",
+            "Age of the oldest write of the source that the target has not confirmed; NaN: unknown",
+            labels=("table", "source", "target"),
+        )
+        for replica in replicas:
+            for target, peer in replica["peers"].items():
+                lag_s = math.nan if peer["lag_ms"] is None else peer["lag_ms"] / 1000
+                lags.add_metric((replica["table"]["name"], replica["region"], target), lag_s)
+        yield lags

@@ -1,0 +1,109 @@
+"""The admin port: a bounded number of threads, each answering one connection.
+
+Started and stopped by router.process. Law: the event loop that answers DynamoDB clients does nothing for it but what
+router.admin.calls hands over; a peer that is slow, silent or gone costs one thread for a bounded time.
+"""
+
+from __future__ import annotations
+
+import socket
+import sys
+import threading
+from contextlib import suppress
+from typing import Any
+from wsgiref.simple_server import ServerHandler
+
+from router.limits import LINGER_MS_MAX
+from runtime.clock import SystemClock
+from runtime.logs import get_logger
+from runtime.wsgi import Application, QuietHandler, ThreadedServer
+from server.admin import limits
+from server.admin.app import CONNECTION_ENDS
+
+log = get_logger()
+
+REQUEST_LINE_BYTES_MAX = 65536
+_DISCARDED_BYTES = 256 * 1024
+
+
+class _Answer(ServerHandler):
+    """One request; what fails is one log line, not a traceback on standard error."""
+
+    server_software = "trizone"
+
+    def log_exception(self, exc_info: Any) -> None:
+        if not isinstance(exc_info[1], OSError):
+            log.error("console_request_failed", exc_info=exc_info[1])
+
+
+class _Connection(QuietHandler):
+    timeout = limits.SOCKET_IDLE_S
+
+    def handle(self) -> None:
+        """As the parent's, with threads and our log."""
+        self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
+        if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:
+            self.requestline = self.request_version = self.command = ""
+            self.send_error(414)
+            return
+        if not self.parse_request():
+            return
+        rfile: Any = self.rfile
+        wfile: Any = self.wfile
+        answer = _Answer(rfile, wfile, self.get_stderr(), self.get_environ(), multithread=True)
+        answer.request_handler = self  # type: ignore[attr-defined]
+        server: Any = self.server
+        answer.run(server.get_app())
+
+    def finish(self) -> None:
+        """Read on until the peer closes: a close with a body unread resets the connection, and the answer is lost."""
+        super().finish()
+        deadline_s = SystemClock.monotonic() + LINGER_MS_MAX / 1000
+        with suppress(OSError):
+            self.connection.shutdown(socket.SHUT_WR)
+            while (left_s := deadline_s - SystemClock.monotonic()) > 0:
+                self.connection.settimeout(left_s)
+                if not self.connection.recv(_DISCARDED_BYTES):
+                    return
+
+    def get_environ(self) -> dict[str, Any]:
+        """As the parent's, with both ends of the connection."""
+        ends = self.client_address[:2], self.connection.getsockname()[:2]
+        return {**super().get_environ(), CONNECTION_ENDS: ends}
+
+
+class AdminServer(ThreadedServer):
+    """Refuses connections beyond the limit, and logs what fails."""
+
+    request_queue_size = limits.CONNECTIONS_MAX
+
+    def __init__(self, host: str, port: int, application: Application) -> None:
+        """Begins to listen. Raises OSError when the port is taken."""
+        self._free = threading.BoundedSemaphore(limits.CONNECTIONS_MAX)
+        super().__init__(host, port, application, _Connection)
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        """A thread for the connection, if there is one left."""
+        if not self._free.acquire(blocking=False):
+            log.warning("console_connection_refused", connections_max=limits.CONNECTIONS_MAX)
+            self.shutdown_request(request)
+            return
+        try:
+            super().process_request(request, client_address)
+        except RuntimeError:
+            # No thread could be started: nobody else would give the place back.
+            self._free.release()
+            raise
+
+    def process_request_thread(self, request: Any, client_address: Any) -> None:
+        """In the thread of the connection."""
+        try:
+            super().process_request_thread(request, client_address)
+        finally:
+            self._free.release()
+
+    def handle_error(self, _request: Any, _client_address: Any) -> None:
+        """A peer that is gone or slow is no error of ours; anything else is."""
+        error = sys.exc_info()[1]
+        if not isinstance(error, OSError):
+            log.error("console_connection_failed", exc_info=error)

@@ -1,0 +1,196 @@
+"""One snapshot of the cluster: nodes, partitions, routers and requests as the JSON that the console's page draws.
+
+Made by router.admin.console, called by router.admin.watcher in its thread. Law: what belongs to
+the event loop is only read, and only where it is replaced as a whole or is a plain number.
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from router.operations.tables import SYSTEM_REGION
+from runtime.clock import Clock
+from server.admin import limits
+from server.admin.cluster_view import UP, LagMemory, NodeSnapshot, is_degraded, node_of, partitions_of, storage_problems
+from server.admin.faults import Places
+from server.admin.history import History, Observation
+from server.admin.nodes import StateReader
+from server.admin.problems import ProblemReader, utc_text
+from server.admin.routers import CounterReader, HealthReader
+from server.admin.traffic import Traffic, read_counters
+from server.admin.triggers import stream_sizes
+from server.core import RouterCore
+from topology.condition import Figures, full_disks
+from topology.problems import Problem, by_kind
+from topology.settings import ClusterSettings
+from wire import data_pb2 as pb
+from wire.router_health import RouterHealth
+
+
+class Surroundings:
+    """What the router knows of the cluster without asking anybody."""
+
+    def __init__(self, settings: ClusterSettings, router_id: str, core: RouterCore, folder: Path) -> None:
+        self.settings = settings
+        self.router_id = router_id
+        self.core = core
+        self._folder = folder
+
+    def places(self) -> Places:
+        """Nodes and routers of the settings, and nodes that the catalog has beside them."""
+        nodes = {node.id: node.az for node in self.settings.nodes}
+        addresses = {node.id: node.address for node in self.settings.nodes}
+        known = self.core.copy.partition_map
+        if known is not None:
+            nodes |= known.azs
+            addresses |= known.addresses
+        return Places(nodes, {router.id: router.az for router in self.settings.routers}, addresses)
+
+    def start_command(self, name: str) -> str:
+        """What a person types to start a process that has ended; empty when it was not `trizone up` that started it."""
+        if not (self._folder / "run" / f"{self.router_id}.pid").exists():
+            return ""
+        command = Path(sys.executable).with_name("trizone")
+        typed = str(command) if command.exists() else "trizone"
+        return shlex.join([typed, "start", name, "--data", str(self._folder)])
+
+
+def _shortened(problem: Problem) -> Problem:
+    if len(problem.detail) <= limits.PROBLEM_CHARACTERS_MAX:
+        return problem
+    return replace(problem, detail=f"{problem.detail[: limits.PROBLEM_CHARACTERS_MAX]}…")
+
+
+class ClusterSnapshots:
+    """Takes snapshots, one after the other, in one thread."""
+
+    def __init__(
+        self, surroundings: Surroundings, problems: ProblemReader, cluster_id: str, process_id: str, clock: Clock
+    ) -> None:
+        self._surroundings = surroundings
+        self._problems = problems
+        self._process_id = process_id
+        self._clock = clock
+        settings = surroundings.settings
+        self.record_interval_s = max(
+            limits.RECORD_INTERVAL_S, limits.RECORD_INTERVAL_S_PER_PARTITION * settings.partitions.count
+        )
+        own = settings.router(surroundings.router_id)
+        others = [router for router in settings.routers if router.id != own.id]
+        self._states = StateReader(cluster_id, clock)
+        self._counters = CounterReader(others)
+        # Itself where it is bound: its name may belong to a network that is cut off.
+        self._health = HealthReader([own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id)
+        self._traffic = Traffic()
+        self._memory = LagMemory()
+        self._history = History(own.id)
+
+    def record(self) -> None:
+        """Only add to the history. Routers are not asked whether they take writes, which reads every partition."""
+        self._observe(limits.RECORD_WAIT_S, limits.PROBLEM_INTERVAL_UNWATCHED_S)
+
+    def _observe(
+        self, wait_s: float, problem_interval_s: float
+    ) -> tuple[Observation, list[pb.NodeStatus], dict[str, list[Problem]]]:
+        """The observation that was added to the history, the nodes' status, and problems by the page that has more."""
+        core = self._surroundings.core
+        places = self._surroundings.places()
+        self._counters.ask()
+        self._states.ask(places.addresses, wait_s)
+        snapshots = self._states.read()
+        heard = [one.status for one in snapshots.values() if one.status is not None]
+        counters = self._counters.read()
+        now_s = self._clock.monotonic()
+        self._traffic.add(now_s, {self._surroundings.router_id: read_counters(core.counts), **counters})
+        known = core.copy.partition_map
+        partitions = partitions_of(snapshots, dict(known.replicas) if known is not None else {}, self._memory, now_s)
+        found = {"cluster": storage_problems(heard, utc_text), **self._problems.read(now_s, problem_interval_s)}
+        problems = {page: [_shortened(one) for one in some] for page, some in found.items()}
+        seen = Observation(
+            at_ms=self._clock.wall_ms(),
+            nodes=self._nodes(places, snapshots, partitions),
+            partitions=partitions,
+            traffic=self._traffic.report(),
+            silent_routers=self._counters.silent,
+            problems={one.subject: one for some in problems.values() for one in some},
+        )
+        self._history.add(seen)
+        return seen, heard, problems
+
+    def take(self) -> bytes:
+        """Ask everybody and say how things are."""
+        settings, copy = self._surroundings.settings, self._surroundings.core.copy
+        self._health.ask()
+        seen, heard, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
+        full = full_disks(heard)
+        health = {name: replace(said, reason=said.reason or full) for name, said in self._health.read().items()}
+        figures = Figures(
+            nodes=len(seen.nodes),
+            nodes_up=sum(node["state"] == UP for node in seen.nodes),
+            routers=len(health),
+            routers_serving=sum(one.takes_writes for one in health.values()),
+            leaders={partition["id"]: partition["leader"] for partition in seen.partitions},
+        )
+        is_whole = figures.is_led and figures.routers_serving == figures.routers and not is_degraded(seen.nodes)
+        return orjson.dumps(
+            {
+                "process": self._process_id,
+                "at_ms": seen.at_ms,
+                "cluster": settings.cluster.name,
+                "region": settings.regions.own,
+                "router": self._surroundings.router_id,
+                "summary": figures.summary,
+                "takes_writes": figures.takes_writes,
+                "needs_attention": not is_whole or bool(seen.problems),
+                "problems": [
+                    {"page": page, "subject": first.subject, "detail": first.detail, "more": len(more)}
+                    for page, some in problems.items()
+                    for first, *more in by_kind(some)
+                ],
+                "nodes": seen.nodes,
+                "routers": self._routers(health),
+                "partitions": seen.partitions,
+                "traffic": seen.traffic,
+                "history": self._history.to_json(),
+                "regions": sorted({region for region, _ in copy.tables.by_name} - {SYSTEM_REGION}),
+                "streams": stream_sizes(copy.streams.values(), heard),
+            }
+        )
+
+    def _nodes(
+        self, places: Places, snapshots: Mapping[str, NodeSnapshot], partitions: list[dict[str, Any]]
+    ) -> list[dict[str, Any]]:
+        leaders = [partition["leader"] for partition in partitions]
+        drawn = []
+        for node, az in sorted(places.nodes.items(), key=lambda one: (one[1], one[0])):
+            view = node_of(node, az, snapshots[node], leads=leaders.count(node))
+            if not view["uptime_s"]:
+                view["start_command"] = self._surroundings.start_command(node)
+            drawn.append(view)
+        return drawn
+
+    def _routers(self, health: Mapping[str, RouterHealth]) -> list[dict[str, Any]]:
+        return [
+            {
+                "id": router.id,
+                "az": router.az,
+                "endpoint": router.endpoint,
+                "is_up": health[router.id].serves,
+                "reason": health[router.id].reason,
+            }
+            for router in self._surroundings.settings.routers
+        ]
+
+    def close(self) -> None:
+        """Give up all connections."""
+        self._states.close()
+        self._counters.close()
+        self._health.close()
+        self._problems.close()

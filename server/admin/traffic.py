@@ -1,0 +1,107 @@
+"""Request rates and latencies of the last seconds, from what every router counts since its start.
+
+Fed by router.admin.watcher. Pure: time is an argument. Law: a router that started again, or was not heard for a while,
+makes no rate negative and none absurd: only what it counted between two snapshots is in.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any
+
+from router.counts import LATENCY_BOUNDS_S, Counts
+from server.admin import limits
+
+# Operation -> answers by upper bound of their latency (the last: above all), then how many were errors.
+Counters = dict[str, list[int]]
+_BUCKETS = len(LATENCY_BOUNDS_S) + 1
+
+
+def read_counters(counts: Counts) -> Counters:
+    """What this router has counted. Called in a thread: it only reads integers."""
+    errors: dict[int, int] = {}
+    for (metric, _code), number in list(counts.errors.items()):
+        errors[metric] = errors.get(metric, 0) + number
+    read = {}
+    for metric, (name, histogram) in enumerate(zip(counts.operations, counts.latency, strict=True)):
+        buckets = list(histogram.counts)
+        if any(buckets):
+            read[name] = [*buckets, errors.get(metric, 0)]
+    return read
+
+
+def checked_counters(value: Any) -> Counters:
+    """Counters as another router sent them. Raises ValueError when they are none."""
+    if not isinstance(value, dict) or not all(
+        isinstance(numbers, list) and len(numbers) == _BUCKETS + 1 and all(type(number) is int for number in numbers)
+        for numbers in value.values()
+    ):
+        raise ValueError("invalid counters; expected those of a router of this version")
+    return value
+
+
+def _difference(now: Counters, before: Counters) -> Counters:
+    """What was counted in between; nothing for an operation whose numbers went back (the router started again)."""
+    found = {}
+    for name, numbers in now.items():
+        grown = [new - old for new, old in zip(numbers, before.get(name, [0] * len(numbers)), strict=True)]
+        if min(grown) >= 0 and any(grown):
+            found[name] = grown
+    return found
+
+
+def quantile_ms(buckets: Sequence[int], share: float) -> float | None:
+    """The latency that `share` of all stayed below, linear within its bucket; None for none."""
+    total = sum(buckets)
+    if not total:
+        return None
+    wanted, below = share * total, 0
+    for index, count in enumerate(buckets):
+        if count and below + count >= wanted:
+            low = LATENCY_BOUNDS_S[index - 1] if index else 0.0
+            high = LATENCY_BOUNDS_S[index] if index < len(LATENCY_BOUNDS_S) else low
+            return round(1000 * (low + (high - low) * (wanted - below) / count), 2)
+        below += count
+    return 1000 * LATENCY_BOUNDS_S[-1]
+
+
+class Traffic:
+    """The counters of the last snapshots at every router."""
+
+    def __init__(self) -> None:
+        self._snapshots: deque[tuple[float, dict[str, Counters]]] = deque()
+
+    def add(self, now_s: float, routers: dict[str, Counters]) -> None:
+        """What each router that answered has counted by now."""
+        self._snapshots.append((now_s, routers))
+        while len(self._snapshots) > 2 and self._snapshots[0][0] < now_s - limits.RATE_WINDOW_S:
+            self._snapshots.popleft()
+
+    def report(self) -> dict[str, Any]:
+        """Rates and quantiles of all routers together, and of each operation that was asked for."""
+        first_s, _ = self._snapshots[0]
+        last_s, _ = self._snapshots[-1]
+        seconds = max(last_s - first_s, limits.SNAPSHOT_INTERVAL_S)
+        summed: dict[str, list[int]] = {}
+        for router in {router for _, routers in self._snapshots for router in routers}:
+            # A snapshot that it did not answer in time is left out: the next answer has what was counted meanwhile.
+            heard = [routers[router] for _, routers in self._snapshots if router in routers]
+            for before, now in pairwise(heard):
+                for name, grown in _difference(now, before).items():
+                    known = summed.setdefault(name, [0] * len(grown))
+                    summed[name] = [one + other for one, other in zip(known, grown, strict=True)]
+        total = [sum(numbers) for numbers in zip(*summed.values(), strict=True)] or [0] * (_BUCKETS + 1)
+        operations = [{"name": name, **_rates(numbers, seconds)} for name, numbers in sorted(summed.items())]
+        return {**_rates(total, seconds), "operations": operations}
+
+
+def _rates(numbers: Sequence[int], seconds: float) -> dict[str, float | None]:
+    *buckets, errors = numbers
+    return {
+        "per_s": round(sum(buckets) / seconds, 1),
+        "errors_per_s": round(errors / seconds, 1),
+        "p50_ms": quantile_ms(buckets, 0.5),
+        "p99_ms": quantile_ms(buckets, 0.99),
+    }

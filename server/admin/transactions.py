@@ -1,0 +1,60 @@
+"""The transactions of the cluster for the console's page, asked of all nodes.
+
+Made by router.admin.console, used by the threads of the admin port. Law: the nodes are asked once at a time and at most
+every ANSWER_KEPT_S, however many pages are open; with none nobody is asked.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping
+
+import grpc
+import orjson
+
+from server.admin import limits
+from topology.transaction_view import view_of
+from wire.services import CHANNEL_OPTIONS
+from wire.transaction_reports import ask_transactions
+
+# Half of how often a page asks.
+ANSWER_KEPT_S = 0.5
+
+
+class TransactionReports:
+    """Asks the nodes, and keeps what they said for a moment."""
+
+    def __init__(self, cluster_id: str, now_s: Callable[[], float]) -> None:
+        self._cluster_id = cluster_id
+        self._now_s = now_s
+        self._lock = threading.Lock()
+        # By node id: where it is, and the connection to it.
+        self._channels: dict[str, tuple[str, grpc.Channel]] = {}
+        self._answer = b""
+        self._answered_s = 0.0
+
+    def take(self, addresses: Mapping[str, str]) -> bytes:
+        """What the nodes at these addresses, by id, say: JSON as `trizone transactions --json` prints it."""
+        with self._lock:
+            if not self._answer or self._now_s() - self._answered_s >= ANSWER_KEPT_S:
+                for node_id, address in addresses.items():
+                    self._connect(node_id, address)
+                channels = {node_id: self._channels[node_id][1] for node_id in addresses}
+                found = view_of(ask_transactions(channels, self._cluster_id, limits.SILENT_AFTER_S))
+                self._answer, self._answered_s = orjson.dumps(found.to_json()), self._now_s()
+            return self._answer
+
+    def _connect(self, node_id: str, address: str) -> None:
+        known = self._channels.get(node_id)
+        if known is not None and known[0] == address:
+            return
+        if known is not None:
+            known[1].close()
+        self._channels[node_id] = address, grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
+
+    def close(self) -> None:
+        """Give up all connections."""
+        with self._lock:
+            for _, channel in self._channels.values():
+                channel.close()
+            self._channels.clear()

@@ -1,0 +1,157 @@
+"""Wires routing, operations and features: a router without its listeners.
+
+Made by router.process on the machine's clock and network, and by the simulation on those of a seed. Law: nothing here
+reads a clock, draws at random or opens a connection but by what it is given.
+"""
+
+from __future__ import annotations
+
+import random
+import uuid
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from archive.stores import Stores
+from router import limits
+from router.counts import Counts
+from router.operations.admission import Admission
+from router.operations.call import Services, WriteIds
+from router.operations.registry import Operations
+from router.operations.table_counts import TableCounts
+from router.regions.calls import RegionTransport
+from router.regions.link import Regions
+from router.regions.transport import PipeTransport
+from router.routing.catalog_copy import CatalogCopy
+from router.routing.catalog_reader import CatalogReader
+from router.routing.dispatcher import Dispatcher
+from router.routing.write_check import WriteCheck
+from router.transactions.counting import TransactionCounts
+from router.transactions.reading import TransactionReader
+from router.transactions.writing import TransactionWriter
+from runtime.clock import Clock
+from runtime.memory import Budget
+from runtime.tasks import TaskOwner
+from runtime.threads import RunBlocking, Threads
+from server import features
+from services.global_tables.strong.port import StrongPort
+from services.jobs.cluster import Cluster
+from services.jobs.task_runner import TaskRunner
+from topology.settings import ClusterSettings
+from wire.regions_pb2 import RegionHello
+from wire.services import OpenPipeChannel, open_pipe_channel
+
+
+@dataclass(frozen=True, slots=True)
+class RouterCore:
+    """What answers requests, before anything connects."""
+
+    copy: CatalogCopy
+    reader: CatalogReader
+    counts: Counts
+    dispatcher: Dispatcher
+    operations: Operations
+    # What large requests make this process hold.
+    memory: Budget
+    write_check: WriteCheck
+    # By kind: write, read.
+    transactions: Mapping[str, TransactionCounts]
+    cluster: Cluster
+
+
+def _request_budget(memory_bytes: int) -> Budget:
+    free_bytes = max(memory_bytes - limits.BASE_BYTES, memory_bytes // 4)
+    return Budget(free_bytes // limits.COPIES_OF_REQUESTS)
+
+
+def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:
+    """By what the routers of all regions know a process of this cluster."""
+    return RegionHello(token=settings.regions.token, cluster_id=cluster_id)
+
+
+def _regions(
+    router_id: str | None, dispatcher: Dispatcher, tasks: TaskOwner, transport: RegionTransport | None, cluster: Cluster
+) -> Regions:
+    return Regions(
+        cluster.settings,
+        address=cluster.settings.router(router_id).grpc_address if router_id else "",
+        copy=cluster.copy,
+        confirm=cluster.confirm,
+        reaches_nodes=lambda: dispatcher.reaches_majority,
+        methods={name: partial(handler, cluster) for name, handler in features.REGION_METHODS.items()},
+        transport=transport or PipeTransport(region_hello(cluster.settings, cluster.cluster_id), tasks),
+    )
+
+
+def build_core(
+    settings: ClusterSettings,
+    router_id: str,
+    cluster_id: str,
+    tasks: TaskOwner,
+    *,
+    clock: Clock,
+    rng: random.Random,
+    stores: Stores,
+    offload: RunBlocking | None = None,
+    open_channel: OpenPipeChannel = open_pipe_channel,
+    memory_bytes: int = 4 << 30,
+    region_transport: RegionTransport | None = None,
+    is_worker: bool = False,
+) -> RouterCore:
+    """Wire a router on the running loop.
+
+    `rng` makes ids that no other process may make: the system's, on a machine. `memory_bytes` is what this one may use.
+    `offload` runs what blocks; None: in threads. `region_transport` reaches other routers; None: by gRPC.
+    """
+    copy = CatalogCopy(settings.streams.delay_ms)
+    counts = Counts(features.OPERATIONS.metric_names)
+    dispatcher = Dispatcher(
+        settings=settings,
+        router_id=router_id,
+        cluster_id=cluster_id,
+        copy=copy,
+        counts=counts,
+        clock=clock,
+        rng=rng,
+        tasks=tasks,
+        open_channel=open_channel,
+    )
+    reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
+    memory = _request_budget(memory_bytes)
+
+    transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
+    writes, reads = transactions["write"], transactions["read"]
+    # Ids need to differ, not to be secret: no system call for each.
+    id_bytes = random.Random(rng.getrandbits(128)).randbytes
+    writer = TransactionWriter(dispatcher, id_bytes)
+    transaction_reader = TransactionReader(dispatcher, id_bytes, dispatcher.state.have_one_leader)
+
+    def services_of(operations: Operations) -> Services:
+        return Services(
+            port=port,
+            copy=copy,
+            clock=clock,
+            table_counts=TableCounts(dispatcher, copy, clock),
+            write_ids=WriteIds(rng.randbytes(8)),
+            new_uuid=lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
+            table_activation_ms=settings.timeouts.table_activation_ms,
+            tables_max=settings.limits.tables_max,
+            retry=operations.retry,
+            run_guarded=operations.run_guarded,
+            run_native=operations.run_native,
+            write_together=lambda actions, token, ended: writer.write(actions, token, writes.watched(ended)),
+            read_together=lambda actions, ended: transaction_reader.read(actions, reads.watched(ended)),
+            has_kinesis=bool(settings.kinesis.endpoint),
+            run_task=lambda name, call, request: task_runner.run(name, call, request),
+        )
+
+    operations = Operations(
+        features.OPERATIONS, reader, services_of, Admission(memory, clock.monotonic, dispatcher.call_later)
+    )
+    regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
+    cluster = Cluster(settings, cluster_id, operations, reader, stores, offload or Threads().run, rng, regions_of)
+    port.attach(cluster)
+    task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
+
+    write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
+    return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster)

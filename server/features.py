@@ -1,0 +1,51 @@
+"""The list of features, and the tables that routers and workers build from it."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from router.operations.registry import CORE_OPERATIONS, OperationSet
+from router.operations.tasks import run_as_task
+from runtime.tasks import TaskOwner
+from services.backups.feature import BACKUPS
+from services.exports.feature import EXPORTS
+from services.global_tables.feature import GLOBAL_TABLES
+from services.imports.feature import IMPORTS
+from services.jobs.cluster import Cluster
+from services.jobs.feature import RestHandler
+from services.jobs.kinds import Kind
+from services.triggers.feature import TRIGGERS
+
+FEATURES: Final = (
+    TRIGGERS,
+    BACKUPS,
+    EXPORTS,
+    IMPORTS,
+    GLOBAL_TABLES,
+)
+
+
+def _all_operations() -> OperationSet:
+    served = CORE_OPERATIONS
+    for feature in FEATURES:
+        tasks = {name: partial(run_as_task, name) for name in feature.tasks if name not in CORE_OPERATIONS.runs}
+        served = served.extended({**feature.operations, **tasks}, feature.levels)
+    return served
+
+
+OPERATIONS: Final = _all_operations()
+TASKS: Final = {name: handler for feature in FEATURES for name, handler in feature.tasks.items()}
+REGION_METHODS: Final = {name: handler for feature in FEATURES for name, handler in feature.region_methods.items()}
+
+
+def job_kinds() -> dict[str, Kind]:
+    """Every kind of job, by its stored name. Imports the code of the jobs."""
+    return {name: kind for feature in FEATURES for name, kind in feature.job_kinds().items()}
+
+
+def rest_api(cluster: Cluster, folder: Path, tasks: TaskOwner) -> RestHandler:
+    """A handler that offers each request to the features in turn."""
+    handlers = [feature.rest_api(cluster, folder, tasks) for feature in FEATURES if feature.rest_api]
+    return lambda exchange, method, path: any(handler(exchange, method, path) for handler in handlers)

@@ -1,0 +1,84 @@
+"""`python -m services DATA_FOLDER ROUTER_ID`: the worker of a router, started by router.jobs.supervisor.
+
+It stops at SIGTERM and at the end of its standard input. When it leaves for lack of work it first writes there the
+catalog version that it has seen.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import random
+import signal
+import sys
+from pathlib import Path
+
+import uvloop
+
+from archive.locations import stores_of
+from runtime import logs
+from runtime.clock import SystemClock
+from runtime.garbage import end_start_up
+from runtime.tasks import TaskOwner
+from server.core import build_core
+from server.features import job_kinds
+from server.router_main import load_cluster
+from services.jobs.context import Context
+from services.jobs.worker import Worker
+from topology.settings import ClusterSettings
+
+# A run is some 100,000 tuples, and a collection by the defaults would look through them again and again.
+_GC_THRESHOLDS = (50_000, 20, 50)
+
+
+async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router_id: str) -> None:
+    """Work until there is nothing to do, or until told to stop."""
+    loop, clock, channel = asyncio.get_running_loop(), SystemClock(), sys.stdin.fileno()
+
+    def stop(*_reason: object) -> None:
+        loop.remove_reader(channel)
+        worker.stop()
+
+    tasks = TaskOwner(stop)
+    core = build_core(
+        settings,
+        router_id,
+        cluster_id,
+        tasks,
+        clock=clock,
+        rng=random.SystemRandom(),
+        stores=stores_of(settings, folder),
+        is_worker=True,
+    )
+    worker = Worker(Context(core.cluster, folder, router_id), job_kinds())
+    loop.add_signal_handler(signal.SIGTERM, stop)
+    loop.add_reader(channel, stop)
+    core.dispatcher.acknowledges_catalog = False
+    core.dispatcher.start()
+    end_start_up(_GC_THRESHOLDS)
+    try:
+        if idle_version := await worker.run():
+            os.write(channel, b"%d" % idle_version)
+    finally:
+        core.dispatcher.close()
+        await tasks.close()
+
+
+def main() -> int:
+    """Run the worker; the exit status."""
+    parser = argparse.ArgumentParser(prog="python -m services", description="The worker. Routers start it.")
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("router_id")
+    options = parser.parse_args()
+    component = f"worker:{options.router_id}"
+    logs.configure(component=component)
+    try:
+        settings, cluster_id = load_cluster(options.folder / "cluster.yaml", options.router_id)
+        logs.configure(component=component, level=settings.logging.level)
+        uvloop.run(serve(settings, cluster_id, options.folder, options.router_id))
+    except Exception as error:
+        # The log is the router's, and has JSON lines only.
+        logs.get_logger().error("worker_failed", exc_info=error)
+        return 1
+    return 0

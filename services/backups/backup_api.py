@@ -1,0 +1,101 @@
+"""CreateBackup, DescribeBackup, ListBackups and DeleteBackup (API reference)."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from archive.manifest import Manifest
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError
+from router.operations.call import Call
+from router.operations.change_table import TableChange, still_in_use
+from router.operations.tables import split_table_name
+from services.backups.descriptions import backup_description, backup_details, backup_summary, source_table
+from services.backups.records import Backup, all_backups, backup_id_of, find_backup, job_of, readers_of, wake_upkeep
+from services.backups.recovery_api import find_table
+from services.backups.start_recording import begin_recording, new_recording, recording_name
+from services.global_tables.strong.journal import try_to_catch_up
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster, Handler
+from topology.job_kinds import BACKUP, TAKE_BACKUP
+from topology.tables import TableInfo
+
+PAGE_BACKUPS_MAX: Final = 100
+
+
+async def create_backup(cluster: Cluster, call: Call, request: Json) -> Json:
+    """Raises TableNotFoundException, TableInUseException, LimitExceededException."""
+    table = find_table(cluster, call, request["TableName"])
+    manifest = await begin_backup(cluster, table, request["BackupName"], cluster.new_id())
+    return {"BackupDetails": backup_details(manifest, "CREATING")}
+
+
+async def begin_backup(cluster: Cluster, table: TableInfo, name: str, backup_id: str) -> Manifest:
+    """Nothing happens if there is a backup with this id."""
+    if not table.is_active:
+        raise DynamoError("TableInUseException", still_in_use(table.state, table.name).message)
+    if table.global_table is not None and table.global_table.is_strong:
+        # A region that is left alone still gets a backup of what it has.
+        await try_to_catch_up(cluster, table)
+    now_ms = cluster.clock.wall_ms()
+    manifest = Manifest(backup_id, name, "USER", now_ms, source_table(table, now_ms))
+    job = job_of(TAKE_BACKUP, manifest)
+
+    def plan(table: TableInfo) -> TableChange | None:
+        is_begun = recording_name(job.kind, job.id) in table.recordings
+        return None if is_begun else TableChange(enable_streams=[new_recording(cluster, table, job)])
+
+    if await cluster.jobs.get(BACKUP, backup_id) is None:
+        await begin_recording(cluster, table, job, plan)
+    return manifest
+
+
+async def describe_backup(cluster: Cluster, _call: Call, request: Json) -> Json:
+    """Raises BackupNotFoundException."""
+    backup = await find_backup(cluster, request["BackupArn"])
+    return {"BackupDescription": backup_description(backup.manifest, backup.status)}
+
+
+async def list_backups(cluster: Cluster, call: Call, request: Json) -> Json:
+    """Oldest first."""
+    region, name = split_table_name(request.get("TableName", ""), call.region)
+    prefix = table_arn(region, name and f"{name}/")
+    after = backup_id_of(request["ExclusiveStartBackupArn"]) if "ExclusiveStartBackupArn" in request else ""
+    first_s, end_s = request.get("TimeRangeLowerBound", 0), request.get("TimeRangeUpperBound", math.inf)
+
+    def is_wanted(one: Manifest) -> bool:
+        is_in_time = one.backup_id > after and first_s <= one.created_ms / 1000 < end_s
+        return is_in_time and one.arn.startswith(prefix) and request.get("BackupType", "USER") in ("ALL", one.type)
+
+    found = [backup for backup in await all_backups(cluster, adopts=True) if is_wanted(backup.manifest)]
+    page = found[: request.get("Limit", PAGE_BACKUPS_MAX)]
+    more = {"LastEvaluatedBackupArn": page[-1].manifest.arn} if len(page) < len(found) else {}
+    return {"BackupSummaries": [backup_summary(backup.manifest, backup.status) for backup in page], **more}
+
+
+async def find_available(cluster: Cluster, arn: str) -> Backup:
+    """Raises BackupNotFoundException, BackupInUseException."""
+    backup = await find_backup(cluster, arn)
+    if backup.status != "AVAILABLE":
+        raise DynamoError("BackupInUseException", f"Backup is being created: {arn}")
+    return backup
+
+
+async def delete_backup(cluster: Cluster, _call: Call, request: Json) -> Json:
+    """Raises BackupNotFoundException, BackupInUseException. A worker deletes the objects."""
+    backup = await find_available(cluster, request["BackupArn"])
+    job = backup.job
+    if await readers_of(cluster, job.id):
+        raise DynamoError("BackupInUseException", f"Backup is being used to restore a table: {backup.manifest.arn}")
+    await cluster.jobs.update(job, {"spec": job.spec | {"is_deleted": True}}, same=("id",))
+    await wake_upkeep(cluster)
+    return {"BackupDescription": backup_description(backup.manifest, "DELETED")}
+
+
+HANDLERS: Final[dict[str, Handler]] = {
+    "CreateBackup": create_backup,
+    "DeleteBackup": delete_backup,
+    "DescribeBackup": describe_backup,
+    "ListBackups": list_backups,
+}

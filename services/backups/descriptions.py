@@ -1,0 +1,63 @@
+"""What a backup keeps of its table, and how the API shows it. Pure."""
+
+from __future__ import annotations
+
+from archive.manifest import Manifest
+from router.operations.replicas.descriptions import describe_regions
+from router.operations.table_description import billing_mode, describe
+from router.operations.time_to_live import time_to_live_of
+from services.jobs.client import Json
+from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
+from topology.tables import TableInfo
+
+
+def source_table(table: TableInfo, now_ms: int) -> Json:
+    """Manifest.table: that of an ordinary table."""
+    of_regions = describe_regions(table)
+    kept = {name: value for name, value in describe(table, now_ms).items() if name not in of_regions}
+    return kept | {"TimeToLiveDescription": time_to_live_of(table)}
+
+
+def billing_mode_of(table: Json) -> str:
+    """Of a table's description."""
+    return billing_mode(table.get("BillingModeSummary", {}))
+
+
+def backup_details(manifest: Manifest, status: str) -> Json:
+    """BackupDetails."""
+    return {
+        "BackupArn": manifest.arn,
+        "BackupName": manifest.name,
+        "BackupSizeBytes": manifest.size_bytes,
+        "BackupStatus": status,
+        "BackupType": manifest.type,
+        "BackupCreationDateTime": manifest.created_ms / 1000,
+        **({"BackupExpiryDateTime": manifest.expires_ms / 1000} if manifest.expires_ms else {}),
+    }
+
+
+def backup_summary(manifest: Manifest, status: str) -> Json:
+    """BackupSummary."""
+    return picked(manifest.table, "TableName", "TableId", "TableArn") | backup_details(manifest, status)
+
+
+def backup_description(manifest: Manifest, status: str) -> Json:
+    """BackupDescription."""
+    table = manifest.table
+    features: Json = {member: indexes for member in INDEX_MEMBERS if (indexes := indexes_of(table, member))}
+    if "StreamSpecification" in table:
+        features["StreamDescription"] = table["StreamSpecification"]
+    if "AttributeName" in table["TimeToLiveDescription"]:
+        features |= picked(table, "TimeToLiveDescription")
+    return {
+        "BackupDetails": backup_details(manifest, status),
+        "SourceTableDetails": {
+            **picked(table, "TableName", "TableId", "TableArn", "KeySchema"),
+            **throughput_of(table),
+            "TableCreationDateTime": table["CreationDateTime"],
+            "TableSizeBytes": manifest.size_bytes,
+            "ItemCount": manifest.items,
+            "BillingMode": billing_mode_of(table),
+        },
+        "SourceTableFeatureDetails": features,
+    }

@@ -1,0 +1,37 @@
+"""Registers backups and point-in-time recovery."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from services.backups import backup_api, recovery_api, restore_api
+from services.jobs.feature import Feature
+from services.jobs.kinds import Kind, Urgency, cancellable, stopped_at_once
+from topology import job_kinds
+from wire.levels import BACKUPS_LEVEL
+
+
+def _job_kinds() -> dict[str, Kind]:
+    from services.backups import recovery, restore, schedules, take_backup, upkeep
+
+    return {
+        job_kinds.TAKE_BACKUP: Kind(
+            stopped_at_once(take_backup.run),
+            is_discarded=True,
+            is_queued=True,
+            urgency=Urgency(take_backup.is_recording_changes, stopped_at_once(take_backup.pause_while_queued)),
+        ),
+        job_kinds.RECOVERY: Kind(stopped_at_once(recovery.run), is_discarded=True),
+        job_kinds.RESTORE: cancellable(stopped_at_once(restore.run), restore.is_cancelled),
+        job_kinds.UPKEEP: Kind(upkeep.run),
+        job_kinds.SCHEDULE: Kind(schedules.run),
+    }
+
+
+BACKUPS: Final = Feature(
+    tasks=backup_api.HANDLERS | recovery_api.HANDLERS | restore_api.HANDLERS,
+    levels=dict.fromkeys(
+        ("CreateBackup", "DeleteBackup", "UpdateContinuousBackups", *restore_api.HANDLERS), BACKUPS_LEVEL
+    ),
+    job_kinds=_job_kinds,
+)

@@ -1,0 +1,128 @@
+"""Which backups there are: those being taken, and a record of each manifest in the archive.
+
+Laws: a backup is CREATING as long as its job exists; a manifest without a record gets one, which is how a new cluster
+comes by the backups of an old one; the record of a deleted backup outlives its manifest, so that it does not come back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from archive.manifest import BACKUP_ID, Manifest, backup_ids, read_manifest
+from archive.runs import Damaged
+from archive.stores import StoreUnavailable
+from dynamo.errors import DynamoError, validation
+from services.jobs.cluster import Cluster
+from services.jobs.table import Job, begun_jobs, jobs_in_catalog
+from topology.job_kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
+from wire.levels import BACKUPS_LEVEL
+
+# So long a list waits for the archive; then it shows the backups that the cluster knows.
+LISTING_S_MAX: Final = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A job of the kind TAKE_BACKUP or BACKUP."""
+
+    job: Job
+    manifest: Manifest
+
+    @staticmethod
+    def of(job: Job) -> Backup:
+        """With its manifest read."""
+        return Backup(job, Manifest.from_json(job.spec["manifest"]))
+
+    @property
+    def status(self) -> str:
+        """BackupStatus."""
+        return "CREATING" if self.job.kind == TAKE_BACKUP else "AVAILABLE"
+
+    def is_deleted(self, now_ms: int) -> bool:
+        """By a client, or by its age."""
+        return self.job.spec.get("is_deleted") or 0 < self.manifest.expires_ms <= now_ms
+
+
+def job_of(kind: str, manifest: Manifest, checked_ms: int = 0) -> Job:
+    """The item of a backup."""
+    spec = {"table_arn": manifest.table["TableArn"], "manifest": asdict(manifest)}
+    return Job(kind, manifest.backup_id, spec, {"checked_ms": checked_ms}, is_active=kind == TAKE_BACKUP)
+
+
+async def wake_upkeep(cluster: Cluster) -> None:
+    """Let services.backups.upkeep look at the records now."""
+    job = await cluster.jobs.get(UPKEEP, UPKEEP)
+    if job is None:
+        job = Job(UPKEEP, UPKEEP, {})
+        await cluster.jobs.put(job)
+    # If another was faster, that was behind what the caller has changed too.
+    await cluster.jobs.revise(job, {}, is_active=True)
+
+
+async def add_records(cluster: Cluster, manifests: list[Manifest], checked_ms: int = 0) -> list[Job]:
+    """Note backups whose manifests are in the archive."""
+    jobs = [job_of(BACKUP, manifest, checked_ms) for manifest in manifests]
+    for job in jobs:
+        await cluster.jobs.put(job)
+    if jobs:
+        await wake_upkeep(cluster)
+    return jobs
+
+
+async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> list[Job]:
+    manifests = []
+    for backup_id in unknown_ids if cluster.copy.level >= BACKUPS_LEVEL else ():
+        with suppress(Damaged):
+            manifests.append(await cluster.offload(read_manifest, cluster.stores.archive, backup_id))
+    return await add_records(cluster, manifests)
+
+
+async def all_backups(cluster: Cluster, *, adopts: bool) -> list[Backup]:
+    """Oldest first, without deleted ones."""
+    # In this order: one that is finished meanwhile is in both, not in neither.
+    begun, taken = begun_jobs(cluster.copy, TAKE_BACKUP), await cluster.jobs.all_of(TAKE_BACKUP)
+    jobs = begun | {job.id: job for job in await cluster.jobs.all_of(BACKUP) + taken}
+    if adopts:
+        with suppress(StoreUnavailable, TimeoutError):
+            async with asyncio.timeout(LISTING_S_MAX):
+                found = await cluster.offload(backup_ids, cluster.stores.archive)
+            jobs |= {job.id: job for job in await _adopt(cluster, [one for one in found if one not in jobs])}
+    backups = [Backup.of(job) for _, job in sorted(jobs.items())]
+    return [backup for backup in backups if not backup.is_deleted(cluster.clock.wall_ms())]
+
+
+def backup_id_of(arn: str) -> str:
+    """Raises ValidationException."""
+    table, _, backup_id = arn.partition("/backup/")
+    if not (table.startswith("arn:") and backup_id):
+        raise validation("Invalid Backup ARN")
+    return backup_id
+
+
+async def find_backup(cluster: Cluster, arn: str) -> Backup:
+    """Raises BackupNotFoundException."""
+    backup_id, jobs = arn.rpartition("/")[2], cluster.jobs
+    if BACKUP_ID.fullmatch(backup_id):
+        begun = begun_jobs(cluster.copy, TAKE_BACKUP).get(backup_id)
+        job = await jobs.get(TAKE_BACKUP, backup_id) or await jobs.get(BACKUP, backup_id) or begun
+        for backup in map(Backup.of, [job] if job else await _adopt(cluster, [backup_id])):
+            if backup.manifest.arn == arn and not backup.is_deleted(cluster.clock.wall_ms()):
+                return backup
+    raise DynamoError("BackupNotFoundException", f"Backup not found: {arn}")
+
+
+def readers_among(jobs: list[Job], source_id: str) -> list[Job]:
+    """The restores and exports that still read a backup or a recording."""
+    readers = [job for job in jobs if job.kind in READERS and job.is_active and not job.progress.get("has_read")]
+    return [job for job in readers if job.spec["source"]["id"] == source_id]
+
+
+async def readers_of(cluster: Cluster, source_id: str) -> list[Job]:
+    """Those that there are now, also a restore that only the catalog has so far."""
+    jobs = [Job.from_catalog(job) for job in jobs_in_catalog(cluster.copy).values()]
+    for kind in READERS:
+        jobs += await cluster.jobs.all_of(kind, unfinished=True)
+    return readers_among(jobs, source_id)

@@ -1,0 +1,105 @@
+"""RestoreTableFromBackup and RestoreTableToPointInTime (API reference): a loading table, and the job that fills it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError, validation
+from dynamo.requests.throughput import PROVISIONED
+from router.operations.call import Call
+from router.operations.change_table import still_in_use
+from router.operations.table_description import describe
+from services.backups.backup_api import find_available
+from services.backups.descriptions import billing_mode_of, source_table
+from services.backups.recovery_api import find_table, to_ms, window_of
+from services.backups.target_table import create_loading_table
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster, Handler
+from services.jobs.table import Job
+from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
+from topology.job_kinds import BACKUP, RESTORE
+
+
+def create_request(source: Json, request: Json) -> Json:
+    """The CreateTable request for a copy of a described table, with a restore's overrides. Pure."""
+    mode_before = billing_mode_of(source)
+    mode = request.get("BillingModeOverride", mode_before)
+
+    def for_mode(asked: Json) -> Json:
+        kept = ["ProvisionedThroughput" if mode == PROVISIONED else "OnDemandThroughput"] if mode == mode_before else []
+        return picked(asked, "IndexName", "KeySchema", "Projection", *kept)
+
+    wanted = {"TableName": request["TargetTableName"], "KeySchema": source["KeySchema"], "BillingMode": mode}
+    wanted |= for_mode(throughput_of(source)) | picked(source.get("TableClassSummary", {}), "TableClass")
+    for member in ("ProvisionedThroughput", "OnDemandThroughput", "SSESpecification"):
+        if f"{member}Override" in request:
+            wanted[member] = request[f"{member}Override"]
+    if request.get("VectorIndexOverride"):
+        wanted["VectorIndexes"] = request["VectorIndexOverride"]
+    keys = list(source["KeySchema"])
+    for member in INDEX_MEMBERS:
+        known = {index["IndexName"]: for_mode(index) for index in indexes_of(source, member)}
+        for index in request.get(member.removesuffix("es") + "Override", known.values()):
+            before = known.get(index["IndexName"], {})
+            # Items were checked against the keys that there were, and against no others.
+            if before.get("KeySchema") != index["KeySchema"]:
+                raise validation(
+                    f"Index {index['IndexName']} does not match a secondary index that existed in the source table "
+                    "and cannot be created during the restore operation"
+                )
+            wanted.setdefault(member, []).append(before | index)
+            keys += index["KeySchema"]
+    used = {key["AttributeName"] for key in keys}
+    return wanted | {
+        "AttributeDefinitions": [one for one in source["AttributeDefinitions"] if one["AttributeName"] in used]
+    }
+
+
+async def _restore(cluster: Cluster, call: Call, request: Json, table: Json, source: Json) -> Json:
+    name, uuid = request["TargetTableName"], cluster.services.new_uuid()
+    summary = {"SourceTableArn": table["TableArn"], "RestoreDateTime": source["time_ms"] / 1000}
+    if "BackupArn" in request:
+        summary["SourceBackupArn"] = request["BackupArn"]
+    job = Job(RESTORE, cluster.new_id(), {"table_arn": table_arn(call.region, name), "uuid": uuid, "source": source})
+    try:
+        wanted = create_request(table, request)
+        made = await create_loading_table(cluster, call, wanted, job, uuid, {"RestoreSummary": summary})
+    except DynamoError as error:
+        if error.code != "ResourceInUseException":
+            raise
+        other = cluster.copy.tables.find(call.region, name)
+        if other is not None and not other.is_active:
+            raise DynamoError("TableInUseException", still_in_use(other.state, name).message) from None
+        raise DynamoError("TableAlreadyExistsException", error.message) from None
+    return {"TableDescription": describe(made, cluster.clock.wall_ms(), "CREATING")}
+
+
+async def restore_from_backup(cluster: Cluster, call: Call, request: Json) -> Json:
+    """Raises BackupNotFoundException, BackupInUseException, TableAlreadyExistsException, TableInUseException."""
+    manifest = (await find_available(cluster, request["BackupArn"])).manifest
+    source = {"kind": BACKUP, "id": manifest.backup_id, "time_ms": manifest.moment_ms, "since_ms": None}
+    return await _restore(cluster, call, request, manifest.table, source)
+
+
+async def restore_to_point_in_time(cluster: Cluster, call: Call, request: Json) -> Json:
+    """Raises TableNotFoundException, PointInTimeRecoveryUnavailableException, InvalidRestoreTimeException and those."""
+    names = list(picked(request, "SourceTableArn", "SourceTableName").values())
+    if len(names) != 1:
+        raise validation("Invalid Request: Exactly one of SourceTableArn and SourceTableName must be specified")
+    if request.get("UseLatestRestorableTime", False) == ("RestoreDateTime" in request):
+        raise validation(
+            "Invalid Request: Exactly one of RestoreDateTime and UseLatestRestorableTime must be specified"
+        )
+    table = find_table(cluster, call, names[0])
+    window = await window_of(cluster, table)
+    time_ms = to_ms(request["RestoreDateTime"]) if "RestoreDateTime" in request else window.latest_ms
+    if refusal := window.refusal(time_ms):
+        raise DynamoError("InvalidRestoreTimeException", f"Invalid RestoreDateTime: {refusal}")
+    return await _restore(cluster, call, request, source_table(table, cluster.clock.wall_ms()), window.source(time_ms))
+
+
+HANDLERS: Final[dict[str, Handler]] = {
+    "RestoreTableFromBackup": restore_from_backup,
+    "RestoreTableToPointInTime": restore_to_point_in_time,
+}

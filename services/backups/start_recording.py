@@ -1,0 +1,62 @@
+"""Beginning a recording: a hidden stream of a table, and the job that ships it to the archive.
+
+Law: stream and job come with one catalog command, so that neither is ever left without the other.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from dynamo.errors import DynamoError, limit_exceeded
+from router import limits
+from router.operations.change_table import Plan
+from services.jobs.cluster import Cluster
+from services.jobs.table import Job
+from topology.job_kinds import RECOVERY
+from topology.tables import TableInfo
+from wire import catalog_pb2
+from wire.levels import DEFERRED_ROWS_LEVEL
+
+# Each of them may store every write once more.
+RECORDINGS_OF_TABLE_MAX: Final = 50
+# Longer than elections take: what a client writes behind the answer is not to be in its backup.
+OPENING_MS_MAX: Final = 10_000
+
+
+def recording_name(kind: str, job_id: str) -> str:
+    """What the catalog calls the stream of a job."""
+    return f"{kind} {job_id}"
+
+
+def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.Stream:
+    """For a catalog command. Raises LimitExceededException."""
+    if len(table.recordings) >= RECORDINGS_OF_TABLE_MAX or len(cluster.copy.recordings) >= limits.STREAMS_MAX:
+        raise limit_exceeded(
+            f"Subscriber limit exceeded: Only {RECORDINGS_OF_TABLE_MAX} backups of a table can be created at a time, "
+            f"and {limits.STREAMS_MAX} backups and tables with recovery can be recorded"
+        )
+    defers_rows = cluster.copy.level >= DEFERRED_ROWS_LEVEL
+    return catalog_pb2.Stream(
+        view=catalog_pb2.StreamView(for_archive=True, old_image=job.kind == RECOVERY, defers_rows=defers_rows),
+        created_at_ms=cluster.clock.wall_ms(),
+        consumer=recording_name(job.kind, job.id),
+        job_json=job.for_catalog(),
+    )
+
+
+def is_opening(cluster: Cluster, job: Job) -> bool:
+    """Whether some partition may not record for a job yet."""
+    stream = cluster.copy.recordings.get(recording_name(job.kind, job.id))
+    return stream is not None and stream.state == catalog_pb2.STREAM_ENABLING
+
+
+async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: Plan) -> None:
+    """Carry out a plan that may add the recording of `job`; returns when all partitions record."""
+    await cluster.jobs.create()
+    await cluster.change_table(table, plan)
+    if recording_name(job.kind, job.id) in cluster.copy.recordings:
+        # It has happened: after an error the client would make a second one.
+        with suppress(DynamoError):
+            await cluster.jobs.put(job)
+        await cluster.wait_for(lambda: not is_opening(cluster, job), OPENING_MS_MAX)

@@ -1,0 +1,35 @@
+"""The table of a restore or an import. Law: it is CREATING until its job says that all items are in."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from dynamo.errors import DynamoError, invalid_parameter
+from dynamo.requests import parse_create_table, validator_for
+from router.operations.call import Call, operation_of
+from router.operations.create_table import create_command, created_table
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.table import Job
+from topology.tables import TableInfo
+from wire import catalog_pb2
+
+
+async def create_loading_table(
+    cluster: Cluster, call: Call, request: Json, job: Job, uuid: str, settings: Json | None = None
+) -> TableInfo:
+    """Make the table of a CreateTable request together with its job. Raises what CreateTable does."""
+    if any("WarmThroughput" in index for index in request.get("GlobalSecondaryIndexes", ())):
+        operation = operation_of(call)
+        raise invalid_parameter(f"WarmThroughput is not supported on Global Secondary Indexes via {operation}")
+    wanted = parse_create_table(validator_for("CreateTable").validate(request))
+    wanted.settings.update(settings or {})
+    command = create_command(cluster.services, call, wanted, uuid)
+    command.load_job_json = job.for_catalog()
+    await cluster.jobs.create()
+    result = await cluster.command(catalog_pb2.CatalogCommand(create_table=command))
+    table = created_table(cluster.services, result, wanted.name, uuid)
+    # Else a worker takes it from the catalog.
+    with suppress(DynamoError):
+        await cluster.jobs.put(job)
+    return table

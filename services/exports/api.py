@@ -1,0 +1,138 @@
+"""ExportTableToPointInTime, DescribeExport and ListExports; services.exports does the work.
+
+Law: an ExportDescription is its job's `spec["asked"]`, which has every default filled in, and `progress["outcome"]`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError, limit_exceeded, validation
+from router.operations.call import Call
+from router.operations.tables import find_any, split_table_name
+from services.backups.recovery_api import Window, to_ms, window_of
+from services.exports.export_filter import ExportFilter
+from services.jobs.buckets import check_bucket
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster, Handler
+from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
+from services.jobs.table import Job
+from topology.job_kinds import EXPORT
+from topology.settings import DAY_MS
+
+EXPORTS_RUNNING_MAX: Final = 300
+PERIOD_MS_MAX: Final = DAY_MS
+# With what follows it, the name of an object has 1,024 bytes at most.
+PREFIX_BYTES_MAX: Final = 948
+TOKEN_BYTES_MAX: Final = 1024
+PERIOD: Final = "IncrementalExportSpecification"
+_DEFAULTS: Final = {"ExportFormat": "DYNAMODB_JSON", "ExportType": "FULL_EXPORT"}
+
+
+async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
+    """ExportTableToPointInTime."""
+    check_bucket(request, cluster.copy.level)
+    _check_destination(request)
+    _check_type(request)
+    region, _ = split_table_name(request["TableArn"], call.region)
+    claim = Claim.of(request, region, cluster.clock.wall_ms(), "ExportConflictException")
+    # A repeat is answered also when its table or its time is gone by now.
+    job = claim.earlier(await cluster.jobs.all_of(EXPORT))
+    if job is None:
+        job = await claim.add(cluster.jobs, await _new_job(cluster, call, request, claim), _check_room)
+    return {"ExportDescription": _description(job)}
+
+
+async def describe_export(cluster: Cluster, _call: Call, request: Json) -> Json:
+    """DescribeExport."""
+    arn = request["ExportArn"]
+    export_id = job_id_in(arn)
+    job = await cluster.jobs.get(EXPORT, export_id)
+    if job is None or _arn_of(job) != arn:
+        raise DynamoError("ExportNotFoundException", f"Export not found: {arn}")
+    return {"ExportDescription": _description(job)}
+
+
+async def list_exports(cluster: Cluster, call: Call, request: Json) -> Json:
+    """ListExports."""
+    region, name = split_table_name(request.get("TableArn", ""), call.region)
+    jobs = jobs_in(await cluster.jobs.all_of(EXPORT), region, table_arn(region, name) if name else None)
+    page, more = page_of(jobs, request.get("MaxResults"), request.get("NextToken"), _arn_of)
+    members = "ExportArn", "ExportStatus", "ExportType"
+    return {"ExportSummaries": [{member: one[member] for member in members} for one in map(_description, page)], **more}
+
+
+def _arn_of(job: Job) -> str:
+    return str(job.spec["asked"]["ExportArn"])
+
+
+def _description(job: Job) -> Json:
+    return {**job.spec["asked"], "ExportStatus": "IN_PROGRESS", **job.progress.get("outcome", {})}
+
+
+def _check_destination(request: Json) -> None:
+    for name, bytes_max in (("S3Prefix", PREFIX_BYTES_MAX), ("ClientToken", TOKEN_BYTES_MAX)):
+        if len(request.get(name, "").encode()) > bytes_max:
+            raise validation(f"{name} must not be longer than {bytes_max} bytes in Trizone")
+
+
+def _check_type(request: Json) -> None:
+    if request.get("ExportType") != "INCREMENTAL_EXPORT":
+        if PERIOD in request:
+            raise validation(f"{PERIOD} can only be specified when ExportType is INCREMENTAL_EXPORT")
+    elif "ExportFromTime" not in request.get(PERIOD, {}):
+        raise validation(f"{PERIOD} with an ExportFromTime must be specified when ExportType is INCREMENTAL_EXPORT")
+    elif "ExportTime" in request:
+        raise validation("ExportTime cannot be specified when ExportType is INCREMENTAL_EXPORT")
+
+
+def _check_room(others: list[Job]) -> None:
+    if sum(job.is_active for job in others) >= EXPORTS_RUNNING_MAX:
+        raise limit_exceeded(f"At most {EXPORTS_RUNNING_MAX} exports can be in progress at once")
+
+
+async def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
+    not_found = DynamoError("TableNotFoundException", f"Table not found: {request['TableArn']}")
+    table = find_any(cluster.services, call, request["TableArn"], not_found)
+    ExportFilter(request.get("FilterSpecification", {}), table.key_schema)
+    window = await window_of(cluster, table)
+    if PERIOD in request:
+        times, source = _period(request[PERIOD], window, cluster.settings.archive.incremental_export_ms_min)
+    else:
+        time_ms = _time_ms(request, "ExportTime", window.latest_ms)
+        times, source = {"ExportTime": time_ms / 1000}, _source(window, time_ms)
+    export_id, arn = cluster.new_id(), table_arn(table.region, table.name)
+    names = {"ExportArn": f"{arn}/export/{export_id}", "TableArn": arn, "TableId": table.uuid}
+    asked = {**_DEFAULTS, **request, **times, **names, "StartTime": cluster.clock.wall_ms() / 1000}
+    keys = [[attribute.name, attribute.type] for attribute in table.key_schema.attributes]
+    return Job(EXPORT, export_id, {"table_arn": arn, "source": source, "asked": asked, "keys": keys, **claim.mark})
+
+
+def _period(given: Json, window: Window, period_ms_min: int) -> tuple[Json, Json]:
+    """The description's member, and the job's source."""
+    from_ms, to_ms = _time_ms(given, "ExportFromTime", 0), _time_ms(given, "ExportToTime", window.latest_ms + 1)
+    if not max(period_ms_min, 1) <= to_ms - from_ms <= PERIOD_MS_MAX:
+        text = f"ExportToTime must be later than ExportFromTime, by {period_ms_min / 1000:g} seconds to 24 hours"
+        raise DynamoError("InvalidExportTimeException", text)
+    # A source counts its last millisecond and not its first, a period the other way round.
+    since_ms = from_ms if from_ms == window.earliest_ms else from_ms - 1
+    times = {"ExportFromTime": from_ms / 1000, "ExportToTime": to_ms / 1000}
+    return {PERIOD: {"ExportViewType": "NEW_AND_OLD_IMAGES", **given, **times}}, _source(window, to_ms - 1, since_ms)
+
+
+def _time_ms(given: Json, name: str, default_ms: int) -> int:
+    return to_ms(given[name]) if name in given else default_ms
+
+
+def _source(window: Window, time_ms: int, since_ms: int | None = None) -> Json:
+    if refusal := window.refusal(time_ms, since_ms):
+        raise DynamoError("InvalidExportTimeException", f"Invalid export time: {refusal}")
+    return window.source(time_ms, since_ms)
+
+
+HANDLERS: Final[dict[str, Handler]] = {
+    "ExportTableToPointInTime": export_table,
+    "DescribeExport": describe_export,
+    "ListExports": list_exports,
+}

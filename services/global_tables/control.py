@@ -1,0 +1,182 @@
+"""What regions ask of each other about the members of global tables: both ends of these calls.
+
+Law: a member that has departed from a region, or was turned away by it, never gets a table there again.
+"""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import orjson
+
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError
+from router.operations.change_table import TableChange
+from router.operations.create_table import created_table
+from router.operations.replicas.rules import name_taken
+from router.operations.stream_specification import new_stream, stream_settings
+from router.operations.table_description import describe
+from services.global_tables.groups import (
+    call_in,
+    change_same_table,
+    edit_group,
+    find_replica,
+    hear_from,
+    new_outbox,
+    plan_joining,
+)
+from services.global_tables.membership import group_of, has_hand_over, hear, join_member
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster, RegionCall, RegionHandler
+from topology.members import find_departure, find_member, own_member
+from topology.tables import DELETING, TableInfo
+from wire import catalog_pb2 as pb
+
+NEWS: Final = "member_news"
+_LOOK: Final = "look_at_table"
+# A client waits for it.
+LOOK_S_MAX: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """What a region has under a table's name."""
+
+    # Empty: no table, or one that is going.
+    description: Json = field(default_factory=dict)
+    has_items: bool = False
+
+
+async def look_at(cluster: Cluster, source: str, target: str, name: str, *, for_items: bool = False) -> Seen:
+    """Raises RegionUnreachable."""
+    body = orjson.dumps([name, for_items])
+    answer = await cluster.regions.call(source, target, _LOOK, body, timeout_s=LOOK_S_MAX, is_delayed=False)
+    return Seen(**orjson.loads(answer))
+
+
+async def _show_table(cluster: Cluster, call: RegionCall) -> bytes:
+    name, for_items = orjson.loads(call.body)
+    await cluster.confirm()
+    table = cluster.copy.tables.find(call.target, name)
+    if table is None or _is_going(table):
+        return orjson.dumps(Seen())
+    is_filled = for_items and table.is_active and await has_items(cluster, table)
+    return orjson.dumps(Seen(describe(table, cluster.clock.wall_ms()), is_filled))
+
+
+async def has_items(cluster: Cluster, table: TableInfo) -> bool:
+    """By a strong read."""
+    scan: Json = {"TableName": table_arn(table.region, table.name), "Select": "COUNT", "ConsistentRead": True}
+    page = await cluster.client.call("Scan", Limit=1, **scan)
+    while not page["Count"] and "LastEvaluatedKey" in page:
+        page = await cluster.client.call("Scan", Limit=1, ExclusiveStartKey=page["LastEvaluatedKey"], **scan)
+    return bool(page["Count"])
+
+
+def _is_going(table: TableInfo) -> bool:
+    own = pb.Member() if table.global_table is None else own_member(table.global_table)
+    return table.state == DELETING or (own.state == pb.MEMBER_LEAVING and not own.keeps_table)
+
+
+async def tell(
+    cluster: Cluster, name: str, group: pb.GlobalTable, peer: pb.Member, table: pb.CreateTable | None = None
+) -> pb.GlobalTable | None:
+    """What a peer knows when it has heard `group`; None: its region does not have it. Raises DynamoError."""
+    news = pb.MemberNews(table_name=name, receiver_id=peer.id, group=group, table=table)
+    source, body = own_member(group).region, news.SerializeToString()
+    # A link that is delayed by more than `regions.leave_wait_ms` must not look like a silent one.
+    answer = await cluster.regions.call(source, peer.region, NEWS, body, is_delayed=not has_hand_over(group))
+    return pb.GlobalTable.FromString(answer) if answer else None
+
+
+async def _take_news(cluster: Cluster, call: RegionCall) -> bytes:
+    news = pb.MemberNews.FromString(call.body)
+    find = partial(find_replica, cluster, call.target, news.table_name, news.receiver_id)
+    # During a hand-over the answer decides whether a member is given up, so it must not come from an old catalog.
+    if find() is None or has_hand_over(news.group):
+        await cluster.confirm()
+    if (table := find()) is not None:
+        await hear_from(cluster, table, news.group.own_id, news.group)
+    elif find_departure(cluster.copy.tables.departures, news.receiver_id) is None:
+        await _admit(cluster, news)
+    table = find()
+    known = find_departure(cluster.copy.tables.departures, news.receiver_id) if table is None else group_of(table)
+    return b"" if known is None else known.SerializeToString()
+
+
+async def _admit(cluster: Cluster, news: pb.MemberNews) -> None:
+    """Give a member that is new here its table, turn it away, or leave it to the next news."""
+    group = deepcopy(news.group)
+    group.own_id = news.receiver_id
+    own = own_member(group)
+    table = cluster.copy.tables.find(own.region, news.table_name)
+    if own.state >= pb.MEMBER_LEAVING:
+        await _turn_away(cluster, group)
+    elif not news.HasField("table"):
+        return
+    elif table is not None and table.global_table is not None and table.global_table.id == group.id:
+        await edit_group(cluster, table, lambda known: hear(known, news.group))
+        join_member(group, own_member(group_of(table)))
+        earlier = find_member(group, table.global_table.own_id)
+        if earlier is not None and earlier.state < pb.MEMBER_LEAVING:
+            # Two regions have added this one at once.
+            await _turn_away(cluster, group)
+    elif own.table_uuid:
+        await _take_over(cluster, table, group)
+    elif table is None:
+        await _create(cluster, news, group)
+    elif not _is_going(table):
+        await _turn_away(cluster, group, name_taken(table.name).message)
+
+
+async def _turn_away(cluster: Cluster, group: pb.GlobalTable, failure: str = "") -> None:
+    join_member(group, pb.Member(id=group.own_id, state=pb.MEMBER_GONE, failure=failure))
+    await cluster.command(pb.CatalogCommand(set_membership=pb.SetMembership(group=group)))
+
+
+async def _take_over(cluster: Cluster, table: TableInfo | None, group: pb.GlobalTable) -> None:
+    def plan(now: TableInfo) -> TableChange | None:
+        return plan_joining(cluster, now, group) if now.global_table is None else None
+
+    if table is None or table.uuid != own_member(group).table_uuid or table.global_table is not None:
+        await _turn_away(cluster, group)
+    else:
+        await change_same_table(cluster, table, plan)
+
+
+async def _create(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) -> None:
+    try:
+        command = _create_command(cluster, news, group)
+        result = await cluster.command(pb.CatalogCommand(create_table=command))
+        created_table(cluster.services, result, command.name, command.uuid)
+    except DynamoError as error:
+        if error.code != "LimitExceededException":
+            raise
+        await _turn_away(cluster, group, error.message)
+
+
+def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) -> pb.CreateTable:
+    services, name, region = cluster.services, news.table_name, own_member(group).region
+    settings, streams = orjson.loads(news.table.settings_json), [new_outbox(cluster, name, group)]
+    if wanted := settings.get("StreamSpecification"):
+        streams.append(new_stream(services, call_in(region), name, wanted["StreamViewType"]))
+        settings |= stream_settings(streams[-1], wanted)
+    command = pb.CreateTable(
+        name=name,
+        region=region,
+        created_at_ms=cluster.clock.wall_ms(),
+        uuid=services.new_uuid(),
+        tables_max=services.tables_max,
+        streams=streams,
+        load_job_json=streams[0].job_json,
+        global_table=group,
+    )
+    command.MergeFrom(news.table)
+    command.settings_json = orjson.dumps(settings)
+    return command
+
+
+METHODS: Final[dict[str, RegionHandler]] = {NEWS: _take_news, _LOOK: _show_table}

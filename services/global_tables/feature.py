@@ -1,0 +1,30 @@
+"""Registers global tables."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from services.global_tables import auto_scaling, control, legacy, receiving, replica_updates, status
+from services.global_tables.strong import methods as strong
+from services.jobs.feature import Feature
+from services.jobs.kinds import Kind, stopped_at_once
+from topology.members import REPLICATION
+from topology.settings import DAY_MS
+from wire.levels import REGIONS_LEVEL
+
+
+def _job_kinds() -> dict[str, Kind]:
+    from services.global_tables import job
+
+    return {REPLICATION: Kind(stopped_at_once(job.run), kept_ms=DAY_MS)}
+
+
+GLOBAL_TABLES: Final = Feature(
+    tasks=replica_updates.HANDLERS | legacy.HANDLERS | auto_scaling.HANDLERS,
+    levels=dict.fromkeys(
+        ("CreateGlobalTable", "UpdateGlobalTable", "UpdateGlobalTableSettings", "UpdateTableReplicaAutoScaling"),
+        REGIONS_LEVEL,
+    ),
+    region_methods=control.METHODS | receiving.METHODS | status.METHODS | strong.METHODS,
+    job_kinds=_job_kinds,
+)

@@ -1,0 +1,163 @@
+"""One partition of a member on its way to one peer: the outbox, and a copy where that does not tell everything.
+
+Laws: the cursor moves only behind what the peer has made durable, and is true at every `await`; sending anything twice
+does no harm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import Final, NamedTuple
+
+from dynamo.errors import DynamoError
+from dynamo.keys import PARTITION_HASH_BYTES
+from dynamo.limits import STREAM_RECORDS_MAX
+from services.global_tables.cursors import Cursor, last_written
+from services.global_tables.merging import merge_into, outbox_state, read_versions
+from services.global_tables.receiving import SHIP
+from services.global_tables.sender import Sender
+from topology.region_links import link_between
+from wire import catalog_pb2, data_pb2
+from wire.versions import member_of, rows_of_outbox
+
+# Most of the usual lag. Looks that are more frequent make smaller batches, which cost writers more.
+LOOK_S: Final = 0.2
+RETRY_S_MAX: Final = 1.0
+# Beyond so many every other one is dropped: its writes are then taken for a little younger.
+SIGHTINGS_MAX: Final = 2048
+
+
+class _Sighting(NamedTuple):
+    """When the outbox was seen to reach a position. Positions do not tell: other regions' clocks raise them."""
+
+    position: int
+    monotonic_s: float
+    wall_ms: int
+
+
+class Feed:
+    """Made anew, from the same cursor, when the epoch changes."""
+
+    def __init__(
+        self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursor: Cursor, turns: asyncio.Semaphore
+    ) -> None:
+        """`turns` bounds the pages that all feeds of this peer hold."""
+        self.partition = partition
+        self.cursor = cursor
+        self.copied_items = 0
+        # Why the last try failed.
+        self.problem = ""
+        self._sender = sender
+        self._cluster = sender.cluster
+        self._peer = peer
+        self._turns = turns
+        self._sightings: deque[_Sighting] = deque()
+        self._copied_key = bytes.fromhex(cursor.copied_hash or "")
+        # The copy shows all entries up to this time.
+        self._copy_time = 0
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        pause_s = LOOK_S
+        while True:
+            try:
+                has_more = await self._step()
+            except DynamoError as error:
+                self.problem = error.message
+                await asyncio.sleep(pause_s)
+                pause_s = min(1.5 * pause_s, RETRY_S_MAX)
+                continue
+            self.problem, pause_s = "", LOOK_S
+            if not has_more:
+                # All feeds wake together, so that their questions share frames.
+                await asyncio.sleep(LOOK_S - (self._cluster.clock.monotonic() + LOOK_S / 2) % LOOK_S + LOOK_S / 2)
+
+    async def _step(self) -> bool:
+        """Send a page of each kind; whether more is due."""
+        sender, cursor = self._sender, self.cursor
+        if cursor.epoch != sender.epoch:
+            # What a removed region has sent here and nowhere else is in the copy; it must send nothing behind that.
+            await merge_into(self._cluster, sender.outbox_id, self.partition, data_pb2.Merge(epoch=sender.epoch))
+        state = await outbox_state(self._cluster, sender.outbox_id, self.partition)
+        if not state.opened_time:
+            return False
+        if cursor.epoch != sender.epoch or cursor.position < state.trimmed_position:
+            self._begin_copy(state)
+        self._copy_time = self._copy_time or state.applied_time
+        self._note(state.newest_position)
+        due = self._due_position()
+        if self.problem:
+            # A page for a peer that is still away would be read in vain, every second.
+            await sender.send(self._peer, SHIP)
+        async with self._turns:
+            has_more = due > cursor.position and await self._send_outbox(state, due)
+            if cursor.copied_hash is not None:
+                await self._send_copy(state)
+        self._note(state.newest_position)
+        return has_more or cursor.copied_hash is not None
+
+    def _begin_copy(self, state: data_pb2.RecordingState) -> None:
+        cursor = self.cursor
+        if cursor.epoch < 0 or cursor.position < state.trimmed_position:
+            cursor.position = last_written(state)
+        cursor.epoch, cursor.copied_hash = self._sender.epoch, ""
+        self._copied_key, self._copy_time, self.copied_items = b"", state.applied_time, 0
+
+    def _note(self, newest_position: int) -> None:
+        """Keep track of what waits, and since when."""
+        sightings, cursor, clock = self._sightings, self.cursor, self._cluster.clock
+        has_moved = False
+        while sightings and sightings[0].position <= cursor.position:
+            sightings.popleft()
+            has_moved = True
+        if newest_position > (sightings[-1].position if sightings else cursor.position):
+            if len(sightings) >= SIGHTINGS_MAX:
+                self._sightings = sightings = deque(list(sightings)[::2])
+            sightings.append(_Sighting(newest_position, clock.monotonic(), clock.wall_ms()))
+        if cursor.copied_hash is not None or (sightings and not has_moved):
+            cursor.behind_since_ms = cursor.behind_since_ms or clock.wall_ms()
+        else:
+            cursor.behind_since_ms = sightings[0].wall_ms if sightings else 0
+
+    def _due_position(self) -> int:
+        """Writes wait out a link's delay in the outbox: on the way, it would limit their rate too."""
+        link = link_between(self._cluster.copy.region_links, self._sender.table.region, self._peer.region)
+        before_s = self._cluster.clock.monotonic() - link.delay_ms / 1000
+        return next((one.position for one in reversed(self._sightings) if one.monotonic_s <= before_s), 0)
+
+    async def _send_outbox(self, state: data_pb2.RecordingState, until: int) -> bool:
+        sender, cursor = self._sender, self.cursor
+        read = data_pb2.StreamRead(
+            shard_ms=state.opened_time >> 16, position=cursor.position + 1, until=until, limit=STREAM_RECORDS_MAX
+        )
+        page = data_pb2.StreamPage.FromString(
+            await self._cluster.ask(
+                data_pb2.STREAM_READ, self.partition, sender.outbox_id, read.SerializeToString(), prefers_leader=True
+            )
+        )
+        if not page.rows:
+            # Trimmed just now, or that replica lags.
+            return False
+        await sender.send(self._peer, SHIP, rows=rows_of_outbox(page, sender.group.own_id))
+        cursor.position = page.positions[-1]
+        return cursor.position < until
+
+    async def _send_copy(self, state: data_pb2.RecordingState) -> None:
+        sender = self._sender
+        rows = await read_versions(self._cluster, sender.outbox_id, self.partition, self._copied_key, self._copy_time)
+        if not rows.keys:
+            # A new member whose clock is late must not write below a horizon: nobody would take that.
+            await sender.send(self._peer, SHIP, clock=state.clock)
+            self.cursor.copied_hash = None
+            return
+        foreign = [
+            row for row in zip(rows.keys, rows.items, rows.versions, strict=True) if member_of(row[2]) != self._peer.id
+        ]
+        if foreign:
+            keys, items, versions = zip(*foreign, strict=True)
+            await sender.send(self._peer, SHIP, rows=data_pb2.VersionedRows(keys=keys, items=items, versions=versions))
+        self._copied_key = rows.keys[-1]
+        # Whole keys of all partitions would not fit into a job.
+        self.cursor.copied_hash = self._copied_key[:PARTITION_HASH_BYTES].hex()
+        self.copied_items += len(foreign)

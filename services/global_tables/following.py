@@ -1,0 +1,56 @@
+"""What brings a replica's table to the shared settings, and what a new replica's table is made of. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import orjson
+
+from dynamo.indexes import IndexState
+from router.operations.change_table import TableChange
+from router.operations.index_messages import index_messages, key_message
+from router.operations.replicas.shared_settings import DEFINITION, settings_for
+from router.operations.replicas.table_settings import following, index_definition, index_request, shared_index
+from router.operations.table_description import index_settings
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+
+def plan_following(table: TableInfo) -> TableChange | None:
+    """The next step; None: there is none to take now. One index comes or goes at a time."""
+    group = table.global_table
+    if group is None or not table.is_active:
+        return None
+    shared = settings_for(group, group.own_id)
+    change = TableChange(following(table.settings, shared), global_table=group)
+    unsettled = [index for index in table.indexes if index.state is not IndexState.ACTIVE]
+    for index in table.global_indexes:
+        if shared.get(index.name, {}).get(DEFINITION) == index_definition(index):
+            if (settings := following(index_settings(index), shared, index.name)) != index_settings(index):
+                change.index_settings[index.index_id] = settings
+        elif not unsettled or index.state is IndexState.BACKFILLING:
+            change.delete_indexes = [index.index_id]
+    missing = [name for name in shared if name and table.index(name) is None]
+    if missing and not unsettled and not change.delete_indexes:
+        change.add_indexes = [shared_index(shared, missing[0])]
+    return None if change == TableChange(table.settings, global_table=group) else change
+
+
+def plan_sharing(table: TableInfo, group: pb.GlobalTable) -> TableChange:
+    """The change to a group with other shared settings, which this table follows at once."""
+    return plan_following(replace(table, global_table=group)) or TableChange(global_table=group)
+
+
+def replica_table(table: TableInfo, group: pb.GlobalTable, member_id: int) -> pb.CreateTable:
+    """MemberNews.table."""
+    shared, schema = settings_for(group, member_id), table.key_schema
+    settings = following({}, shared)
+    if "StreamSpecification" in table.settings and not group.is_strong:
+        settings["StreamSpecification"] = table.settings["StreamSpecification"]
+    local = [index_request(one.kind, one.name, index_definition(one), {}) for one in table.local_indexes]
+    return pb.CreateTable(
+        partition_key=key_message(schema.partition),
+        sort_key=None if schema.sort is None else key_message(schema.sort),
+        settings_json=orjson.dumps(settings),
+        indexes=index_messages(local) + [shared_index(shared, name) for name in shared if name],
+    )

@@ -1,0 +1,66 @@
+"""One member telling one peer what it knows: at once when that changes, and now and then in case the peer has news."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from dynamo.errors import DynamoError, service_unavailable
+from runtime.logs import get_logger
+from services.global_tables.control import tell
+from services.global_tables.following import replica_table
+from services.global_tables.groups import hear_from
+from services.global_tables.membership import has_hand_over
+from services.global_tables.silence import Attempts
+from services.jobs.cluster import Cluster
+from services.jobs.waiting import take_signal
+from topology.members import find_member, own_member
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+log = get_logger()
+
+QUIET_S: Final = 5.0
+RETRY_S: Final = 0.5
+
+
+class Gossip:
+    """With one peer. `find` gives the own table for as long as it is this member's."""
+
+    def __init__(self, cluster: Cluster, find: Callable[[], TableInfo | None], peer_id: int) -> None:
+        self.has_news = asyncio.Event()
+        self.attempts = Attempts()
+        self._cluster = cluster
+        self._find = find
+        self._peer_id = peer_id
+
+    async def run(self) -> None:
+        """Until one of the two is gone."""
+        while (table := self._find()) is not None and (group := table.global_table) is not None:
+            peer = find_member(group, self._peer_id)
+            if peer is None or peer.state == pb.MEMBER_GONE:
+                return
+            began_s = self._cluster.clock.monotonic()
+            try:
+                heard = await self._exchange(table, group, peer)
+            except DynamoError as error:
+                if not self.attempts.is_failing:
+                    log.info("replica_silent", table=table.name, region=peer.region, reason=error.message)
+                self.attempts.failed(began_s)
+                await take_signal(self.has_news, RETRY_S)
+            else:
+                self.attempts.succeeded(began_s, heard.hand_over_contact_ms)
+                await take_signal(self.has_news, RETRY_S if has_hand_over(group) else QUIET_S)
+
+    async def _exchange(self, table: TableInfo, group: pb.GlobalTable, peer: pb.Member) -> pb.GlobalTable:
+        """What the peer knows. Raises DynamoError."""
+        is_new = peer.state == pb.MEMBER_CREATING and not peer.is_copied
+        wanted = replica_table(table, group, peer.id) if is_new and own_member(group).is_copied else None
+        heard = await tell(self._cluster, table.name, group, peer, wanted)
+        if heard is None:
+            raise service_unavailable("its region does not have it")
+        # The peer has answered. If this cluster cannot store that, the peer must not count as silent.
+        self.attempts.restart()
+        await hear_from(self._cluster, self._find() or table, peer.id, heard)
+        return heard

@@ -1,0 +1,124 @@
+"""Writing what a member knows into its own catalog.
+
+Law: group, outbox, job and stream come with one catalog command, so that none is ever left without the others.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from uuid import UUID
+
+from dynamo.errors import limit_exceeded, resource_not_found
+from router import limits
+from router.operations.call import Call
+from router.operations.change_table import Plan, TableChange, info_of, still_in_use
+from router.operations.replicas.shared_settings import share
+from router.operations.replicas.table_settings import values_of
+from router.operations.stream_specification import plan_stream
+from services.global_tables.membership import Edit, hear, next_membership, note_contact
+from services.jobs.client import AwaitedCall
+from services.jobs.cluster import Cluster
+from services.jobs.table import Job
+from topology.members import REPLICATION, job_id_of, outbox_name, own_member
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+
+def call_in(region: str) -> Call:
+    """For the parts of operations that want one, behind a strong read of the catalog."""
+    call = AwaitedCall(b"", b"", region)
+    call.catalog_confirmed = True
+    return call
+
+
+def new_member_id(cluster: Cluster) -> int:
+    """Never 0: a UUID has its variant there."""
+    return int.from_bytes(UUID(cluster.services.new_uuid()).bytes[8:], "big")
+
+
+def new_group(cluster: Cluster, region: str, *, is_strong: bool = False, is_legacy: bool = False) -> pb.GlobalTable:
+    """With its first member."""
+    first = pb.Member(id=new_member_id(cluster), region=region, state=pb.MEMBER_ACTIVE, is_copied=True)
+    return pb.GlobalTable(
+        id=cluster.services.new_uuid(),
+        own_id=first.id,
+        members=[first],
+        is_strong=is_strong,
+        is_legacy=is_legacy,
+        created_at_ms=cluster.clock.wall_ms(),
+    )
+
+
+def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.Stream:
+    """For a catalog command. Raises LimitExceededException."""
+    if len(cluster.copy.recordings) >= limits.STREAMS_MAX:
+        raise limit_exceeded(
+            f"Subscriber limit exceeded: Only {limits.STREAMS_MAX} replicas, backups and tables with recovery can be "
+            "recorded"
+        )
+    job = Job(REPLICATION, job_id_of(group), {"table_name": table_name, "region": own_member(group).region})
+    return pb.Stream(
+        view=pb.StreamView(member_id=group.own_id, is_strong=group.is_strong),
+        created_at_ms=cluster.clock.wall_ms(),
+        consumer=outbox_name(group),
+        job_json=job.for_catalog(),
+    )
+
+
+def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> TableChange:
+    """What makes an ordinary table the own member of `group`; the first member puts its settings into that."""
+    if not own_member(group).source_id:
+        share(group, values_of(table), cluster.clock.wall_ms())
+    change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])
+    if "StreamSpecification" not in table.settings and not group.is_strong:
+        wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+        plan_stream(cluster.services, call_in(table.region), table, wanted, change)
+    return change
+
+
+def find_replica(cluster: Cluster, region: str, name: str, member_id: int) -> TableInfo | None:
+    """The table of a member, for as long as it is one."""
+    table = cluster.copy.tables.find(region, name)
+    return table if table and table.global_table and table.global_table.own_id == member_id else None
+
+
+async def change_same_table(cluster: Cluster, table: TableInfo, plan: Plan) -> TableInfo:
+    """Carry out a plan on this table and on no later one of its name; the table with the plan's group and settings."""
+    changed = table
+
+    def of_same(now: TableInfo) -> TableChange | None:
+        nonlocal changed
+        if now.table_id != table.table_id:
+            raise resource_not_found(f"Requested resource not found: Table: {table.name} not found")
+        change, changed = plan(now), now
+        if change is not None:
+            group = change.global_table or now.global_table
+            changed = replace(now, global_table=group, settings=change.settings or now.settings)
+        return change
+
+    await cluster.change_table(table, of_same)
+    return changed
+
+
+async def edit_group(cluster: Cluster, table: TableInfo, edit: Edit) -> None:
+    """Make an edit that may be repeated, with all that follows from it. Nothing happens once the member has ended."""
+    for _ in range(limits.TABLE_CHANGE_ATTEMPTS_MAX):
+        command = next_membership(table, edit)
+        if command is None:
+            return
+        result = await cluster.command(pb.CatalogCommand(set_membership=command))
+        if result.outcome != pb.CATALOG_CONFLICT:
+            return
+        table = info_of(result.table)
+    raise still_in_use(table.state, table.name)
+
+
+async def hear_from(cluster: Cluster, table: TableInfo, peer_id: int, heard: pb.GlobalTable | None = None) -> None:
+    """Record that a message of a peer has arrived, and what that peer knows if the message says so."""
+
+    def edit(group: pb.GlobalTable) -> None:
+        if heard is not None:
+            hear(group, heard)
+        note_contact(group, peer_id, cluster.clock.wall_ms(), cluster.settings.regions.leave_wait_ms)
+
+    await edit_group(cluster, table, edit)

@@ -1,0 +1,45 @@
+"""Drops versions, those of deleted items too, when no write that they would have to beat can come any more.
+
+Law: a time becomes the horizon only if, at one moment, all members knew of the same members, had sent each other
+everything up to that time, and could write nothing that early any more.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from dynamo.errors import DynamoError
+from services.global_tables.merging import forget_versions
+from services.global_tables.receiving import SETTLE, members_digest
+from services.global_tables.sender import Sender
+from services.jobs.client import Json
+
+LOOKS_AN_INTERVAL: Final = 4
+
+
+async def advance_horizon(sender: Sender, progress: Json) -> None:
+    """Until it is cancelled: note the time, and an interval later make it the horizon."""
+    cluster = sender.cluster
+    interval_ms = cluster.settings.regions.horizon_interval_ms
+    while True:
+        with suppress(DynamoError):
+            if "next_horizon" not in progress:
+                states = await cluster.recording_states(sender.outbox_id)
+                progress["next_horizon"] = [max(state.clock for state in states.values()), cluster.clock.wall_ms()]
+            time, noted_ms = progress["next_horizon"]
+            if abs(cluster.clock.wall_ms() - noted_ms) >= interval_ms and await _is_settled(sender, time):
+                await forget_versions(cluster, sender.outbox_id, time)
+                del progress["next_horizon"]
+        await asyncio.sleep(interval_ms / LOOKS_AN_INTERVAL / 1000)
+
+
+async def _is_settled(sender: Sender, time: int) -> bool:
+    group = sender.group
+    members = [*sender.peers, *(member for member in group.members if member.id == group.own_id)]
+    # Twice: one may add a replica, and copy an item there, between its own answer and the arrival of another's delete.
+    for member in 2 * members:
+        if await sender.send(member, SETTLE, clock=time) != members_digest(group):
+            return False
+    return True

@@ -1,0 +1,180 @@
+"""Takes a member through its life: filled, serving, following the shared settings, handing over, gone.
+
+Law: every step is derived anew from the catalog and may be taken twice, so any worker can go on at any point.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from dynamo.errors import DynamoError
+from runtime.logs import get_logger
+from services.global_tables.control import tell
+from services.global_tables.following import plan_following
+from services.global_tables.gossip import RETRY_S, Gossip
+from services.global_tables.groups import change_same_table, edit_group, hear_from
+from services.global_tables.membership import contact_step_ms, giving_up, group_of, heirs_of, join_member
+from services.global_tables.shipping import Shipper
+from services.global_tables.silence import Wait
+from services.global_tables.strong import journal
+from services.jobs.context import Context
+from topology.members import epoch_of, others_of, outbox_name, own_member, peers_of
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+log = get_logger()
+
+# While members come or go: neither a finished copy nor a peer's silence changes the catalog.
+LOOK_S: Final = 0.2
+
+
+class Membership:
+    """That of one job. `find` gives the table for as long as it is this member's; a strong one has no `shipper`."""
+
+    def __init__(self, context: Context, find: Callable[[], TableInfo | None], shipper: Shipper | None) -> None:
+        self._context = context
+        self._cluster = context.cluster
+        self._find = find
+        self._shipper = shipper
+        self._gossip: dict[int, Gossip] = {}
+        self._told = pb.GlobalTable()
+        self._leaving: asyncio.Task[None] | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        wait_ms = context.settings.regions.leave_wait_ms
+        self._leave_wait_s = wait_ms / 1000
+        # A contact that was not recorded can be one step later than the recorded one.
+        wait_s = (wait_ms + contact_step_ms(wait_ms)) / 1000
+        self._wait_for_leavers, self._wait_for_heirs = Wait(wait_s), Wait(wait_s)
+
+    async def run(self) -> list[pb.Member]:
+        """Until the member has ended; the peers that it had last."""
+        async with asyncio.TaskGroup() as tasks:
+            while (table := self._find()) is not None and (group := table.global_table) is not None:
+                self._spread(tasks, group)
+                if self._leaving is None and _is_to_end(group):
+                    self._leaving = tasks.create_task(self._finish_writes(table))
+                    self._tasks.append(self._leaving)
+                try:
+                    await self._step(table, group)
+                except DynamoError as error:
+                    log.info("replica_step_failed", table=table.name, region=table.region, reason=error.message)
+                if self._find() is table:
+                    is_settled = all(one.state in (pb.MEMBER_ACTIVE, pb.MEMBER_GONE) for one in group.members)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(None if is_settled else LOOK_S):
+                            await self._context.job_list.next_poll()
+            for task in self._tasks:
+                task.cancel()
+        return peers_of(self._told)
+
+    def _spread(self, tasks: asyncio.TaskGroup, group: pb.GlobalTable) -> None:
+        if group == self._told:
+            return
+        newly_leaving = _leaving_ids(group) - _leaving_ids(self._told)
+        self._told = group
+        for peer in peers_of(group):
+            if peer.id not in self._gossip:
+                self._gossip[peer.id] = Gossip(self._cluster, self._find, peer.id)
+                self._tasks.append(tasks.create_task(self._gossip[peer.id].run()))
+                continue
+            self._gossip[peer.id].has_news.set()
+            if newly_leaving & {peer.id, group.own_id}:
+                # A peer that has only just come back gets its time to hand over too.
+                self._gossip[peer.id].attempts.restart()
+
+    async def _step(self, table: TableInfo, group: pb.GlobalTable) -> None:
+        shipper = self._shipper
+        news = await (self._strong_news(table, group) if shipper is None else self._news(shipper, table, group))
+
+        def edit(known: pb.GlobalTable) -> None:
+            # If anything was heard since, the next step judges again.
+            for member in news if known == group_of(table) else ():
+                join_member(known, member)
+
+        await edit_group(self._cluster, table, edit)
+        outbox = self._cluster.copy.recordings.get(outbox_name(group), pb.Stream())
+        if table.load_job_json and own_member(group).is_copied and outbox.state == pb.STREAM_ENABLED:
+            await self._cluster.command(pb.CatalogCommand(end_load=pb.EndLoad(table_id=table.table_id)))
+        if plan_following(table) is not None:
+            await change_same_table(self._cluster, table, plan_following)
+
+    async def _news(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
+        """What this member has found out itself."""
+        own, peers = own_member(group), peers_of(group)
+        lost = {one.id for one in peers if self._gossip[one.id].attempts.have_failed_for(self._leave_wait_s)}
+        serving = {one.id for one in heirs_of(group)} - lost
+        news = giving_up(group, lost, is_unreached=self._are_leavers_unreached(group))
+        if self._leaving is not None and await self._may_end(shipper, table, group, lost):
+            news.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
+        for one in peers if own.state == pb.MEMBER_ACTIVE else ():
+            # The source's copy if possible: who has added a replica expects in it what was written there before.
+            if one.state == pb.MEMBER_CREATING and one.source_id not in serving and shipper.has_copied(one.id):
+                news.append(pb.Member(id=one.id, is_copied=True))
+        return news
+
+    def _are_leavers_unreached(self, group: pb.GlobalTable) -> bool:
+        """Whether all heirs have answered for the whole wait, and neither they nor this member heard from a leaver."""
+        leaving = _leaving_ids(group) - {group.own_id}
+        heirs = [self._gossip[one.id].attempts for one in heirs_of(group)]
+        signs = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
+        asked = heirs + [self._gossip[one].attempts for one in leaving]
+        return self._wait_for_leavers.is_over(signs, asked, self._cluster.clock.monotonic())
+
+    async def _may_end(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable, lost: set[int]) -> bool:
+        """Whether this leaving member has handed over its writes, or cannot reach anybody who could take them."""
+        own, heirs = own_member(group), heirs_of(group)
+        lacking = {one.id for one in heirs if not shipper.has_handed_over(one.id, epoch_of(group))}
+        if not lacking or not (own.is_copied or own.table_uuid):
+            return True
+        signs = lacking, group.hand_over_contact_ms, shipper.positions(lacking)
+        asked = [self._gossip[one.id].attempts for one in heirs]
+        is_cut_off = self._wait_for_heirs.is_over(signs, asked, self._cluster.clock.monotonic())
+        if not lacking <= lost:
+            return False
+        if reached := [one for one in heirs if one.id not in lost]:
+            await self._end_through(table, reached[0])
+            return False
+        return is_cut_off
+
+    async def _end_through(self, table: TableInfo, heir: pb.Member) -> None:
+        """Let an heir that has all writes record this member's end first.
+
+        That obliges it to copy them to the heirs that lack them, even if it is about to leave too.
+        """
+        ended = group_of(table)
+        own_member(ended).state = pb.MEMBER_GONE
+        await hear_from(self._cluster, table, heir.id, await tell(self._cluster, table.name, ended, heir))
+
+    async def _strong_news(self, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
+        if self._leaving is not None and self._leaving.done():
+            return [pb.Member(id=one.id, state=pb.MEMBER_GONE) for one in group.members] + [
+                pb.Member(id=group.own_id, keeps_table=True)
+            ]
+        if not own_member(group).is_copied and await journal.has_base(self._cluster, table):
+            return [pb.Member(id=group.own_id, is_copied=True)]
+        return []
+
+    async def _finish_writes(self, table: TableInfo) -> None:
+        """Return when it is known which acknowledged writes have to reach a table that stays."""
+        while self._shipper is None:
+            with suppress(DynamoError):
+                await journal.seal(self._cluster, table)
+                return
+            await asyncio.sleep(RETRY_S)
+        await self._shipper.seal()
+
+
+def _leaving_ids(group: pb.GlobalTable) -> set[int]:
+    return {one.id for one in group.members if one.state == pb.MEMBER_LEAVING}
+
+
+def _is_to_end(group: pb.GlobalTable) -> bool:
+    """Whether this member has to act for that: the one that leaves, but of a strong table the one that stays."""
+    own = own_member(group)
+    if not group.is_strong:
+        return own.state == pb.MEMBER_LEAVING
+    stays = own.state == pb.MEMBER_ACTIVE or own.keeps_table
+    return stays and all(one.state == pb.MEMBER_LEAVING for one in others_of(group))

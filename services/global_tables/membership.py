@@ -1,0 +1,161 @@
+"""What a member of a global table makes of what it hears, and what follows for its table.
+
+Pure. Laws: all that is known of a member only grows, so news may be late, doubled or lost; a member is ACTIVE only
+once its table serves; a table that has served is deleted only because a client asked for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Set
+from copy import deepcopy
+
+import orjson
+
+from router.operations.replicas.descriptions import DISASSOCIATION_PROTECTION, FAILED_REPLICAS
+from router.operations.replicas.shared_settings import join_settings
+from topology.members import find_member, others_of, own_member, peers_of
+from topology.tables import DELETING, TableInfo
+from wire import catalog_pb2 as pb
+
+# Changes the group that it is given.
+Edit = Callable[[pb.GlobalTable], None]
+
+
+def join_member(group: pb.GlobalTable, heard: pb.Member) -> None:
+    """Add to `group` what is said of a member; of a known one its id and what is new will do."""
+    known = find_member(group, heard.id)
+    if known is None:
+        group.members.append(heard)
+        return
+    for field, value in heard.ListFields():
+        if field.name == "lost_by":
+            known.lost_by[:] = sorted({*known.lost_by, *value})
+        else:
+            setattr(known, field.name, max(value, getattr(known, field.name)))
+
+
+def giving_up(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
+    """The news of a member that does not reach the peers in `lost_ids`.
+
+    `lost_by` only says that a member missed the leaving one at some time; the link may have healed since. So giving up
+    also needs `is_unreached`: all members that stay have just confirmed that they had no contact during the whole wait.
+    """
+    # Those that it does not reach count too: it may be this member that is cut off.
+    heirs = {one.id for one in heirs_of(group)}
+    news = []
+    for one in peers_of(group):
+        if one.state == pb.MEMBER_LEAVING and one.id in lost_ids:
+            is_gone = is_unreached and heirs <= {*one.lost_by}
+            news.append(pb.Member(id=one.id, lost_by=[group.own_id], state=pb.MEMBER_GONE if is_gone else one.state))
+    return news
+
+
+def heirs_of(group: pb.GlobalTable) -> list[pb.Member]:
+    """The peers that serve and stay: a member that leaves hands its writes to them."""
+    return [one for one in peers_of(group) if one.state == pb.MEMBER_ACTIVE]
+
+
+def has_hand_over(group: pb.GlobalTable) -> bool:
+    """Whether some member is leaving, and has to send its last writes first."""
+    return not group.is_strong and any(one.state == pb.MEMBER_LEAVING for one in group.members)
+
+
+def contact_step_ms(leave_wait_ms: int) -> int:
+    """Contact is recorded at most once in this time, because each record is a catalog command."""
+    return leave_wait_ms // 8
+
+
+def note_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms: int) -> None:
+    """Record that a message of a peer has arrived, if one of the two is leaving and the other is its heir."""
+    peer = find_member(group, peer_id)
+    if (
+        peer is None
+        or group.is_strong
+        or {own_member(group).state, peer.state} != {pb.MEMBER_ACTIVE, pb.MEMBER_LEAVING}
+    ):
+        return
+    if abs(now_ms - group.hand_over_contact_ms) >= contact_step_ms(leave_wait_ms):
+        group.hand_over_contact_ms = now_ms
+
+
+def hear(group: pb.GlobalTable, heard: pb.GlobalTable) -> None:
+    """Add to `group` what another member knows. One that is gone has no say any more."""
+    sender = own_member(heard)
+    lineage = (find_member(group, one.id) for one in _chain(heard, sender, lambda one: one.source_id))
+    nearest = next((one for one in lineage if one is not None), None)
+    if heard.id != group.id or nearest is None:
+        return
+    if nearest.state != pb.MEMBER_GONE:
+        for member in heard.members:
+            join_member(group, member)
+        join_settings(group, heard.settings)
+    elif nearest.id != sender.id:
+        # A lost region added it. Nobody here has kept deletes for it, so it could never become equal.
+        join_member(group, sender)
+        join_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
+
+
+def _chain(group: pb.GlobalTable, first: pb.Member, next_id: Callable[[pb.Member], int]) -> Iterator[pb.Member]:
+    member: pb.Member | None = first
+    for _ in group.members:
+        if member is not None:
+            yield member
+            member = find_member(group, next_id(member))
+
+
+def group_of(table: TableInfo) -> pb.GlobalTable:
+    """A copy of a global table's group, in which the own member is as far as its table."""
+    assert table.global_table is not None
+    group = deepcopy(table.global_table)
+    own = own_member(group)
+    if table.state == DELETING:
+        own.state = max(own.state, pb.MEMBER_LEAVING)
+    elif table.is_active and own.is_copied:
+        own.state = max(own.state, pb.MEMBER_ACTIVE)
+    return group
+
+
+def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
+    """The command for an edit and all that follows from it; None: nothing changes."""
+    group = group_of(table)
+    sourced = {one.id for one in others_of(group) if one.source_id == group.own_id}
+    edit(group)
+    _conclude(table, group)
+    if group == table.global_table:
+        return None
+    own, settings = own_member(group), dict(table.settings)
+    failed = settings.pop(FAILED_REPLICAS, {})
+    failed = failed | {one.region: one.failure for one in group.members if one.failure and one.id in sourced}
+    # Another region may have added it since: the failure must not show again when that replica is removed.
+    made = {one.region for one in heirs_of(group)}
+    if failed := {region: why for region, why in failed.items() if region not in made}:
+        settings[FAILED_REPLICAS] = failed
+    if own.state == pb.MEMBER_GONE:
+        settings.pop(DISASSOCIATION_PROTECTION, None)
+    # The survivor of a strong table may need the others until it has sealed the journal.
+    is_out = own.state >= (pb.MEMBER_GONE if group.is_strong else pb.MEMBER_LEAVING)
+    return pb.SetMembership(
+        table_id=table.table_id,
+        if_revision=table.revision,
+        group=group,
+        deletes_table=is_out and not (own.keeps_table and table.is_active),
+        settings_json=orjson.dumps(settings),
+    )
+
+
+def _conclude(table: TableInfo, group: pb.GlobalTable) -> None:
+    own = own_member(group)
+    if own.state == pb.MEMBER_CREATING:
+        can_be_filled = any(one.is_copied or one.state != pb.MEMBER_CREATING for one in peers_of(group))
+        if not own.is_copied and not can_be_filled:
+            own.state = pb.MEMBER_GONE
+    elif own.state == pb.MEMBER_ACTIVE:
+        if not others_of(group) and not group.is_legacy:
+            own.state, own.keeps_table = pb.MEMBER_GONE, True
+        elif group.is_strong and not own.source_id and any(one.failure for one in group.members):
+            for other in others_of(group):
+                other.state, other.remover_id = pb.MEMBER_LEAVING, own.id
+    elif table.is_active:
+        # Regions that have removed each other each meant to keep the data.
+        is_mutual = any(one.remover_id == own.id for one in _chain(group, own, lambda one: one.remover_id))
+        own.keeps_table |= is_mutual or bool(table.settings.get("DeletionProtectionEnabled"))

@@ -1,0 +1,139 @@
+"""Regions, global tables and how far each region is behind each other one, from what the regions said. Pure.
+
+Called by router.regions.status. Law: a lag is what its sender has said a moment ago, or it is unknown (None); silence
+is never taken for being up to date.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+from services.jobs.client import Json
+from services.jobs.table import Job
+from topology.members import peers_of
+from wire import catalog_pb2 as pb
+
+# A worker saves its progress every second.
+STALE_AFTER_MS: Final = 5000
+NO_WORKER: Final = "no worker reports on it"
+
+
+def replica_row(table_name: str, region: str, group: pb.GlobalTable, job: Job | None, now_ms: int) -> Json:
+    """What one replica knows of its global table, and how far the others are behind it."""
+    progress = job.progress if job else {}
+    # In both directions: the last word of a worker whose clock was ahead must not stay fresh.
+    is_fresh = job is not None and bool(job.owner) and abs(now_ms - job.renewed_at_ms) <= STALE_AFTER_MS
+    said = {int(member_id, 16): one for member_id, one in progress.get("peers", {}).items()} if is_fresh else {}
+    peers = {}
+    for member in peers_of(group):
+        one = said.get(member.id, {})
+        peers[member.region] = {
+            "lag_ms": one.get("lag_ms"),
+            "is_copying": one.get("is_copying", False),
+            "copied_items": one.get("copied_items", 0),
+            "problem": one.get("problem", "") if one else progress.get("problem") or NO_WORKER,
+        }
+    members = {
+        one.region: "WITNESS" if one.is_witness else pb.MemberState.Name(one.state).removeprefix("MEMBER_")
+        for one in group.members
+        if one.state != pb.MEMBER_GONE
+    }
+    table = {"name": table_name, "id": group.id, "consistency": "STRONG" if group.is_strong else "EVENTUAL"}
+    return {"table": table, "region": region, "members": members, "peers": peers}
+
+
+def link_row(link: pb.RegionLink) -> Json:
+    """A link as one cluster has it."""
+    return {"first": link.first, "second": link.second, "delay_ms": link.delay_ms, "is_paused": link.is_paused}
+
+
+def joined_link(first: str, second: str, ends: Sequence[Json]) -> Json:
+    """A link by the rows of those of its ends that answered. `is_uneven`: one of them has missed a change."""
+    return {
+        "first": first,
+        "second": second,
+        "delay_ms": max((end["delay_ms"] for end in ends), default=0),
+        "is_paused": any(end["is_paused"] for end in ends),
+        "is_uneven": any(end != ends[0] for end in ends),
+    }
+
+
+def overview(shares: Mapping[str, Json], local: Collection[str]) -> Json:
+    """What `trizone region --json` prints. `shares`: by region, its `replicas`, its `links` and its `problem`."""
+    lost = {region for region, share in shares.items() if share["problem"]}
+    links = _links(shares, lost)
+    paused = {frozenset((link["first"], link["second"])) for link in links if link["is_paused"]}
+    groups: dict[tuple[str, str], dict[str, Json]] = defaultdict(dict)
+    for region, share in shares.items():
+        for replica in share["replicas"]:
+            groups[replica["table"]["name"], replica["table"]["id"]][region] = replica
+    tables = [_table(replicas) for _, replicas in sorted(groups.items())]
+    of_tables = [pair for table in tables for pair in table["pairs"]]
+    pairs = _worst_pairs(of_tables)
+    for pair in (*of_tables, *pairs):
+        pair["state"] = _state(pair, lost, paused)
+    regions = [
+        {"name": name, "is_local": name in local, "is_lost": name in lost, "problem": shares[name]["problem"]}
+        for name in sorted(shares)
+    ]
+    return {"regions": regions, "tables": tables, "links": links, "pairs": pairs}
+
+
+def _links(shares: Mapping[str, Json], lost: Collection[str]) -> list[Json]:
+    rows = {(region, one["first"], one["second"]): one for region, share in shares.items() for one in share["links"]}
+    links = []
+    for first, second in sorted({key[1:] for key in rows}):
+        plain = link_row(pb.RegionLink(first=first, second=second))
+        heard = [end for end in (first, second) if (end, first, second) in rows or (end in shares and end not in lost)]
+        links.append(joined_link(first, second, [rows.get((end, first, second), plain) for end in heard]))
+    return links
+
+
+def _table(replicas: Mapping[str, Json]) -> Json:
+    members = {region: state for one in replicas.values() for region, state in one["members"].items()}
+    # Each knows its own state best.
+    members |= {region: one["members"][region] for region, one in replicas.items() if region in one["members"]}
+    holders = sorted(region for region, state in members.items() if state != "WITNESS")
+    unheard = {"lag_ms": None, "is_copying": False, "copied_items": 0, "problem": ""}
+    pairs = [
+        {"source": source, "target": target, **replicas.get(source, {}).get("peers", {}).get(target, unheard)}
+        for source in holders
+        for target in holders
+        if source != target
+    ]
+    return {**next(iter(replicas.values()))["table"], "members": dict(sorted(members.items())), "pairs": pairs}
+
+
+def _worst_pairs(of_tables: Iterable[Json]) -> list[Json]:
+    by_ends: dict[tuple[str, str], list[Json]] = defaultdict(list)
+    for pair in of_tables:
+        by_ends[pair["source"], pair["target"]].append(pair)
+    pairs = []
+    for (source, target), own in sorted(by_ends.items()):
+        lags_ms = [one["lag_ms"] for one in own]
+        pairs.append(
+            {
+                "source": source,
+                "target": target,
+                "lag_ms": None if None in lags_ms else max(lags_ms),
+                "is_copying": any(one["is_copying"] for one in own),
+                "copied_items": sum(one["copied_items"] for one in own if one["is_copying"]),
+                "problem": next((one["problem"] for one in own if one["problem"]), ""),
+            }
+        )
+    return pairs
+
+
+def _state(pair: Json, lost: set[str], paused: Collection[frozenset[str]]) -> str:
+    ends = frozenset((pair["source"], pair["target"]))
+    if ends & lost:
+        return "lost"
+    if ends in paused:
+        return "paused"
+    if pair["problem"]:
+        return "waiting"
+    if pair["is_copying"]:
+        return "copying"
+    return "unknown" if pair["lag_ms"] is None else "replicating"

@@ -1,0 +1,87 @@
+"""What a member does for the jobs of its peers: it takes their writes, and says whether a time is settled.
+
+Law: the epoch of a merge is of the same catalog that showed its sender as a member. So partitions can fence what a
+removed region still sends, however old a router's catalog is.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from dynamo.errors import service_unavailable, validation
+from dynamo.keys import PARTITION_HASH_BYTES
+from services.global_tables.cursors import last_written, saved_cursor
+from services.global_tables.groups import hear_from
+from services.global_tables.membership import has_hand_over
+from services.global_tables.merging import merge, outbox_id_of
+from topology.members import REPLICATION, epoch_of, job_id_of, peers_of
+from topology.tables import TableInfo
+from wire import catalog_pb2, data_pb2
+from wire.versions import VERSION_BYTES, newest_time
+
+if TYPE_CHECKING:
+    from router.regions.link import RegionCall
+    from services.jobs.cluster import Cluster, RegionHandler
+
+SHIP: Final = "ship"
+SETTLE: Final = "settle"
+
+
+async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_pb2.GlobalTable, int]:
+    """Merge a Shipment; its table, what that knows of its members, and the clock."""
+    shipment = data_pb2.Shipment.FromString(call.body)
+    table, rows = cluster.copy.tables.find(call.target, shipment.table_name), shipment.rows
+    group = None if table is None else table.global_table
+    if table is None or group is None or group.own_id != shipment.receiver_id:
+        raise service_unavailable(f"{call.target} does not have this replica")
+    if shipment.sender_id not in (group.own_id, *(peer.id for peer in peers_of(group))):
+        raise service_unavailable(f"{call.target} does not know the replica in {call.source}")
+    if has_hand_over(group):
+        await hear_from(cluster, table, shipment.sender_id)
+    if not _are_whole(rows):
+        raise validation("Every replicated write needs a key, an item and a version")
+    ahead_ms = (max(shipment.clock, newest_time(rows)) >> 16) - cluster.clock.wall_ms()
+    if ahead_ms > cluster.settings.regions.clock_ahead_max_ms:
+        # Taken, they would drag this region's versions along, and time would not order writes until then.
+        raise service_unavailable(
+            f"Writes of {call.source} are held back: they are {ahead_ms // 1000} s ahead of {call.target}, "
+            "more than regions.clock_ahead_max_ms"
+        )
+    await merge(cluster, table, rows, shipment.clock)
+    return table, group, shipment.clock
+
+
+def _are_whole(rows: data_pb2.VersionedRows) -> bool:
+    return (
+        len(rows.keys) == len(rows.items) == len(rows.versions)
+        and set(map(len, rows.versions)) <= {VERSION_BYTES}
+        and (not rows.keys or min(map(len, rows.keys)) > PARTITION_HASH_BYTES)
+    )
+
+
+async def ship(cluster: Cluster, call: RegionCall) -> bytes:
+    """Answers when the writes are durable here."""
+    await _take(cluster, call)
+    return b""
+
+
+async def settle(cluster: Cluster, call: RegionCall) -> bytes:
+    """`members_digest`, if this member writes nothing up to the Shipment's clock any more and has sent all it wrote."""
+    await cluster.confirm()
+    table, group, time = await _take(cluster, call)
+    states = await cluster.recording_states(outbox_id_of(cluster, table))
+    job = await cluster.jobs.get(REPLICATION, job_id_of(group))
+    is_sent = job is not None and all(
+        saved_cursor(job.progress, peer, partition).has_sent(epoch_of(group), min(time, last_written(state)))
+        for peer in peers_of(group)
+        for partition, state in states.items()
+    )
+    return members_digest(group) if is_sent else b""
+
+
+def members_digest(group: catalog_pb2.GlobalTable) -> bytes:
+    """Equal for members that know the same of each other."""
+    return b" ".join(sorted(b"%x:%d" % (member.id, member.state) for member in group.members))
+
+
+METHODS: Final[dict[str, RegionHandler]] = {SHIP: ship, SETTLE: settle}

@@ -1,0 +1,165 @@
+"""UpdateTable with ReplicaUpdates. Law: a request is one command to this region's catalog; jobs do the rest."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from copy import deepcopy
+from typing import Final
+
+from dynamo.errors import DynamoError, validation
+from dynamo.requests.replica_updates import ReplicaUpdates, parse_replica_updates, strong_refusal
+from router.operations.call import Call
+from router.operations.change_table import Plan, TableChange, still_in_use
+from router.operations.replicas import rules
+from router.operations.replicas.descriptions import FAILED_REPLICAS, failed_replicas
+from router.operations.replicas.shared_settings import share
+from router.operations.table_description import describe
+from router.operations.tables import find_any
+from services.global_tables.control import Seen, has_items, look_at
+from services.global_tables.following import plan_sharing
+from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
+from services.global_tables.membership import group_of
+from services.global_tables.strong import journal
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster, Handler
+from topology.members import others_of, own_member, replicas_of
+from topology.tables import TableInfo
+from wire import catalog_pb2 as pb
+
+
+async def update_replicas(cluster: Cluster, call: Call, request: Json) -> Json:
+    """Raises what UpdateTable does, and ServiceUnavailable when a region to be added does not answer."""
+    wanted = parse_replica_updates(request)
+    table = find_any(cluster.services, call, request["TableName"])
+    if not table.is_active:
+        raise still_in_use(table.state, table.name)
+    if table.global_table is not None and table.global_table.is_legacy:
+        raise validation("The replicas of a global table of version 2017.11.29 are changed with UpdateGlobalTable.")
+    if table.region in wanted.replicas and wanted.action in ("Create", "Delete"):
+        raise validation(
+            "Cannot add or delete the local region through ReplicaUpdates. "
+            "Use CreateTable, DeleteTable, or UpdateTable as required."
+        )
+    act = {"Create": _create, "Update": _update, "Delete": _delete, "Disassociate": _disassociate}[wanted.action]
+    changed = await act(cluster, table, wanted)
+    counts = cluster.services.table_counts.known(table.table_id)
+    return {"TableDescription": describe(changed, cluster.clock.wall_ms(), "UPDATING", counts=counts)}
+
+
+async def _create(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) -> TableInfo:
+    founded = new_group(cluster, table.region, is_strong=wanted.consistency == "STRONG")
+    ids = {region: new_member_id(cluster) for region in (*wanted.replicas, *wanted.witnesses)}
+
+    def plan(now: TableInfo) -> TableChange:
+        rules.check_addition(now, wanted, cluster.settings.partitions.count)
+        if now.global_table is None:
+            change = plan_joining(cluster, now, group := deepcopy(founded))
+        else:
+            change = TableChange(global_table=(group := group_of(now)))
+        cluster.regions.check_together([*replicas_of(group), *ids])
+        _add_members(cluster, group, wanted, ids)
+        change.settings = _without_failures(change.settings or now.settings, wanted)
+        return change
+
+    planned = plan(table).global_table
+    assert planned is not None
+    for region in wanted.replicas:
+        if (await look_at(cluster, table.region, region, table.name)).description:
+            raise rules.name_taken(table.name)
+    if not planned.is_strong:
+        return await change_same_table(cluster, table, plan)
+    if await has_items(cluster, table):
+        raise strong_refusal("Tables that have items are not supported")
+    return await _create_strong(cluster, table, planned, plan)
+
+
+async def _create_strong(cluster: Cluster, table: TableInfo, group: pb.GlobalTable, plan: Plan) -> TableInfo:
+    is_sent = False
+    try:
+        # First: from the command on, the table serves only through its journals.
+        for member in group.members:
+            await journal.open_journal(cluster, table.region, member)
+        is_sent = True
+        return await change_same_table(cluster, table, plan)
+    except DynamoError as error:
+        if not is_sent or error.code != "InternalServerError":
+            for member in group.members:
+                with suppress(DynamoError):
+                    await journal.close_journal(cluster, table.region, member)
+        raise
+
+
+def _add_members(cluster: Cluster, group: pb.GlobalTable, wanted: ReplicaUpdates, ids: dict[str, int]) -> None:
+    now_ms, protection_ms = cluster.clock.wall_ms(), cluster.settings.regions.source_protection_ms
+    until_ms = now_ms + protection_ms if protection_ms else 0
+    for region, action in wanted.replicas.items():
+        group.members.add(id=ids[region], region=region, source_id=group.own_id, protects_source_until_ms=until_ms)
+        share(group, rules.overrides_of(group, ids[region], action), now_ms)
+    for region in wanted.witnesses:
+        group.members.add(id=ids[region], region=region, state=pb.MEMBER_ACTIVE, is_witness=True)
+
+
+def _without_failures(settings: Json, wanted: ReplicaUpdates) -> Json:
+    result = dict(settings)
+    failed = {region: why for region, why in result.pop(FAILED_REPLICAS, {}).items() if region not in wanted.replicas}
+    return result | {FAILED_REPLICAS: failed} if failed else result
+
+
+async def _update(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) -> TableInfo:
+    def plan(now: TableInfo) -> TableChange:
+        rules.check_known(now, wanted)
+        group = group_of(now)
+        for region, action in wanted.replicas.items():
+            member = replicas_of(group)[region]
+            rules.check_staying(now, member)
+            share(group, rules.overrides_of(group, member.id, action), cluster.clock.wall_ms())
+        return plan_sharing(now, group)
+
+    return await change_same_table(cluster, table, plan)
+
+
+async def _delete(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) -> TableInfo:
+    def plan(now: TableInfo) -> TableChange:
+        change = TableChange(_without_failures(now.settings, wanted))
+        present = () if now.global_table is None else replicas_of(now.global_table)
+        if all(region in failed_replicas(now) and region not in present for region in wanted.replicas):
+            return change
+        rules.check_known(now, wanted)
+        group = change.global_table = group_of(now)
+        rules.check_removal(now, group, wanted, cluster.clock.wall_ms())
+        for member in others_of(group):
+            if member.region in (*wanted.replicas, *wanted.witnesses):
+                member.state, member.remover_id = pb.MEMBER_LEAVING, member.remover_id or group.own_id
+        return change
+
+    if plan(table).global_table is not None:
+        await asyncio.gather(*[_check_unprotected(cluster, table, region) for region in wanted.replicas])
+    return await change_same_table(cluster, table, plan)
+
+
+async def _check_unprotected(cluster: Cluster, table: TableInfo, region: str) -> None:
+    seen = Seen()
+    # A lost region can be removed; if its table is protected, it keeps that.
+    with suppress(DynamoError):
+        seen = await look_at(cluster, table.region, region, table.name)
+    if seen.description.get("DeletionProtectionEnabled") and "GlobalTableVersion" in seen.description:
+        raise validation(
+            f"Cannot delete table {table.name} in region {region} because it has deletion protection enabled. "
+            "Disable deletion protection first."
+        )
+
+
+async def _disassociate(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) -> TableInfo:
+    def plan(now: TableInfo) -> TableChange:
+        rules.check_disassociation(now, wanted)
+        group = group_of(now)
+        rules.check_leaving(group, cluster.clock.wall_ms())
+        own = own_member(group)
+        own.state, own.keeps_table = pb.MEMBER_LEAVING, True
+        return TableChange(global_table=group)
+
+    return await change_same_table(cluster, table, plan)
+
+
+HANDLERS: Final[dict[str, Handler]] = {"UpdateTable": update_replicas}

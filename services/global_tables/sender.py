@@ -1,0 +1,31 @@
+"""A member as it speaks to its peers, by one version of the catalog."""
+
+from __future__ import annotations
+
+from services.global_tables.merging import outbox_id_of
+from services.jobs.cluster import Cluster
+from topology.members import epoch_of, peers_of
+from topology.tables import TableInfo
+from wire import catalog_pb2, data_pb2
+
+
+class Sender:
+    """Of a table that has an outbox."""
+
+    def __init__(self, cluster: Cluster, table: TableInfo, group: catalog_pb2.GlobalTable) -> None:
+        self.cluster = cluster
+        self.table = table
+        self.group = group
+        self.outbox_id = outbox_id_of(cluster, table)
+        self.epoch = epoch_of(group)
+        self.peers = peers_of(group)
+
+    async def send(
+        self, member: catalog_pb2.Member, method: str, *, rows: data_pb2.VersionedRows | None = None, clock: int = 0
+    ) -> bytes:
+        """The answer to a Shipment (router.regions.receiving). Raises DynamoError."""
+        shipment = data_pb2.Shipment(
+            table_name=self.table.name, sender_id=self.group.own_id, receiver_id=member.id, rows=rows, clock=clock
+        )
+        body = shipment.SerializeToString()
+        return await self.cluster.regions.call(self.table.region, member.region, method, body, is_delayed=False)

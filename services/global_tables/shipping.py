@@ -1,0 +1,138 @@
+"""Sends a member's writes to all its peers, whoever the catalog says they are, and trims what all have.
+
+Law: no peer waits for another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Set
+from contextlib import suppress
+from dataclasses import astuple
+from typing import Final
+
+from dynamo.errors import DynamoError
+from router.operations.streams.partitions import data_partitions
+from services.global_tables.cursors import last_written, peer_key, saved_cursor
+from services.global_tables.feed import LOOK_S, Feed
+from services.global_tables.horizon import advance_horizon
+from services.global_tables.merging import seal_outbox
+from services.global_tables.receiving import members_digest
+from services.global_tables.sender import Sender
+from services.jobs.client import Json
+from services.jobs.context import Context
+from services.jobs.leases import Lease
+from topology.members import job_id_of, outbox_name
+from topology.tables import DELETING
+from wire import catalog_pb2, data_pb2
+
+# Of about a megabyte each, on their way to one peer.
+PAGES_MAX: Final = 8
+# Each trim leaves a range deletion that readers have to step over.
+TRIM_S: Final = 15.0
+
+
+class Shipper:
+    """That of one job."""
+
+    def __init__(self, context: Context, lease: Lease, table_id: int) -> None:
+        self._cluster = context.cluster
+        self._lease = lease
+        self._table_id = table_id
+        # By the peer's id, in the order of the partitions.
+        self._feeds: dict[int, list[Feed]] = {}
+        # By partition, set by `seal`.
+        self._last_writes: dict[int, int] | None = None
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        while True:
+            # The cursors may be of a worker that knew a later catalog.
+            with suppress(DynamoError):
+                await self._cluster.confirm()
+                break
+            await asyncio.sleep(LOOK_S)
+        while True:
+            sender = self._sender()
+            await (asyncio.sleep(LOOK_S) if sender is None else self._ship(sender))
+
+    def has_copied(self, member_id: int) -> bool:
+        """Whether a peer has all that was here when it joined."""
+        return member_id in self._feeds and all(feed.cursor.copied_hash is None for feed in self._feeds[member_id])
+
+    async def seal(self) -> None:
+        """Find the last write that a leaving member has to hand over."""
+        while self._last_writes is None:
+            with suppress(DynamoError):
+                if (sender := self._sender()) is not None:
+                    if sender.table.state == DELETING:
+                        await seal_outbox(self._cluster, sender.outbox_id)
+                    states = await self._cluster.recording_states(sender.outbox_id)
+                    self._last_writes = {partition: last_written(state) for partition, state in states.items()}
+                    return
+            await asyncio.sleep(LOOK_S)
+
+    def has_handed_over(self, member_id: int, epoch: int) -> bool:
+        """Whether a peer has everything up to the writes that `seal` found."""
+        feeds, last = self._feeds.get(member_id), self._last_writes
+        return bool(feeds and last and all(feed.cursor.has_sent(epoch, last[feed.partition]) for feed in feeds))
+
+    def positions(self, member_ids: Set[int]) -> list[tuple[int, str | None]]:
+        """Changes whenever one of these peers has taken something."""
+        cursors = [feed.cursor for one in sorted(member_ids) for feed in self._feeds.get(one, ())]
+        return [(cursor.position, cursor.copied_hash) for cursor in cursors]
+
+    def _sender(self) -> Sender | None:
+        copy = self._cluster.copy
+        table = copy.tables.by_id.get(self._table_id)
+        if table is None or (group := table.global_table) is None or job_id_of(group) != self._lease.job.id:
+            return None
+        return Sender(self._cluster, table, group) if outbox_name(group) in copy.recordings else None
+
+    async def _ship(self, sender: Sender) -> None:
+        """Until the members change."""
+        progress = self._lease.job.progress
+        self._feeds = {peer.id: self._feeds_to(sender, peer) for peer in sender.peers}
+        work = [feed.run() for feeds in self._feeds.values() for feed in feeds]
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(one) for one in (*work, self._trim(sender), advance_horizon(sender, progress))]
+            while (now := self._sender()) is not None and members_digest(now.group) == members_digest(sender.group):
+                await asyncio.sleep(LOOK_S)
+                self._report(sender)
+            for task in tasks:
+                task.cancel()
+
+    def _feeds_to(self, sender: Sender, peer: catalog_pb2.Member) -> list[Feed]:
+        turns, progress = asyncio.Semaphore(PAGES_MAX), self._lease.job.progress
+        partitions = data_partitions(self._cluster.services)
+        return [Feed(sender, peer, one, saved_cursor(progress, peer, one), turns) for one in partitions]
+
+    def _report(self, sender: Sender) -> None:
+        self._lease.job.progress["peers"] = {peer_key(peer): self._progress_of(peer) for peer in sender.peers}
+
+    def _progress_of(self, peer: catalog_pb2.Member) -> Json:
+        feeds, now_ms = self._feeds[peer.id], self._cluster.clock.wall_ms()
+        return {
+            "region": peer.region,
+            "lag_ms": max(0, now_ms - min(feed.cursor.behind_since_ms or now_ms for feed in feeds)),
+            "is_copying": not self.has_copied(peer.id),
+            "copied_items": sum(feed.copied_items for feed in feeds),
+            "problem": max(feed.problem for feed in feeds),
+            "cursors": {str(feed.partition): astuple(feed.cursor) for feed in feeds},
+        }
+
+    async def _trim(self, sender: Sender) -> None:
+        trimmed: dict[int, int] = {}
+        while True:
+            await asyncio.sleep(TRIM_S)
+            by_partition = zip(*self._feeds.values(), strict=True)
+            sent = {feeds[0].partition: min(feed.cursor.position for feed in feeds) for feeds in by_partition}
+            # Saved first, or the next worker would miss these rows and copy the table.
+            self._report(sender)
+            await self._lease.save()
+            for partition, position in sent.items():
+                if position > trimmed.get(partition, 0):
+                    mark = data_pb2.RecordingMark(shipped_position=position).SerializeToString()
+                    with suppress(DynamoError):
+                        await self._cluster.ask(data_pb2.RECORDING_MARK, partition, sender.outbox_id, mark)
+                        trimmed[partition] = position

@@ -1,0 +1,114 @@
+"""Lets strong reads wait until their replica has every write that any region has answered or shown.
+
+Law: a majority is asked for the journal's end after the read has arrived. Reads that wait share one question.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from dynamo.errors import DynamoError, service_unavailable
+from router.routing.pending import Failure
+from services.global_tables.strong.ballots import choose
+from services.global_tables.strong.forwarder import Forwarder
+from services.global_tables.strong.learner import Learner
+from services.global_tables.strong.quorum import Quorum, latest_entries
+from services.global_tables.strong.site import RETRY_S, SEATS, Site
+from wire import data_pb2
+from wire import journal_pb2 as pb
+
+WAITING_MAX: Final = 16384
+
+# None: the replica may be read.
+Passed = Callable[[Failure | None], None]
+
+
+class Barrier:
+    """That of one process."""
+
+    def __init__(self, site: Site, quorum: Quorum, learner: Learner, forwarder: Forwarder) -> None:
+        self._site = site
+        self._quorum = quorum
+        self._learner = learner
+        self._forwarder = forwarder
+        self._waiting: list[tuple[float, Passed]] = []
+        self._is_running = False
+
+    def wait(self, deadline_s: float, passed: Passed) -> None:
+        """`passed` is called once."""
+        if len(self._waiting) >= WAITING_MAX:
+            passed(Failure.OVERLOADED)
+            return
+        self._waiting.append((deadline_s, passed))
+        if not self._is_running:
+            self._is_running = True
+            self._site.start(self._run())
+
+    async def _run(self) -> None:
+        try:
+            while self._waiting:
+                await self._pass_waiting()
+        finally:
+            self._is_running = False
+
+    async def _pass_waiting(self) -> None:
+        began_s, count = self._site.now_s(), len(self._waiting)
+        failure = None
+        try:
+            async with asyncio.timeout(max(deadline_s for deadline_s, _ in self._waiting) - began_s):
+                await self._learner.catch_up(await self.find_end())
+            ended, self._waiting = self._waiting[:count], self._waiting[count:]
+        except (DynamoError, TimeoutError):
+            await asyncio.sleep(RETRY_S)
+            failure, now_s = Failure.NOT_DONE, self._site.now_s()
+            ended = [one for one in self._waiting if one[0] <= now_s]
+            self._waiting = [one for one in self._waiting if one[0] > now_s]
+        for _, passed in ended:
+            passed(failure)
+
+    async def find_end(self) -> int:
+        """A chosen slot behind which none was chosen at the call. Raises DynamoError."""
+        heads = [reply.head for reply in await self._quorum.majority(pb.JournalRequest())]
+        if any(head.is_sealed for head in heads):
+            # The replica that stays may be taking writes of its own already.
+            raise service_unavailable("The replicas of the table are being removed")
+        slot = max(head.last.slot for head in heads)
+        if self._quorum.chosen.slot < slot:
+            await self._ask_again(slot)
+        if self._quorum.chosen.slot < slot:
+            await self._pass_on(slot)
+        if self._quorum.chosen.slot < slot:
+            await self._have_entry_chosen(slot)
+        if self._quorum.chosen.slot < slot:
+            raise service_unavailable("No region of the table takes writes")
+        return slot
+
+    async def _ask_again(self, slot: int) -> None:
+        """An entry that only one has accepted is mostly on its way to the others."""
+        replies = self._quorum.tell(pb.JournalRequest())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RETRY_S + 2 * self._quorum.round_trip_s):
+                for _ in range(SEATS):
+                    await replies.get()
+                    if self._quorum.chosen.slot >= slot:
+                        return
+
+    async def _pass_on(self, slot: int) -> None:
+        """Or its proposer does not reach them, and may have answered it. Under its own ballot it outbids nobody."""
+        read = pb.JournalRead(after_slot=slot - 1, until_slot=slot, with_bodies=True)
+        entries = latest_entries(await self._quorum.majority(pb.JournalRequest(read=read)))
+        if self._quorum.chosen.slot < slot and slot in entries and entries[slot].ballot == self._quorum.ballot:
+            with suppress(DynamoError):
+                await choose(self._quorum, entries[slot])
+
+    async def _have_entry_chosen(self, slot: int) -> None:
+        """Or its ballot is outbid: a new entry settles those before. A rival's may come sooner than this region's."""
+        ended = asyncio.Event()
+        nothing = data_pb2.Operation(kind=data_pb2.CHECK, request_id=self._site.rng.randbytes(16))
+        self._forwarder.write(nothing, self._site.now_s() + 2 * self._site.patience_s(), lambda _outcome: ended.set())
+        while not ended.is_set() and self._quorum.chosen.slot < slot:
+            await asyncio.sleep(RETRY_S)
+            await self._pass_on(slot)

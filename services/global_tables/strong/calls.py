@@ -1,0 +1,51 @@
+"""The calls between the members of a strong table, as their senders see them. Everything raises DynamoError."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from dynamo.errors import service_unavailable
+from dynamo.keys import partition_hash
+from router.operations.tables import SYSTEM_REGION
+from services.jobs.cluster import Cluster
+from services.jobs.table import TABLE
+from topology.journals import HEAD, SCHEMA, row_key
+from wire import catalog_pb2, data_pb2
+from wire import journal_pb2 as pb
+
+ASK: Final = "journal"
+SUBMIT: Final = "journal_submit"
+COPY: Final = "journal_copy"
+
+
+def partition_of(cluster: Cluster, key: bytes) -> int:
+    """That of an item of a table in the cluster's catalog."""
+    partition_map = cluster.copy.partition_map
+    assert partition_map is not None, "a table and the map come from the same catalog"
+    return partition_map.locate(partition_hash(key))
+
+
+def addressed(request: pb.JournalRequest, member_id: int) -> bytes:
+    """A request for the acceptor of one member: messages in a row are read as one."""
+    return request.SerializeToString() + pb.JournalRequest(member_id=member_id).SerializeToString()
+
+
+async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: int = 0) -> bytes:
+    """The reply of an acceptor in this cluster."""
+    jobs = cluster.copy.tables.find(SYSTEM_REGION, TABLE)
+    if jobs is None:
+        raise service_unavailable("The region has no journals")
+    partition = partition_of(cluster, SCHEMA.item_key_of_key(row_key(member_id, HEAD)))
+    return await cluster.ask(data_pb2.JOURNAL, partition, jobs.table_id, request, issued_at=issued_at)
+
+
+async def ask_member(
+    cluster: Cluster, source_region: str, member: catalog_pb2.Member, request: pb.JournalRequest
+) -> pb.JournalReply:
+    """The reply of a member's acceptor."""
+    timeouts = cluster.settings.timeouts
+    timeout_s = (timeouts.operation_ms + (timeouts.table_activation_ms if request.open else 0)) / 1000
+    body = addressed(request, member.id)
+    return pb.JournalReply.FromString(
+        await cluster.regions.call(source_region, member.region, ASK, body, timeout_s=timeout_s)
+    )

@@ -1,0 +1,134 @@
+"""router.regions.strong.site.Site in a router or a worker: the shell of the protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Coroutine, Sequence
+from hashlib import blake2b
+from itertools import combinations
+from typing import Any, Final
+
+from dynamo.errors import DynamoError, service_unavailable
+from router.regions.calls import RegionUnreachable
+from runtime.tasks import TaskOwner
+from services.global_tables.merging import merge
+from services.global_tables.strong.calls import COPY, SUBMIT, addressed, ask_here, ask_member, partition_of
+from services.global_tables.strong.site import BATCH_BYTES_MAX
+from services.jobs.cluster import Cluster
+from topology.journals import seated
+from topology.region_links import link_between
+from topology.tables import TableInfo
+from wire import data_pb2
+from wire import journal_pb2 as pb
+
+# Of a change of proposer and the first write behind it.
+TAKE_OVER_ROUND_TRIPS: Final = 6
+# For the reply of a proposer that has used up the sender's patience.
+REPLY_S: Final = 0.25
+
+
+def _shared_index_ids(table: TableInfo) -> dict[int, int]:
+    """By the id that an index has in this region, one that it has in all."""
+    return {one.index_id: int.from_bytes(blake2b(one.name.encode(), digest_size=8).digest()) for one in table.indexes}
+
+
+def _rename_indexes(result: data_pb2.Result, ids: dict[int, int]) -> None:
+    for units in result.index_units:
+        units.index_id = ids.get(units.index_id, 0)
+
+
+class ClusterSite:
+    """For as long as the table is this member."""
+
+    def __init__(self, cluster: Cluster, table: TableInfo, tasks: TaskOwner, rng: random.Random) -> None:
+        assert table.global_table is not None
+        self._cluster = cluster
+        self._table = table
+        self._tasks = tasks
+        self._own_id = table.global_table.own_id
+        self._members = seated(table.global_table)
+        self.seat = [member.id for member in self._members].index(self._own_id)
+        self.replica_seats: Sequence[int] = [seat for seat, one in enumerate(self._members) if not one.is_witness]
+        self.rng = rng
+
+    def _current(self) -> TableInfo:
+        table = self._cluster.copy.tables.by_id.get(self._table.table_id)
+        if table is None or table.global_table is None or table.global_table.own_id != self._own_id:
+            raise service_unavailable("The table is no replica any more")
+        self._table = table
+        return table
+
+    def now_s(self) -> float:
+        """As Site."""
+        return self._cluster.clock.monotonic()
+
+    def patience_s(self) -> float:
+        """Half of an operation's time, which leaves the other for a second proposer; more where delays are set."""
+        patience_ms = self._cluster.settings.timeouts.operation_ms / 2
+        if links := self._cluster.copy.region_links:
+            pairs = combinations([member.region for member in self._members], 2)
+            patience_ms += 2 * TAKE_OVER_ROUND_TRIPS * max(link_between(links, *pair).delay_ms for pair in pairs)
+        return patience_ms / 1000
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """As Site."""
+        self._tasks.start(f"journal:{self._table.table_id}", work)
+
+    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+        """As Site."""
+        if seat != self.seat:
+            return await ask_member(self._cluster, self._table.region, self._members[seat], request)
+        body = addressed(request, self._own_id)
+        return pb.JournalReply.FromString(await ask_here(self._cluster, self._own_id, body, issued_at))
+
+    async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
+        """As Site."""
+        member = self._members[seat]
+        submission.table_name, submission.receiver_id = self._table.name, member.id
+        try:
+            table = self._current()
+            answer = await self._cluster.regions.call(
+                table.region,
+                member.region,
+                SUBMIT,
+                submission.SerializeToString(),
+                timeout_s=submission.patience_ms / 1000 + REPLY_S,
+                at_first_router=True,
+            )
+        except DynamoError as error:
+            in_doubt = error.may_have_happened if isinstance(error, RegionUnreachable) else error.status == 500
+            result = data_pb2.Result(status=data_pb2.UNKNOWN if in_doubt else data_pb2.UNAVAILABLE)
+            return pb.SubmissionReply(results=[result] * len(submission.writes))
+        reply = pb.SubmissionReply.FromString(answer)
+        own_ids = {shared: own for own, shared in _shared_index_ids(table).items()}
+        for result in reply.results:
+            _rename_indexes(result, own_ids)
+        return reply
+
+    async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
+        """As Site."""
+        cluster, table = self._cluster, self._current()
+        by_partition: dict[int, list[data_pb2.Operation]] = {}
+        for write in writes:
+            by_partition.setdefault(partition_of(cluster, write.key), []).append(write)
+        asked = []
+        for partition, some in by_partition.items():
+            trial = pb.Trial(writes=some, bytes_max=BATCH_BYTES_MAX * len(some) // len(writes))
+            asked.append(cluster.ask(data_pb2.TRY_WRITES, partition, table.table_id, trial.SerializeToString()))
+        tried = [one for answer in await asyncio.gather(*asked) for one in pb.TrialAnswer.FromString(answer).writes]
+        shared_ids = _shared_index_ids(table)
+        for one in tried:
+            _rename_indexes(one.result, shared_ids)
+        return {one.result.id: one for one in tried}
+
+    async def merge(self, rows: data_pb2.VersionedRows) -> None:
+        """As Site."""
+        await merge(self._cluster, self._current(), rows)
+
+    async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
+        """As Site."""
+        member = self._members[seat]
+        request.table_name, request.receiver_id = self._table.name, member.id
+        body = request.SerializeToString()
+        return pb.CopyPage.FromString(await self._cluster.regions.call(self._table.region, member.region, COPY, body))

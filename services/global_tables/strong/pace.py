@@ -1,0 +1,57 @@
+"""What a proposer has learned about the cost of its rounds: how much to put into one, and how long it will take. Pure.
+
+Law: rounds are sized to take a quarter of a sender's patience, so a small write never waits long behind large ones.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTES, SUBMISSION_BYTES_MAX
+from wire import data_pb2
+
+ROUNDS_PER_PATIENCE: Final = 4
+# A write starts only with time for so many rounds: its own may be slow, and a lost reply takes another one.
+ROUNDS_IN_RESERVE: Final = 3
+# A slow round raises the estimate at once; each later round lowers it by this factor at most.
+DECAY: Final = 0.8
+LARGE_ITEMS_MAX: Final = 4096
+
+
+class Pace:
+    """That of one proposer."""
+
+    def __init__(self) -> None:
+        self.round_s = 0.0
+        # For the small writes of a round, and again for the large ones. One submission may exceed it.
+        self.room_bytes = SUBMISSION_BYTES_MAX
+        # By key, least recently written first: a small update of a large item makes a large entry.
+        self._large_items: dict[bytes, int] = {}
+
+    def note_round(self, seconds: float, size_bytes: int, patience_s: float) -> None:
+        """A round with an entry of this size has been chosen and applied."""
+        self.round_s = max(seconds, DECAY * self.round_s)
+        target_s = patience_s / ROUNDS_PER_PATIENCE
+        if self.round_s > target_s:
+            self.room_bytes = max(SUBMISSION_BYTES_MAX, self.room_bytes // 2)
+        elif size_bytes >= self.room_bytes and self.round_s < 0.75 * target_s:
+            self.room_bytes = min(BATCH_BYTES_MAX, self.room_bytes + SUBMISSION_BYTES_MAX)
+
+    def note_write(self, key: bytes, size_bytes: int) -> None:
+        """A write of this item was found to need so much of an entry."""
+        self._large_items.pop(key, None)
+        if size_bytes >= LARGE_WRITE_BYTES:
+            self._large_items[key] = size_bytes
+            if len(self._large_items) > LARGE_ITEMS_MAX:
+                del self._large_items[next(iter(self._large_items))]
+
+    def size_of(self, write: data_pb2.Operation) -> int:
+        """How much of an entry a write is expected to need."""
+        return max(write.ByteSize(), self._large_items.get(write.key, 0))
+
+    def is_in_time(self, time_left_s: float, patience_s: float) -> bool:
+        """Whether a write can be expected to finish if it starts now.
+
+        Half of an operation's time is always enough to try: otherwise one slow round would stop all later ones.
+        """
+        return time_left_s >= min(ROUNDS_IN_RESERVE * self.round_s, patience_s)

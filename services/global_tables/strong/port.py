@@ -1,0 +1,117 @@
+"""Stands before the dispatcher, and sends the writes and strong reads of strong tables by way of their journals.
+
+Law: operations do not know of it; they get the verdicts that a partition would give, and REPLICATED_CONFLICT.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from router.routing.catalog_copy import CatalogCopy
+from router.routing.pending import Failure, Pending
+from router.routing.port import SubmitPort
+from runtime.tasks import TaskOwner
+from services.global_tables.strong.cluster_site import ClusterSite
+from services.global_tables.strong.forwarder import Outcome
+from services.global_tables.strong.roles import Roles
+from services.jobs.cluster import Cluster
+from topology.tables import TableInfo
+from wire import data_pb2
+
+# How often the roles of a table are asked whether they are still needed.
+SWEEP_MS: Final = 10_000
+
+
+def _end(pending: Pending, outcome: Outcome) -> None:
+    pending.done = True
+    if isinstance(outcome, Failure):
+        pending.give_up(outcome)
+    else:
+        pending.complete(outcome)
+
+
+class StrongPort:
+    """A SubmitPort."""
+
+    _cluster: Cluster
+
+    def __init__(self, dispatcher: SubmitPort, copy: CatalogCopy, tasks: TaskOwner, rng: random.Random) -> None:
+        self._dispatcher = dispatcher
+        self._dispatch = dispatcher.submit
+        self._copy = copy
+        self._tasks = tasks
+        self._rng = rng
+        # By member id.
+        self._roles: dict[int, Roles] = {}
+
+    def attach(self, cluster: Cluster) -> None:
+        """Before the first operation: the cluster is made of this port."""
+        self._cluster = cluster
+
+    def new_deadline_s(self) -> float:
+        """As SubmitPort."""
+        return self._dispatcher.new_deadline_s()
+
+    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
+        """As SubmitPort."""
+        self._dispatcher.call_later(delay_ms, callback)
+
+    def submit(self, pending: Pending) -> None:
+        """As SubmitPort. Hot path."""
+        strong = self._copy.strong_tables
+        if strong and pending.table_id in strong:
+            self._divert(self.roles_of(strong[pending.table_id]), pending)
+        else:
+            self._dispatch(pending)
+
+    def roles_of(self, table: TableInfo) -> Roles:
+        """What this process is to a strong table."""
+        assert table.global_table is not None
+        member_id = table.global_table.own_id
+        if member_id not in self._roles:
+            self._roles[member_id] = Roles(ClusterSite(self._cluster, table, self._tasks, self._rng))
+            self.call_later(SWEEP_MS, partial(self._sweep, table.table_id, member_id))
+        return self._roles[member_id]
+
+    def _sweep(self, table_id: int, member_id: int) -> None:
+        table = self._copy.strong_tables.get(table_id)
+        if table is not None and table.global_table is not None and table.global_table.own_id == member_id:
+            self.call_later(SWEEP_MS, partial(self._sweep, table_id, member_id))
+        else:
+            del self._roles[member_id]
+
+    def _divert(self, roles: Roles, pending: Pending) -> None:
+        deadline_s = roles.site.now_s() + 2 * roles.site.patience_s()
+        match pending.kind:
+            case data_pb2.PUT | data_pb2.UPDATE | data_pb2.DELETE:
+                frame = data_pb2.RouterFrame()
+                pending.write_to(frame.operations.add)
+                roles.forwarder.write(frame.operations[0], deadline_s, partial(_end, pending))
+            case data_pb2.WRITE_ROWS:
+                # Each for itself: one may conflict. Later, for its batch is still going through its parts.
+                self.call_later(0, partial(_end, pending, data_pb2.Result(status=data_pb2.TABLE_INDEXED)))
+            case data_pb2.GET_STRONG | data_pb2.RANGE_STRONG if pending.follows_read:
+                self._read(pending, None)
+            case data_pb2.GET_STRONG | data_pb2.RANGE_STRONG:
+                roles.barrier.wait(deadline_s, partial(self._read, pending))
+            case _:
+                self._dispatch(pending)
+
+    def _read(self, pending: Pending, failure: Failure | None) -> None:
+        if failure is not None:
+            _end(pending, failure)
+            return
+        pending.flags |= data_pb2.BEHIND_JOURNAL
+        # The way to other regions is not taken from the time that the partition has.
+        pending.deadline_s = 0.0
+        self._dispatch(pending)
+
+
+def roles_of(cluster: Cluster, table: TableInfo) -> Roles:
+    """What the process of `cluster` is to a strong table."""
+    port = cluster.services.port
+    assert isinstance(port, StrongPort), "server.core has wired it"
+    return port.roles_of(table)

@@ -1,0 +1,291 @@
+"""Puts the writes of all regions into a journal, one entry at a time, while it has the highest ballot.
+
+Laws: an entry is judged by a replica that has all entries before it; a ballot is given up with the first error, so it
+never proposes two entries for one slot; nothing runs while nobody writes; a write that cannot be expected to finish
+before its sender's deadline is refused before it starts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Final
+
+from dynamo.errors import DynamoError
+from runtime.logs import get_logger
+from services.global_tables.strong.ballots import choose, win_ballot
+from services.global_tables.strong.drafts import Draft
+from services.global_tables.strong.learner import Learner
+from services.global_tables.strong.pace import Pace
+from services.global_tables.strong.quorum import Quorum
+from services.global_tables.strong.receipts import Receipts
+from services.global_tables.strong.site import BATCH_WRITES_MAX, LARGE_WRITE_BYTES, RETRY_S, SEATS, Site
+from wire import data_pb2
+from wire import journal_pb2 as pb
+
+log = get_logger()
+
+WAITING_MAX: Final = 256
+WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
+# Reached only while one replica alone applies the journal: trimming it then could lose writes with that replica.
+JOURNAL_BYTES_MAX: Final = 8 << 30
+LOSSES_MAX: Final = 1024
+# So many round trips a rival needs to take over and to have an entry chosen.
+RIVAL_ROUND_TRIPS: Final = 4
+
+
+@dataclass(eq=False, slots=True)
+class _Waiting:
+    submission: pb.Submission
+    held_bytes: int
+    # Those of its writes that are to be tried, and how much of an entry they are expected to need.
+    writes: list[data_pb2.Operation]
+    size_bytes: int
+    is_large: bool
+    # When its writes are given up; None: they are to be tried however late.
+    deadline_s: float | None
+    reply_by_s: float
+    # Of its writes: those that go on, and those that another region was writing when it came.
+    keys: set[bytes]
+    contested_keys: set[bytes] = field(default_factory=set)
+    results: dict[bytes, data_pb2.Result] = field(default_factory=dict)
+    # Of the writes that have no result.
+    status: data_pb2.ResultStatus = data_pb2.UNAVAILABLE
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Proposer:
+    """That of one process."""
+
+    def __init__(self, site: Site, quorum: Quorum, learner: Learner) -> None:
+        self._site = site
+        self._quorum = quorum
+        self._learner = learner
+        self._waiting: deque[_Waiting] = deque()
+        self._taken: list[_Waiting] = []
+        self._is_running = False
+        # 0: it has none.
+        self._ballot = 0
+        self._receipts = Receipts()
+        self._pace = Pace()
+        self._rounds = 0
+        self._journal_bytes = 0
+        self._tried_max = BATCH_WRITES_MAX
+        self._served_s = self._quiet_until_s = site.now_s()
+        # Seats and keys whose last write was contested, oldest first.
+        self._losses: dict[tuple[int, bytes], None] = {}
+
+    async def serve(self, submission: pb.Submission) -> pb.SubmissionReply:
+        """The reply, within the sender's patience."""
+        waiting = self._classify(submission)
+        rounds = self._rounds
+        self._quorum.hear(submission.failed_ballot, self._quorum.chosen)
+        if not self._admits(waiting):
+            waiting.status = data_pb2.OVERLOADED
+        else:
+            self._contest(waiting)
+            await self._wait(waiting)
+        missing = data_pb2.Result(status=waiting.status)
+        return pb.SubmissionReply(
+            results=[waiting.results.get(write.request_id, missing) for write in submission.writes],
+            ballot=self._quorum.ballot,
+            chosen=self._quorum.chosen,
+            is_serving=self._rounds > rounds or waiting.status == data_pb2.OVERLOADED,
+        )
+
+    def _classify(self, submission: pb.Submission) -> _Waiting:
+        """Small writes go ahead. Large ones that came with them get no result, and the sender submits them again."""
+        under_way = {write.request_id for one in self._taken for write in one.writes}
+        small: list[data_pb2.Operation] = []
+        small_bytes = all_bytes = 0
+        for write in submission.writes:
+            is_repeat = write.request_id in self._receipts.slots or write.request_id in under_way
+            size_bytes = 0 if is_repeat else self._pace.size_of(write)
+            all_bytes += size_bytes
+            if size_bytes < LARGE_WRITE_BYTES:
+                small.append(write)
+                small_bytes += size_bytes
+        writes = small or list(submission.writes)
+        now_s = self._site.now_s()
+        return _Waiting(
+            submission,
+            held_bytes=submission.ByteSize(),
+            writes=writes,
+            size_bytes=small_bytes if small else all_bytes,
+            is_large=not small,
+            deadline_s=now_s + submission.time_left_ms / 1000 if submission.time_left_ms else None,
+            reply_by_s=now_s + submission.patience_ms / 1000,
+            keys={write.key for write in writes},
+        )
+
+    def _admits(self, new: _Waiting) -> bool:
+        waiting, pace = self._waiting, self._pace
+        if len(waiting) >= WAITING_MAX or sum(one.held_bytes for one in waiting) >= WAITING_BYTES_MAX:
+            return False
+        if new.deadline_s is None:
+            return True
+        ahead = [one for one in waiting if one.is_large == new.is_large and (one.deadline_s or 0.0) <= new.deadline_s]
+        ahead_bytes = sum(min(one.size_bytes, pace.room_bytes) for one in ahead)
+        starts_s = self._site.now_s() + ahead_bytes // pace.room_bytes * pace.round_s
+        return pace.is_in_time(new.deadline_s - starts_s, self._site.patience_s())
+
+    def _contest(self, new: _Waiting) -> None:
+        """Find its conflicts. No region loses twice in a row, or a nearer one could keep an item for ever."""
+        seat = new.submission.origin_seat
+        others = [one.keys for one in (*self._taken, *self._waiting) if one.submission.origin_seat != seat]
+        met = {key for keys in others for key in keys & new.keys}
+        for key in sorted(new.keys):
+            if (seat, key) in self._losses:
+                del self._losses[seat, key]
+            elif key in met:
+                new.contested_keys.add(key)
+                self._losses[seat, key] = None
+        new.keys -= new.contested_keys
+        while len(self._losses) > LOSSES_MAX:
+            del self._losses[next(iter(self._losses))]
+
+    async def _wait(self, waiting: _Waiting) -> None:
+        self._waiting.append(waiting)
+        if not self._is_running:
+            self._is_running = True
+            self._site.start(self._run())
+        try:
+            async with asyncio.timeout(waiting.submission.patience_ms / 1000):
+                await waiting.ended.wait()
+        except TimeoutError:
+            pass
+        finally:
+            # A failed `remove` would print the whole submission into its error, which takes long for large items.
+            if waiting in self._waiting:
+                self._waiting.remove(waiting)
+
+    async def _run(self) -> None:
+        try:
+            while self._waiting:
+                if 0 < self._ballot < self._quorum.ballot:
+                    self._resign("another has taken over", self._served_s)
+                elif self._ballot:
+                    await self._round()
+                elif not await self._take_over():
+                    break
+        except DynamoError as error:
+            self._resign(error.message, self._site.now_s())
+        except Exception:
+            self._ballot = 0
+            raise
+        finally:
+            self._is_running = False
+            for waiting in (*self._taken, *self._waiting):
+                waiting.ended.set()
+            self._taken.clear()
+            self._waiting.clear()
+
+    def _resign(self, reason: str, since_s: float) -> None:
+        if self._ballot:
+            log.info("journal_proposer_ended", seat=self._site.seat, ballot=self._ballot, reason=reason)
+        self._ballot, self._receipts = 0, Receipts()
+        # Two regions that reach only the third would outbid each other for ever.
+        pause_s = min(RETRY_S + RIVAL_ROUND_TRIPS * self._quorum.round_trip_s, self._site.patience_s() / 2)
+        self._quiet_until_s = since_s + pause_s * self._site.rng.uniform(1, 2)
+
+    def _may_take_over(self) -> bool:
+        ballot = self._quorum.ballot
+        is_own = ballot % SEATS == self._site.seat
+        return any(is_own or one.submission.failed_ballot >= ballot for one in self._waiting)
+
+    async def _take_over(self) -> bool:
+        """False: the senders have to try another region's proposer first."""
+        site, quorum = self._site, self._quorum
+        if not self._may_take_over():
+            return False
+        await asyncio.sleep(max(0.0, self._quiet_until_s - site.now_s()))
+        # Before it outbids anybody: a region that is cut off or far behind could not serve.
+        await quorum.majority(pb.JournalRequest())
+        await self._learner.catch_up(quorum.chosen.slot)
+        if not self._may_take_over():
+            return False
+        ballot, last = await win_ballot(quorum, site.seat)
+        receipts = Receipts(last.forgotten if last else None)
+        while last and receipts.last_slot < last.slot:
+            for entry in await quorum.read(receipts.last_slot, last.slot, with_bodies=False):
+                receipts.add(entry, site.now_s())
+        # Rivals that take turns may have one entry each: it has to say what is forgotten, or each would read ever more.
+        receipts.forget(site.now_s())
+        await self._learner.catch_up(receipts.last_slot)
+        self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
+        log.info("journal_proposer_began", seat=site.seat, ballot=ballot, slot=receipts.last_slot)
+        return True
+
+    def _draft(self) -> Draft:
+        draft = Draft(self._receipts, self._ballot, is_full=self._journal_bytes >= JOURNAL_BYTES_MAX)
+        # What is submitted again has the least time left, or is in doubt.
+        ordered = sorted(self._waiting, key=lambda one: one.deadline_s or 0.0)
+        for is_large in (False, True):
+            writes = size_bytes = 0
+            for waiting in [one for one in ordered if one.is_large == is_large]:
+                has_room = writes < self._tried_max and size_bytes < self._pace.room_bytes
+                if not self._turn_away(waiting) and has_room:
+                    self._waiting.remove(waiting)
+                    waiting.status = data_pb2.UNKNOWN
+                    self._taken.append(waiting)
+                    draft.add(waiting.submission, waiting.writes, waiting.contested_keys)
+                    writes += len(waiting.writes)
+                    size_bytes += waiting.size_bytes
+        return draft
+
+    def _turn_away(self, waiting: _Waiting) -> bool:
+        """End a submission that would be left in doubt if it started now; false if it can start."""
+        now_s, patience_s = self._site.now_s(), self._site.patience_s()
+        if waiting.deadline_s is None:
+            return False
+        if not self._pace.is_in_time(waiting.deadline_s - now_s, patience_s):
+            waiting.status = data_pb2.OVERLOADED
+        elif waiting.is_large and waiting.reply_by_s - now_s < min(1.5 * self._pace.round_s, patience_s / 2):
+            # Its sender submits it again with new patience, and must not think that this proposer is stuck.
+            self._rounds += 1
+        else:
+            return False
+        self._waiting.remove(waiting)
+        waiting.ended.set()
+        return True
+
+    async def _try(self, draft: Draft) -> None:
+        """Fill the draft with verdicts. If that fails, nothing has been proposed and no write is in doubt."""
+        try:
+            if slot := draft.repeated_slot:
+                draft.add_repeated((await self._quorum.read(slot - 1, slot, with_bodies=True))[0])
+            to_try = draft.to_try[: self._tried_max]
+            tried = await self._site.try_writes(to_try) if to_try else {}
+        except DynamoError:
+            for waiting in self._taken:
+                waiting.status = data_pb2.UNAVAILABLE
+            raise
+        for place, outcome in tried.items():
+            self._pace.note_write(to_try[place].key, outcome.ByteSize())
+        if to_try:
+            taken = draft.add_tried(tried, self._pace.room_bytes)
+            # Small writes of large items: most of a full trial would be thrown away.
+            self._tried_max = min(BATCH_WRITES_MAX, 2 * (taken if taken < len(to_try) else self._tried_max))
+
+    async def _round(self) -> None:
+        quorum = self._quorum
+        if self._journal_bytes >= JOURNAL_BYTES_MAX:
+            self._journal_bytes = max(reply.head.size_bytes for reply in await quorum.majority(pb.JournalRequest()))
+        began_s, draft = self._site.now_s(), self._draft()
+        await self._try(draft)
+        if entry := draft.entry():
+            self._journal_bytes = await choose(quorum, entry)
+            self._receipts.add(entry, self._site.now_s())
+            self._receipts.forget(self._site.now_s())
+        self._rounds, self._served_s = self._rounds + 1, self._site.now_s()
+        for waiting in self._taken:
+            waiting.results, waiting.status = draft.results, data_pb2.UNAVAILABLE
+            waiting.ended.set()
+        self._taken.clear()
+        if entry:
+            await self._learner.apply([entry])
+            self._pace.note_round(self._site.now_s() - began_s, entry.size_bytes, self._site.patience_s())
+            if not self._waiting:
+                # Else the next entry says so.
+                quorum.tell(pb.JournalRequest(news=quorum.news))

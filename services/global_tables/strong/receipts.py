@@ -1,0 +1,72 @@
+"""The request ids in the last entries of a journal: what lets a write whose outcome is not known be sent again. Pure.
+
+Laws: every entry says what was forgotten before it, so the next proposer knows what to read; a time is compared only
+with those of its own region.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple
+
+from services.global_tables.strong.site import SEATS
+from topology.journals import BASE_SLOT
+from topology.requests import REQUEST_MEMORY_MS
+from wire import data_pb2
+from wire import journal_pb2 as pb
+
+# A new proposer reads so much before it serves.
+ENTRIES_MAX: Final = 2048
+REQUESTS_MAX: Final = 1 << 16
+# Of the bodies, which the acceptors have to keep for the verdicts in them.
+BODY_BYTES_MAX: Final = 64 * 1024 * 1024
+
+
+class _Kept(NamedTuple):
+    slot: int
+    request_ids: list[bytes]
+    issued_at: list[int]
+    size_bytes: int
+    since_s: float
+
+
+class Receipts:
+    """Those of one ballot."""
+
+    def __init__(self, forgotten: pb.ForgottenWrites | None = None) -> None:
+        self.forgotten = forgotten or pb.ForgottenWrites(slot=BASE_SLOT, issued_at=[0] * SEATS)
+        self.last_slot = self.forgotten.slot
+        # By request id.
+        self.slots: dict[bytes, int] = {}
+        self._kept: deque[_Kept] = deque()
+        self._size_bytes = 0
+
+    def add(self, entry: pb.JournalEntry, now_s: float) -> None:
+        """The next chosen entry."""
+        assert entry.slot == self.last_slot + 1
+        kept = _Kept(entry.slot, entry.request_ids[:], entry.issued_at[:], entry.size_bytes, now_s)
+        self._kept.append(kept)
+        self.slots.update(dict.fromkeys(kept.request_ids, entry.slot))
+        self._size_bytes += entry.size_bytes
+        self.last_slot = entry.slot
+
+    def forget(self, now_s: float) -> None:
+        """What is too old or too much; never the last entry, which the next proposer has to find."""
+        while len(self._kept) > 1 and (
+            len(self._kept) > ENTRIES_MAX
+            or len(self.slots) > REQUESTS_MAX
+            or self._size_bytes > BODY_BYTES_MAX
+            or now_s - self._kept[0].since_s > REQUEST_MEMORY_MS / 1000
+        ):
+            oldest = self._kept.popleft()
+            self._size_bytes -= oldest.size_bytes
+            for request_id in oldest.request_ids:
+                self.slots.pop(request_id, None)
+            issued_at = [max(pair) for pair in zip(self.forgotten.issued_at, oldest.issued_at, strict=True)]
+            self.forgotten = pb.ForgottenWrites(slot=oldest.slot, issued_at=issued_at)
+
+    def may_have_forgotten(self, submission: pb.Submission, write: data_pb2.Operation) -> bool:
+        """Whether another sending of a write may be in an entry that is forgotten."""
+        if write.owner:
+            return write.issued_at <= self.forgotten.issued_at[submission.origin_seat]
+        return submission.after_slot < self.forgotten.slot

@@ -1,0 +1,25 @@
+"""How much of a journal may go. Pure.
+
+Law: an entry goes only when two replicas have applied it, so that the loss of any one region loses no write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from typing import Final
+
+from services.global_tables.strong.proposer import JOURNAL_BYTES_MAX
+from wire import journal_pb2 as pb
+
+# So much is kept for a third replica; then it needs a copy. Far more for one that answers: it may be copying.
+AWAY_BYTES_MAX: Final = 256 * 1024 * 1024
+BEHIND_BYTES_MAX: Final = JOURNAL_BYTES_MAX // 2
+
+
+def slot_to_trim(heads: Sequence[pb.JournalHead], replica_seats: Sequence[int], away_seats: Container[int]) -> int:
+    """By the heads of all seats, however old."""
+    by_progress = sorted(replica_seats, key=lambda seat: heads[seat].applied_slot)
+    bytes_max = AWAY_BYTES_MAX if by_progress[0] in away_seats else BEHIND_BYTES_MAX
+    size_bytes = max((head.size_bytes for seat, head in enumerate(heads) if seat not in away_seats), default=0)
+    waited_for = by_progress[0 if size_bytes < bytes_max else -2]
+    return min(heads[waited_for].applied_slot, max(head.forgotten_slot for head in heads))

@@ -1,0 +1,40 @@
+"""The members with which exports, imports and bulk puts describe a bucket: its owner and its encryption. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from archive.stores import BucketOptions
+from dynamo.arns import ACCOUNT_ID
+from dynamo.errors import validation
+from services.jobs.client import Json
+from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
+
+_S3_ALGORITHMS: Final = {"": "", "AES256": "AES256", "KMS": "aws:kms"}
+
+
+def check_bucket(bucket: Json, level: int) -> None:
+    """Validate the part of a request that names a bucket. Raises ValidationException."""
+    if level < BUCKET_OPTIONS_LEVEL and any(bucket_options(bucket)):
+        # An older worker would ignore them.
+        raise validation(needs_finished_upgrade("S3BucketOwner, S3SseAlgorithm and S3SseKmsKeyId"))
+    if "S3SseKmsKeyId" in bucket and sse_algorithm(bucket) != "KMS":
+        raise validation("S3SseKmsKeyId can only be specified when S3SseAlgorithm is KMS")
+    for name in ("S3BucketOwner", "S3SseKmsKeyId"):
+        # These are sent in HTTP headers.
+        if not all("!" <= character <= "~" for character in bucket.get(name, "")):
+            raise validation(f"{name} must consist of ASCII characters without spaces")
+
+
+def sse_algorithm(bucket: Json) -> str:
+    """S3SseAlgorithm, which a key alone implies. Empty: the bucket's default encryption applies."""
+    return str(bucket.get("S3SseAlgorithm", "KMS" if "S3SseKmsKeyId" in bucket else ""))
+
+
+def bucket_options(bucket: Json) -> BucketOptions:
+    """What to pass on to S3."""
+    owner = bucket.get("S3BucketOwner", "")
+    # The cluster's own account means "the caller's bucket", and no S3 server knows that number.
+    return BucketOptions(
+        "" if owner == ACCOUNT_ID else owner, _S3_ALGORITHMS[sse_algorithm(bucket)], bucket.get("S3SseKmsKeyId", "")
+    )

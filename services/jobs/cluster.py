@@ -1,0 +1,136 @@
+"""The cluster as coroutines in a router or a worker see it. Everything raises DynamoError when it does not answer."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+
+from archive.stores import Stores
+from router.operations.call import Call
+from router.operations.catalog_command import submit_command
+from router.operations.change_table import Plan, change_table
+from router.operations.items import failure_error, result_error
+from router.operations.registry import Operations, Reader
+from router.operations.streams.partitions import data_partitions
+from router.operations.tables import SYSTEM_REGION
+from router.regions.link import RegionCall as RegionCall
+from router.regions.link import Regions
+from router.routing.pending import Failure, Pending
+from runtime.steady_clock import SteadyClock
+from runtime.threads import RunBlocking
+from services.jobs.client import AwaitedCall, Json, LocalClient
+from services.jobs.table import JobTable
+from topology.settings import ClusterSettings
+from topology.tables import TableInfo
+from wire import catalog_pb2, data_pb2
+
+
+def _new_call(region: str = SYSTEM_REGION) -> AwaitedCall:
+    call = AwaitedCall(b"", b"", region)
+    call.catalog_confirmed = True
+    return call
+
+
+class _AwaitedOperation(Pending):
+    __slots__ = ("call",)
+
+    call: AwaitedCall
+
+    def complete(self, result: data_pb2.Result) -> None:
+        if result.status == data_pb2.OK:
+            self.call.succeed(result.item)
+        else:
+            self.call.fail(result_error(result))
+
+    def give_up(self, failure: Failure) -> None:
+        self.call.fail(failure_error(failure))
+
+
+class Cluster:
+    """That of one router's core."""
+
+    def __init__(
+        self,
+        settings: ClusterSettings,
+        cluster_id: str,
+        operations: Operations,
+        reader: Reader,
+        stores: Stores,
+        offload: RunBlocking,
+        rng: random.Random,
+        regions_of: Callable[[Cluster], Regions],
+    ) -> None:
+        self.settings = settings
+        self.cluster_id = cluster_id
+        self.stores = stores
+        self.offload = offload
+        self.services = operations.services
+        self.copy, self.clock = self.services.copy, self.services.clock
+        self.client = LocalClient(operations)
+        self.steady_clock = SteadyClock(self.clock)
+        self.jobs = JobTable(self.client, self.copy, self.clock.monotonic, rng)
+        self._reader = reader
+        self.regions: Regions = regions_of(self)
+
+    def new_id(self) -> str:
+        """The end of a new ARN. Ids sort by their time."""
+        return f"{self.clock.wall_ms():014}-{self.services.new_uuid()[:8]}"
+
+    async def confirm(self) -> None:
+        """Return when `copy` has all that the catalog had at the call."""
+        call = _new_call()
+        self._reader.confirm(lambda error: call.succeed(b"") if error is None else call.fail(error))
+        await call.answer
+
+    async def wait_for(self, is_met: Callable[[], bool], timeout_ms: int) -> None:
+        """Return when `copy` meets a condition, or the time is over."""
+        ended = asyncio.Event()
+        deadline_s = self.clock.monotonic() + timeout_ms / 1000
+        self.copy.watch(lambda _tables: is_met(), lambda _in_time: ended.set(), deadline_s)
+        await ended.wait()
+
+    async def command(self, command: catalog_pb2.CatalogCommand) -> catalog_pb2.CatalogResult:
+        """The verdict on a command that may be repeated."""
+        call = _new_call()
+        submit_command(self.services, call, command, lambda one: call.succeed(one.SerializeToString()), idempotent=True)
+        result = catalog_pb2.CatalogResult.FromString(await call.answer)
+        await self.wait_for(lambda: self.copy.version >= result.version, self.services.table_activation_ms)
+        return result
+
+    async def change_table(self, table: TableInfo, plan: Plan) -> None:
+        """As router.operations.change_table."""
+        call = _new_call(table.region)
+        change_table(self.services, call, table.name, plan, lambda _before, _after: b"")
+        await call.answer
+
+    def ask(
+        self,
+        kind: int,
+        partition: int,
+        table_id: int,
+        item: bytes = b"",
+        *,
+        key: bytes = b"",
+        issued_at: int = 0,
+        prefers_leader: bool = False,
+    ) -> asyncio.Future[bytes]:
+        """Send an operation to a partition; the `item` of its result."""
+        operation = _AwaitedOperation(kind, partition, table_id, key)
+        operation.item, operation.issued_at, operation.prefers_leader = item, issued_at, prefers_leader
+        operation.avoids_leader = not prefers_leader
+        operation.call = _new_call()
+        self.services.port.submit(operation)
+        return operation.call.answer
+
+    async def recording_states(self, stream_id: int) -> dict[int, data_pb2.RecordingState]:
+        """By partition, as their leaders say it."""
+        partitions = data_partitions(self.services)
+        answers = await asyncio.gather(*[self.ask(data_pb2.RECORDING_STATE, one, stream_id) for one in partitions])
+        return dict(zip(partitions, map(data_pb2.RecordingState.FromString, answers), strict=True))
+
+
+# An operation of router.backups: its answer.
+Handler = Callable[[Cluster, Call, Json], Awaitable[Json]]
+# A method that regions ask of each other (router.regions.methods): its answer.
+RegionHandler = Callable[[Cluster, RegionCall], Awaitable[bytes]]

@@ -1,0 +1,57 @@
+"""What a worker passes to every job."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from services.jobs.cluster import Cluster
+from services.jobs.table import Job
+
+T = TypeVar("T")
+
+
+class JobList:
+    """The cluster's unfinished jobs. The worker polls them every second, and when the catalog changes."""
+
+    def __init__(self) -> None:
+        self.jobs: list[Job] = []
+        self._polled = asyncio.Event()
+
+    def show(self, jobs: list[Job]) -> None:
+        """Replace the list with the result of a poll."""
+        self.jobs = jobs
+        self._polled.set()
+        self._polled.clear()
+
+    async def next_poll(self) -> None:
+        """Wait for the next poll."""
+        await self._polled.wait()
+
+
+class Context:
+    """The cluster, the data directory and the job list, as seen by one worker."""
+
+    def __init__(self, cluster: Cluster, folder: Path, router_id: str) -> None:
+        self.cluster = cluster
+        self.folder = folder
+        self.router_id = router_id
+        self.job_list = JobList()
+        self.settings, self.clock, self.copy = cluster.settings, cluster.clock, cluster.copy
+        self.client, self.jobs = cluster.client, cluster.jobs
+
+    def with_threads(self, threads_max: int) -> Context:
+        """A copy whose users together occupy at most this many of the worker's threads."""
+        free = asyncio.Semaphore(threads_max)
+
+        async def offload(work: Callable[..., T], /, *arguments: Any) -> T:
+            async with free:
+                return await self.cluster.offload(work, *arguments)
+
+        limited = copy.copy(self)
+        limited.cluster = copy.copy(self.cluster)
+        limited.cluster.offload = offload
+        return limited

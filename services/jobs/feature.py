@@ -1,0 +1,35 @@
+"""How a feature plugs into the router and the worker. server.features lists the features."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from router.http.exchange import Exchange
+from router.operations.registry import Run
+from runtime.tasks import TaskOwner
+from services.jobs.cluster import Cluster, Handler, RegionHandler
+from services.jobs.kinds import Kind
+
+# Is offered a request with its method and path; returns whether it will respond.
+RestHandler = Callable[[Exchange, bytes, bytes], bool]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """Everything that one feature adds to a cluster."""
+
+    # DynamoDB operations that are coroutines. A task named after a core operation runs only when that operation hands
+    # the call over (router.operations.tasks).
+    tasks: Mapping[str, Handler] = field(default_factory=dict)
+    # DynamoDB operations that are written with callbacks, like those of router.operations.
+    operations: Mapping[str, Run] = field(default_factory=dict)
+    # Operations that are rejected until the cluster has reached this level.
+    levels: Mapping[str, int] = field(default_factory=dict)
+    # What other regions may call, by the name on the wire.
+    region_methods: Mapping[str, RegionHandler] = field(default_factory=dict)
+    # Builds the handler for HTTP paths other than `/`. The path argument is the cluster's data directory.
+    rest_api: Callable[[Cluster, Path, TaskOwner], RestHandler] | None = None
+    # Called only by workers, so that a router does not spend time and memory on importing the code of jobs.
+    job_kinds: Callable[[], Mapping[str, Kind]] = dict

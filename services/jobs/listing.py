@@ -1,0 +1,120 @@
+"""What exports, imports and bulk operations have in common: client tokens, and lists in pages.
+
+Laws: a token names one job of a kind in a region for eight hours; a page goes on behind the last job that was given,
+whatever has been added or removed since.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from hashlib import sha256, shake_256
+from typing import Final
+
+import orjson
+
+from dynamo.errors import DynamoError, validation
+from services.jobs.client import Json
+from services.jobs.table import Job, JobTable
+
+TOKEN_MS: Final = 8 * 3_600_000
+PAGE_JOBS_MAX: Final = 25
+# The service model wants a NextToken of seven or more groups of 16 hexadecimal digits.
+_SEAL_BYTES: Final = 56
+_GROUP_BYTES: Final = 8
+
+
+class _Repeated(Exception):
+    def __init__(self, job: Job) -> None:
+        self.job = job
+
+
+def _digest(value: object) -> str:
+    return sha256(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)).hexdigest()[:32]
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """The ClientToken of a request. Its job must have `mark` in its spec."""
+
+    token: str
+    parameters: str
+    now_ms: int
+    conflict_code: str
+
+    @classmethod
+    def of(cls, request: Json, region: str, now_ms: int, conflict_code: str) -> Claim:
+        """That of a request as it came, before any default is filled in."""
+        token = _digest([region, request["ClientToken"]]) if request.get("ClientToken") else ""
+        return cls(token, _digest(request), now_ms, conflict_code)
+
+    @property
+    def mark(self) -> Json:
+        """Members for the job's spec."""
+        return {"claim": [self.token, self.parameters, self.now_ms]} if self.token else {}
+
+    def earlier(self, jobs: Iterable[Job]) -> Job | None:
+        """The job that this request has begun before. Raises the conflict if another request had the token."""
+        for job in jobs:
+            token, parameters, since_ms = job.spec.get("claim", (None, "", 0))
+            if token == self.token and self.now_ms - since_ms < TOKEN_MS:
+                if parameters != self.parameters:
+                    text = "Duplicate request detected with conflicting parameters: the ClientToken is in use"
+                    raise DynamoError(self.conflict_code, text)
+                return job
+        return None
+
+    async def add(self, table: JobTable, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> Job:
+        """Add `job` as `JobTable.add` does, unless a repeat was faster; the one that counts."""
+
+        def check_all(others: list[Job]) -> None:
+            if (earlier := self.earlier(others)) is not None:
+                raise _Repeated(earlier)
+            check(others)
+
+        try:
+            await table.add(job, check_all)
+        except _Repeated as repeated:
+            return repeated.job
+        return job
+
+
+def job_id_in(arn: str) -> str:
+    """The end of an ARN; of any other text too something that can be looked for, and is not found."""
+    return arn[-len("01489173575360-b308cd7d") :]
+
+
+def jobs_in(jobs: Iterable[Job], region: str, table_arn: str | None = None) -> list[Job]:
+    """Those of a region's tables, or of one of them."""
+    return [
+        job
+        for job in jobs
+        if job.spec["table_arn"].split(":")[3] == region and table_arn in (None, job.spec["table_arn"])
+    ]
+
+
+def page_of(
+    jobs: Iterable[Job], size: int | None, next_token: str | None, order: Callable[[Job], str] = lambda job: job.id
+) -> tuple[list[Job], Json]:
+    """A page in descending `order`, so the newest first, and the answer's NextToken member if more follow."""
+    rest = sorted(jobs, key=order, reverse=True)
+    if next_token is not None:
+        last = _place_of(next_token)
+        rest = [job for job in rest if order(job) < last]
+    page = rest[: size or PAGE_JOBS_MAX]
+    return page, {"NextToken": _token_of(order(page[-1]))} if len(page) < len(rest) else {}
+
+
+def _token_of(place: str) -> str:
+    data = place.encode()
+    return (shake_256(data).digest(_SEAL_BYTES) + data + bytes(-len(data) % _GROUP_BYTES)).hex()
+
+
+def _place_of(token: str) -> str:
+    try:
+        place = bytes.fromhex(token)[_SEAL_BYTES:].rstrip(b"\0").decode()
+    except ValueError:
+        place = ""
+    if token != _token_of(place):
+        raise validation("Invalid NextToken: it must be copied from the answer before")
+    return place

@@ -1,0 +1,41 @@
+"""Decides which one-off jobs (backups, restores, exports, imports, bulk puts) a worker starts next. Pure.
+
+A queued job is simply one whose lease nobody has taken, so waiting costs no writes and survives every restart.
+Laws: each kind has its own queue, so a slow bulk put never delays a backup; a job that keeps failing cannot starve
+the others.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from services.jobs.table import Job
+
+# For each lane of each worker.
+RUNNING_MAX: Final = 4
+
+
+class Lane(NamedTuple):
+    """Where a job runs. The urgent lane is for short work that cannot wait for the job's turn, such as cancelling."""
+
+    kind: str
+    is_urgent: bool = False
+
+
+def admit(waiting: Iterable[Job], running: Iterable[Lane], is_urgent: Callable[[Job], bool]) -> list[tuple[Job, Lane]]:
+    """The jobs to start now, each with its lane."""
+    counts, admitted = Counter(running), []
+    for job in sorted(waiting, key=_waiting_since):
+        for lane in (Lane(job.kind), Lane(job.kind, is_urgent=True)):
+            if counts[lane] < RUNNING_MAX and (not lane.is_urgent or is_urgent(job)):
+                counts[lane] += 1
+                admitted.append((job, lane))
+                break
+    return admitted
+
+
+def _waiting_since(job: Job) -> str:
+    """An id begins with the job's creation time. A job that has run before goes to the end of the queue."""
+    return max(job.id, f"{job.renewed_at_ms:014}")

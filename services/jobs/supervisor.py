@@ -1,0 +1,82 @@
+"""Keeps a router's worker (`python -m services`) running while there may be work.
+
+Owned by router.process. Law: without work there is no process and no timer; the catalog tells when to look again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from router.operations.tables import SYSTEM_REGION
+from router.routing.catalog_copy import CatalogCopy
+from runtime.logs import get_logger
+from services.jobs.children import Child
+from services.jobs.table import TABLE, jobs_in_catalog
+
+log = get_logger()
+
+RESTART_PAUSE_S_MIN: Final = 0.25
+RESTART_PAUSE_S_MAX: Final = 30.0
+STOP_S_MAX: Final = 3.0
+
+
+def signs_of_work(copy: CatalogCopy) -> list[int]:
+    """Empty where there never was work, and different whenever there may be new work."""
+    table = copy.tables.find(SYSTEM_REGION, TABLE)
+    hidden = [stream.stream_id for stream in copy.streams.values() if stream.consumer] + list(jobs_in_catalog(copy))
+    return hidden if table is None else [table.table_id, table.revision, *hidden]
+
+
+class WorkerSupervisor:
+    """That of one router."""
+
+    def __init__(self, copy: CatalogCopy, folder: Path, router_id: str) -> None:
+        self._copy = copy
+        self._command = [sys.executable, "-P", "-m", "trizone_server.run", "services", str(folder), router_id]
+        self._changed = asyncio.Event()
+        copy.on_change = self._changed.set
+
+    async def run(self) -> None:
+        """Until it is cancelled; then the worker has a moment to save its progress."""
+        loop = asyncio.get_running_loop()
+        done: list[int] = []
+        pause_s = RESTART_PAUSE_S_MIN
+        while True:
+            self._changed.clear()
+            signs, began_s = signs_of_work(self._copy), loop.time()
+            if signs == done:
+                await self._changed.wait()
+            elif (version := await self._run_worker()) is None:
+                if loop.time() - began_s > RESTART_PAUSE_S_MAX:
+                    pause_s = RESTART_PAUSE_S_MIN
+                await asyncio.sleep(pause_s)
+                pause_s = min(2 * pause_s, RESTART_PAUSE_S_MAX)
+            else:
+                # Work that came while the worker was leaving needs a new one.
+                done = signs_of_work(self._copy) if version >= self._copy.version else signs
+
+    async def _run_worker(self) -> int | None:
+        """The catalog version at which it found nothing to do; None: it ended for another reason."""
+        loop = asyncio.get_running_loop()
+        try:
+            child = await asyncio.to_thread(Child, self._command)
+        except OSError as error:
+            log.error("worker_not_started", reason=str(error))
+            return None
+        log.info("worker_started", pid=child.process.pid)
+        try:
+            said = await loop.sock_recv(child.channel, 32)
+            return int(said) if said else None
+        finally:
+            try:
+                with suppress(OSError):
+                    child.channel.shutdown(socket.SHUT_WR)
+                    async with asyncio.timeout(STOP_S_MAX):
+                        await loop.sock_recv(child.channel, 32)
+            finally:
+                log.info("worker_ended", pid=child.process.pid, status=await child.end())

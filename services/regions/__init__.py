@@ -1,1 +1,0 @@
-"""The job of each replica of a global table."""

@@ -1,0 +1,136 @@
+"""Lambda's REST protocol on the router's HTTP endpoint: from method and path to an operation, and back.
+
+Called by router.http.protocol for every path but `/`. Law: what is taken is answered, errors in Lambda's form.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from functools import cache
+from typing import Final
+from urllib.parse import parse_qs, unquote
+
+import orjson
+
+from dynamo.errors import DynamoError, internal_server_error, serialization
+from dynamo.requests.constraints import violation_error, violations
+from dynamo.requests.model import lambda_input_shape
+from dynamo.requests.reading import read
+from router.http.answers import REST_TYPE, error_status
+from router.http.exchange import Exchange
+from runtime.logs import get_logger
+from runtime.tasks import TaskOwner
+from services.jobs.client import Json
+from services.triggers.mappings import Mappings
+from services.triggers.specs import MAPPINGS_PATH, STATUS_PATH
+
+log = get_logger()
+
+BODY_BYTES_MAX: Final = 512 * 1024
+CALLS_MAX: Final = 64
+_PATH: Final = re.compile(
+    rf"{MAPPINGS_PATH}/?|{MAPPINGS_PATH}/(?P<UUID>[^/]+)|/2017-03-31/tags/(?P<Resource>[^/]+)|{STATUS_PATH}"
+)
+# Every other path of Lambda's API starts with a date.
+_OTHER_PATH: Final = re.compile(r"/20\d\d-\d\d-\d\d/")
+# By method and the parameter in the path: the operation's name, its status, and what does it.
+_ROUTES: Final[dict[tuple[bytes, str | None], tuple[str, int, Callable[[Mappings, str, Json], Awaitable[Json]]]]] = {
+    (b"POST", None): ("CreateEventSourceMapping", 202, Mappings.create),
+    (b"GET", None): ("ListEventSourceMappings", 200, Mappings.page),
+    (b"GET", "UUID"): ("GetEventSourceMapping", 200, Mappings.get),
+    (b"PUT", "UUID"): ("UpdateEventSourceMapping", 202, Mappings.update),
+    (b"DELETE", "UUID"): ("DeleteEventSourceMapping", 202, Mappings.delete),
+    (b"GET", "Resource"): ("ListTags", 200, Mappings.tags),
+    (b"POST", "Resource"): ("TagResource", 204, Mappings.change_tags),
+    (b"DELETE", "Resource"): ("UntagResource", 204, Mappings.change_tags),
+}
+_shape_of: Final = cache(lambda_input_shape)
+
+
+class RestApi:
+    """That of one router."""
+
+    def __init__(self, mappings: Mappings, tasks: TaskOwner) -> None:
+        self._mappings = mappings
+        self._tasks = tasks
+        self._calls = 0
+
+    def take(self, exchange: Exchange, method: bytes, target: bytes) -> bool:
+        """Begin to answer a request; False: it is none of these calls."""
+        path, _, query = target.decode("latin-1").partition("?")
+        found = _PATH.fullmatch(path)
+        if found is None and _OTHER_PATH.match(path) and method != b"HEAD":
+            text = "This operation of Lambda is not supported by Trizone: only event source mappings and their tags are"
+            _fail(exchange, DynamoError("UnknownOperationException", text, status=404))
+            return True
+        if found is None or (method, found.lastgroup) not in _ROUTES or (path == STATUS_PATH and method != b"GET"):
+            return False
+        if len(exchange.body) > BODY_BYTES_MAX:
+            text = f"Request must be smaller than {BODY_BYTES_MAX} bytes"
+            _fail(exchange, DynamoError("RequestTooLargeException", text, status=413))
+        elif self._calls >= CALLS_MAX:
+            _fail(exchange, DynamoError("TooManyRequestsException", "Rate exceeded", status=429))
+        else:
+            self._calls += 1
+            self._tasks.start("lambda-call", self._answer(exchange, method, found, query))
+        return True
+
+    async def _answer(self, exchange: Exchange, method: bytes, path: re.Match[str], query: str) -> None:
+        name, status, run = _ROUTES[method, path.lastgroup]
+        try:
+            if path[0] == STATUS_PATH:
+                answer = await self._mappings.status()
+            else:
+                # The first call reads the service model from the disk.
+                request = await asyncio.to_thread(_request, name, path, query, exchange.body)
+                answer = await run(self._mappings, exchange.region, request)
+            _respond(exchange, status, b"" if status == 204 else orjson.dumps(answer))
+        except DynamoError as error:
+            _fail(exchange, error)
+        except Exception as error:
+            log.error("operation_failed", target=name, exc_info=error)
+            _fail(exchange, internal_server_error())
+        finally:
+            self._calls -= 1
+
+
+def _request(operation: str, path: re.Match[str], query: str, body: bytes) -> Json:
+    """Body, query and path as one request that satisfies the service model. Raises DynamoError."""
+    try:
+        given = {**orjson.loads(body or b"{}")}
+        for name, values in parse_qs(query).items():
+            if name == "tagKeys":
+                given["TagKeys"] = values
+            else:
+                given[name] = int(values[0]) if name == "MaxItems" else values[0]
+    except (ValueError, TypeError) as error:
+        raise serialization("The body must be a JSON object, and MaxItems a number") from error
+    if path.lastgroup:
+        given[path.lastgroup] = unquote(path[path.lastgroup])
+    shape = _shape_of(operation)
+    request: Json = read(shape, given)
+    if found := violations(shape, request):
+        raise violation_error(found)
+    return request
+
+
+def _fail(exchange: Exchange, error: DynamoError) -> None:
+    is_ours = error.status >= 500
+    code = "ServiceException" if is_ours else error.code
+    # The model spells the member in two ways.
+    member = (
+        "Message" if code in ("ServiceException", "ResourceNotFoundException", "ResourceInUseException") else "message"
+    )
+    body = orjson.dumps({"Type": "Service" if is_ours else "User", member: error.message})
+    _respond(exchange, 500 if is_ours else error_status(error), body, b"x-amzn-ErrorType: %b\r\n" % code.encode())
+
+
+def _respond(exchange: Exchange, status: int, body: bytes, headers: bytes = b"") -> None:
+    """Without CORS headers: pages of other sites are not to read what functions print."""
+    server = exchange.connection.server
+    exchange.encoded = server.answers.any(
+        status, body, keep_alive=exchange.keep_alive, content_type=REST_TYPE, headers=headers
+    )
+    server.answered(exchange)

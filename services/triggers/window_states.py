@@ -1,0 +1,56 @@
+"""The states of tumbling windows, stored as extra items in the table of jobs.
+
+A state can be larger than an item, so it is split into parts and the job's progress holds only its name. A name starts
+with the job's id and a slash. Law: a name is written once, so a deposed worker cannot overwrite a state that is in use.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import AsyncIterator, Iterable
+from typing import Final
+
+from services.jobs.client import Json, LocalClient
+from services.jobs.table import TABLE
+
+PART_BYTES_MAX: Final = 256 * 1024
+_KIND: Final = {"S": "window state"}
+
+
+class WindowStates:
+    """Every method raises DynamoError when the cluster does not respond."""
+
+    def __init__(self, client: LocalClient) -> None:
+        self._client = client
+
+    async def write(self, name: str, state: bytes) -> None:
+        """Store a state under a new name."""
+        for part, at in enumerate(range(0, len(state), PART_BYTES_MAX)):
+            data = b64encode(state[at : at + PART_BYTES_MAX]).decode()
+            item = {"kind": _KIND, "id": {"S": f"{name}/{part:03}"}, "data": {"B": data}}
+            await self._client.call("PutItem", TableName=TABLE, Item=item)
+
+    async def read(self, name: str) -> bytes:
+        """The state; empty if there is none with this name."""
+        return b"".join([b64decode(item["data"]["B"]) async for item in self._items(f"{name}/")])
+
+    async def names(self, prefix: str = "") -> set[str]:
+        """The names of all states that start with `prefix`, including partly written ones."""
+        return {item["id"]["S"].rpartition("/")[0] async for item in self._items(prefix, ProjectionExpression="id")}
+
+    async def remove(self, names: Iterable[str]) -> None:
+        """Delete these states."""
+        for name in names:
+            async for item in self._items(f"{name}/", ProjectionExpression="id"):
+                await self._client.call("DeleteItem", TableName=TABLE, Key={"kind": _KIND, **item})
+
+    async def _items(self, prefix: str, **query: object) -> AsyncIterator[Json]:
+        query["KeyConditionExpression"] = "kind = :kind" + (" AND begins_with(id, :prefix)" if prefix else "")
+        query["ExpressionAttributeValues"] = {":kind": _KIND} | ({":prefix": {"S": prefix}} if prefix else {})
+        while True:
+            page = await self._client.call("Query", TableName=TABLE, ConsistentRead=True, **query)
+            for item in page["Items"]:
+                yield item
+            if "LastEvaluatedKey" not in page:
+                return
+            query["ExclusiveStartKey"] = page["LastEvaluatedKey"]

@@ -1,0 +1,80 @@
+"""A command line that gets its Ctrl-C at an exact place, for test_tools_interrupts: PLACE [ARGUMENTS OF trizone]."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from types import FrameType
+
+from cli import main
+from local.admin import Operator
+from topology.settings import NodeSettings
+
+
+def interrupt() -> None:
+    signal.raise_signal(signal.SIGINT)
+
+
+def interrupt_at(function: str, event: str) -> None:
+    """When the main thread first calls, or returns from, the function of this qualified name."""
+
+    def trace(frame: FrameType, seen: str, _: object) -> Callable | None:
+        if frame.f_code.co_qualname != function:
+            return None
+        if seen == event:
+            sys.settrace(None)
+            # Within a trace function Python would give the handler that function's frame.
+            signal.getsignal(signal.SIGINT)(signal.SIGINT, frame)
+        return trace
+
+    sys.settrace(trace)
+
+
+def destructor() -> None:
+    class Doomed:
+        def __del__(self) -> None:
+            interrupt()
+
+    Doomed()
+    threading.Event().wait()
+
+
+def finalizer() -> None:
+    weakref.finalize(set(), interrupt)
+    threading.Event().wait()
+
+
+def lock_taken() -> None:
+    event = threading.Event()
+    interrupt_at("Condition.__enter__", "return")
+    try:
+        event.wait()
+    finally:
+        event.set()
+
+
+def lock_given_up() -> None:
+    interrupt_at("Condition._release_save", "return")
+    threading.Event().wait()
+
+
+def long_call() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        node = NodeSettings(id="n1", az="a", port=silent.getsockname()[1], metrics_port=1)
+        interrupt_at("_run_channel_spin_thread", "call")
+        with Operator([node]) as operator:
+            operator.sweep()
+
+
+def call_begun() -> None:
+    """The call is under way, and the thread that would take its end is not."""
+    interrupt_at("_run_channel_spin_thread", "call")
+    main.app()
+
+
+if __name__ == "__main__":
+    main.run(globals()[sys.argv.pop(1)])

@@ -1,0 +1,100 @@
+"""`trizone doctor`: each check tells good from bad, and what it says of a folder is true."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+
+from cli.inspection import installation, machine
+from cli.inspection.condition import data_findings, port_finding
+from cli.inspection.findings import Finding, Level
+from topology.settings import ClusterSettings, load_settings
+
+pytestmark = pytest.mark.integration
+
+ROOT = Path(__file__).parents[2]
+HERE = Path("/somewhere")
+GB = 1000**3
+SETTINGS: ClusterSettings = load_settings((ROOT / "cluster.yaml").read_text(), "cluster.yaml")
+STOPPED = {"name": "n1", "node": "n1", "state": "stopped", "bytes": 5, "findings": [], "format": 5, "cluster": "c"}
+
+
+@pytest.mark.parametrize(
+    ("finding", "level", "said"),
+    [
+        (installation.python_finding((3, 11, 2), True), Level.OK, "3.11.2"),
+        (installation.python_finding((3, 11, 2), False), Level.WARNING, "without profile-guided"),
+        (installation.python_finding((3, 14, 2), True), Level.OK, "3.14.2"),
+        (installation.python_finding((3, 15, 0), True), Level.PROBLEM, "needs 3.11 to 3.14"),
+        (
+            installation.package_finding({"a": "1"}, {"b": "2"}, {"a": "1", "b": "2"}),
+            Level.OK,
+            "match requirements.lock",
+        ),
+        (installation.package_finding({"a": "1"}, {}, {"a": "1"}), Level.OK, "not compared"),
+        (installation.package_finding({"a": ""}, {}, {}), Level.PROBLEM, "not installed: a"),
+        (installation.package_finding({"a": "1"}, {}, {"a": "2"}), Level.PROBLEM, "a 2 instead of 1"),
+        (installation.package_finding({"a": ""}, {"a": "1", "gone": "1"}, {"a": "2"}), Level.WARNING, "a 2 (1)"),
+        (machine.open_files_finding(256), Level.PROBLEM, "256"),
+        (machine.open_files_finding(4096), Level.WARNING, "4096"),
+        (machine.open_files_finding(1 << 20), Level.OK, "1048576"),
+        (machine.cores_finding(2, 3), Level.WARNING, "2 available for 3 nodes"),
+        (machine.cores_finding(4, 3), Level.OK, "4"),
+        (machine.space_finding(HERE, GB // 2), Level.PROBLEM, "0.5 GB"),
+        (machine.space_finding(HERE, 2 * GB), Level.WARNING, "2.0 GB"),
+        (machine.space_finding(HERE, 50 * GB), Level.OK, "50.0 GB"),
+        (machine.file_system_finding(HERE, "tmpfs"), Level.WARNING, "in memory"),
+        (machine.file_system_finding(HERE, "nfs4"), Level.WARNING, "network file system"),
+        (machine.file_system_finding(HERE, "ext4"), Level.OK, "ext4"),
+        (machine.sync_finding(0.4, 9), Level.OK, "0.40 ms"),
+        (machine.sync_finding(40, 90), Level.WARNING, "every write waits"),
+        (next(data_findings(STOPPED, "c", "")), Level.OK, "format 5"),
+        (next(data_findings(STOPPED | {"format": 99}, "c", "")), Level.PROBLEM, "storage format 99"),
+        (next(data_findings(STOPPED, "other", "")), Level.PROBLEM, "belongs to cluster c"),
+        (next(data_findings(STOPPED | {"node": "n2"}, "c", "")), Level.PROBLEM, "belongs to node n2"),
+        (next(data_findings(STOPPED | {"findings": ["bad"]}, "c", "")), Level.PROBLEM, "bad"),
+        (next(data_findings(STOPPED | {"name": "n1.lost-1"}, "c", "")), Level.WARNING, "set aside"),
+    ],
+)
+def test_what_is_good_and_what_is_not(finding: Finding, level: Level, said: str) -> None:
+    assert finding.level is level
+    assert said in finding.text
+    assert bool(finding.advice) is (level is not Level.OK)
+
+
+def test_versions_are_those_for_this_python() -> None:
+    lines = ["A_b==1; python_version < '3'", "a-b==2; python_version >= '3'", "c>=1", "d==1; extra == 'dev'", "e==3"]
+    assert installation.exact_versions(lines) == {"a-b": "2", "c": "", "e": "3"}
+
+
+def test_taken_ports() -> None:
+    busy = {SETTINGS.nodes[0].port, SETTINGS.routers[0].http_port}
+
+    def look(running: frozenset[str], *, is_new: bool) -> str:
+        return port_finding(SETTINGS, running, lambda _, port: port not in busy, is_new=is_new, option="").text
+
+    assert look(frozenset(), is_new=False).count("(") == 2
+    # `up` would choose another port for the node, not for clients.
+    assert "r1.http_port" in look(frozenset(), is_new=True)
+    assert "n1.port" not in look(frozenset(), is_new=True)
+    assert look(frozenset(("n1", "r1")), is_new=False).startswith("free")
+
+
+def test_this_installation_and_a_hurt_folder(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    ended = run_trizone("doctor", "--data", data, "--config", ROOT / "none.yaml", "--json")
+    found = {one["about"]: one for one in json.loads(ended.out)["findings"]}
+    assert {found[about]["level"] for about in ("packages", "engine", "data")} == {"ok"}
+    assert list(tmp_path.iterdir()) == []
+    (data / "nodes" / "n1").mkdir(parents=True)
+    (data / "run").mkdir()
+    (data / "cluster.yaml").write_text("nodes: 5\n")
+    os.chmod(data, 0o755)
+    ended = run_trizone("doctor", "--data", data)
+    assert ended.code == 1
+    for said in ("problem  settings", "cluster-id is missing", f"next: chmod 700 {data}", "there is no store in"):
+        assert said in ended.out

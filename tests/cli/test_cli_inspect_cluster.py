@@ -1,0 +1,285 @@
+"""`trizone inspect` on what a real cluster left: everything is readable, nothing is changed, damage is told."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from in_process_cli import Ended, leaves, run_trizone, tree
+from store_files import flip, manifest
+
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from node.storage.keyspace import PREFIX_BYTES, item_key
+from node.storage.rocks import RocksStore
+from replication.ports import Family
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+
+SONGS = 160
+# As in the examples of the commands' help.
+PARTITIONS = 3
+NUMBERS = (1, 2, 3)
+
+
+def inspect(data: Path, *arguments: object) -> Ended:
+    ended = run_trizone("inspect", data, *arguments)
+    assert "Traceback" not in ended.err
+    return ended
+
+
+def lines(ended: Ended) -> list[Any]:
+    return [json.loads(line) for line in ended.out.splitlines()]
+
+
+def key_of(number: int) -> dict[str, Any]:
+    return {"artist": {"S": f"artist {number % 7}"}, "year": {"N": str(number - 20)}}
+
+
+def state_of(folder: Path) -> dict[str, Any]:
+    """Everything that a look at a folder could change, its own time of reading apart."""
+    return {
+        str(path.relative_to(folder)): (
+            (status := path.stat()).st_ino,
+            status.st_mtime_ns,
+            status.st_ctime_ns,
+            status.st_nlink,
+            path.read_bytes() if path.is_file() else b"",
+        )
+        for path in (folder, *folder.rglob("*"))
+    }
+
+
+def is_settled(cluster: LocalCluster) -> bool:
+    """Whether nothing is on its way to an index, or to a replica that lives."""
+    partitions = cluster.status().partitions
+    lags = [replica.lag for partition in partitions for replica in partition.replicas if replica.node != "n3"]
+    return not any(lags) and not any(partition.index_backlog_records for partition in partitions)
+
+
+@pytest.fixture(scope="module")
+def stopped(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
+    """A cluster whose third node was killed in the middle: it is behind the others."""
+    cluster = make_cluster(overrides={"partitions": {"count": PARTITIONS}, "storage": {"memtable_bytes": 1 << 20}})
+    client = cluster.dynamodb(retries=True)
+    client.create_table(
+        TableName="Music",
+        AttributeDefinitions=[
+            {"AttributeName": "artist", "AttributeType": "S"},
+            {"AttributeName": "year", "AttributeType": "N"},
+            {"AttributeName": "song", "AttributeType": "S"},
+        ],
+        KeySchema=[{"AttributeName": "artist", "KeyType": "HASH"}, {"AttributeName": "year", "KeyType": "RANGE"}],
+        GlobalSecondaryIndexes=[
+            {
+                "IndexName": "by_song",
+                "KeySchema": [{"AttributeName": "song", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "ALL"},
+            }
+        ],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    client.get_waiter("table_exists").wait(TableName="Music", WaiterConfig={"Delay": 1, "MaxAttempts": 20})
+    for number in range(SONGS):
+        if number == SONGS // 2:
+            # On a busy machine it gets its entries with the heartbeat.
+            cluster.wait_whole()
+            cluster.kill("n3")
+        item = key_of(number) | {"song": {"S": f"song {number}"}, "text": {"S": "x" * 8000}}
+        client.put_item(TableName="Music", Item=item)
+    client.delete_item(TableName="Music", Key=key_of(0))
+    # An item of each artist, so of several partitions.
+    client.transact_write_items(
+        TransactItems=[
+            {
+                "Update": {
+                    "TableName": "Music",
+                    "Key": key_of(number),
+                    "UpdateExpression": "SET live = :live",
+                    "ExpressionAttributeValues": {":live": {"BOOL": True}},
+                }
+            }
+            for number in range(1, 8)
+        ]
+    )
+    refused = inspect(cluster.data, "log", "n1", 1)
+    assert refused.code == 1
+    assert "node n1 is running" in refused.err
+    assert f"trizone stop n1 --data {cluster.data}" in refused.err
+    wait_until(lambda: is_settled(cluster), timeout_s=20, what="n1 and n2 have everything, indexes too")
+    cluster.stop()
+    return cluster
+
+
+@pytest.fixture
+def copy(stopped: LocalCluster, tmp_path: Path) -> Path:
+    """The nodes' data, to be hurt. Without the settings, which name the folders of the original."""
+    shutil.copytree(stopped.data / "nodes", tmp_path / "data" / "nodes")
+    return tmp_path / "data"
+
+
+@pytest.mark.fast
+def test_everything_can_be_looked_at_and_nothing_changes(stopped: LocalCluster) -> None:
+    data = stopped.data
+    before = state_of(data)
+    nodes = json.loads(inspect(data, "nodes", "--json").out)
+    assert [(node["name"], node["state"], node["partitions"]) for node in nodes] == [
+        (name, "stopped", [0, 1, 2, 3]) for name in ("n1", "n2", "n3")
+    ]
+    for partition in json.loads(inspect(data, "partitions", "n1", "--json").out):
+        assert partition["voters"] == ["n1", "n2", "n3"]
+        assert partition["last_index"] >= partition["applied_index"] > 1
+        assert partition["damage"] == []
+    items = [line for number in NUMBERS for line in lines(inspect(data, "items", "n1", number, "--table", "Music"))]
+    assert sorted(int(item["year"]["N"]) for item in items) == list(range(-19, SONGS - 20))
+    indexed = [
+        line for number in NUMBERS for line in lines(inspect(data, "items", "n1", number, "--table", "Music/by_song"))
+    ]
+    assert len(indexed) == SONGS - 1
+    catalog = json.loads(inspect(data, "catalog", "n1", "--json").out)
+    assert [table["name"] for table in catalog["tables"]] == ["Music"]
+    for leaf in leaves(tree()):
+        for example in leaf.examples if leaf.path.startswith("inspect ") else ():
+            ended = run_trizone(*shlex.split(example)[1:], "--data", data)
+            assert ended.code == 0
+            assert ended.out
+    assert state_of(data) == before
+
+
+def test_the_log_says_what_each_entry_did(stopped: LocalCluster) -> None:
+    entries = [entry for number in NUMBERS for entry in lines(inspect(stopped.data, "log", "n1", number, "--json"))]
+    actions = [action for entry in entries for action in entry["actions"]]
+    puts = [action["key"] for action in actions if action["do"] == "put"]
+    assert sorted(puts, key=str) == sorted(map(key_of, range(SONGS)), key=str)
+    assert [action["key"] for action in actions if action["do"] == "delete"] == [key_of(0)]
+    texts = "".join(inspect(stopped.data, "log", "n1", number).out for number in NUMBERS)
+    assert 'delete Music artist="artist 0" year=-20' in texts
+    locked = [action["key"] for action in actions if action["do"] == "lock to put"]
+    assert sorted(locked, key=str) == sorted(map(key_of, range(1, 8)), key=str)
+    assert "committed at" in texts
+    first = entries[0]["index"]
+    chosen = lines(
+        inspect(stopped.data, "log", "n1", 1, "--from", first + 5, "--to", first + 30, "--last", 4, "--json")
+    )
+    assert [entry["index"] for entry in chosen] == [first + 27, first + 28, first + 29, first + 30]
+    assert "create table Music" in inspect(stopped.data, "log", "n1", 0).out
+
+
+def test_transactions_are_kept_by_each_of_their_partitions(stopped: LocalCluster) -> None:
+    found = [row for number in NUMBERS for row in lines(inspect(stopped.data, "transactions", "n1", number, "--json"))]
+    [name] = {row["transaction"] for row in found}
+    assert {row["state"] for row in found} == {"committed"}
+    assert len(found) == len(found[0]["partitions"]) > 1
+    assert name in inspect(stopped.data, "transactions", "n1", found[0]["partitions"][0]).out
+
+
+def test_a_replica_that_is_behind_agrees_as_far_as_it_is(stopped: LocalCluster) -> None:
+    for partition in range(PARTITIONS + 1):
+        ended = inspect(stopped.data, "compare", partition, "--json")
+        assert ended.code == 0, ended.out
+        found = json.loads(ended.out)
+        if partition:
+            behind = next(one for one in found["replicas"] if one["name"] == "n3")
+            assert behind["applied_index"] < found["applied_index"]
+            assert behind["rows_compared"] > 0 < behind["rows_ahead"]
+
+
+def test_where_replicas_differ_is_named(copy: Path) -> None:
+    (item, *_) = lines(inspect(copy, "items", "n2", 1, "--table", "Music", "--limit", 1))
+    store = RocksStore(copy / "nodes" / "n2")
+    table = item_key(1, b"")
+    key = next(
+        key for key, _ in store.scan(Family.DATA, b"", b"\xff") if key[3] == 1 and key[PREFIX_BYTES:].startswith(table)
+    )
+    store.delete(Family.DATA, key)
+    store.write_batch()
+    store.close()
+    ended = inspect(copy, "compare", 1)
+    assert ended.code == 1
+    assert "n2 DOES NOT AGREE" in ended.out or "n1 DOES NOT AGREE" in ended.out
+    assert f'Music artist="{item["artist"]["S"]}" year={item["year"]["N"]}' in ended.out
+    assert "n2 has no such row" in ended.out
+
+
+def flip_manifest(folder: Path) -> None:
+    """A byte in the body of the first record. Elsewhere it could hit a header, which RocksDB reports differently."""
+    flip(manifest(folder), 10)
+
+
+def synced_log(folder: Path) -> Path:
+    """Give the store a log that consists of synced writes, as if it had been killed after them, and return its path.
+
+    What a killed node leaves depends on the time of its last flush: its log may be empty, or mostly recycled bytes.
+    """
+    running = folder.rename(folder.with_name("running"))
+    with closing(RocksStore(running, wal_recycle_files=0)) as store:
+        for number in range(20):
+            store.delete(Family.DATA, b"\xff" * 100 + bytes([number]))
+            store.write_batch()
+        store.sync()
+        shutil.copytree(running, folder)
+    shutil.rmtree(running)
+    return max(folder.glob("*.log"))
+
+
+def flip_log(folder: Path) -> None:
+    log = synced_log(folder)
+    flip(log, log.stat().st_size // 4)
+
+
+def cut_log(folder: Path) -> None:
+    log = synced_log(folder)
+    os.truncate(log, log.stat().st_size // 2)
+
+
+def flip_blocks(folder: Path) -> None:
+    """A byte in several blocks of rows, so that each partition loses some.
+
+    Compacted first: where flushed files overlap, as timing has it, one block may span all rows of a partition, and
+    hides those of the other files. Only in files large enough to have their rows there: without its index a small one
+    hides all rows of its family.
+    """
+    store = RocksStore(folder)
+    for family in Family:
+        store.compact(family, b"", b"\xff" * 8, rewrites_all=True)
+    store.close()
+    large = [path for path in folder.glob("*.sst") if path.stat().st_size > 20_000]
+    assert large
+    for path in large:
+        content = bytearray(path.read_bytes())
+        for eighth in range(1, 6):
+            content[len(content) * eighth // 8] ^= 0xFF
+        path.write_bytes(content)
+
+
+@pytest.mark.parametrize(
+    ("node", "damage", "said"),
+    [
+        pytest.param("n3", flip_log, "write-ahead log ends", id="log record"),
+        pytest.param("n3", cut_log, "write-ahead log ends", id="log cut"),
+        pytest.param("n1", flip_blocks, "checksum mismatch", id="block"),
+        pytest.param("n1", flip_manifest, "checksum mismatch", id="manifest"),
+        pytest.param("n1", lambda folder: (folder / "CURRENT").unlink(), "No such file", id="no CURRENT"),
+    ],
+)
+def test_a_damaged_store_is_read_as_far_as_it_goes(
+    copy: Path, node: str, damage: Callable[[Path], None], said: str
+) -> None:
+    damage(copy / "nodes" / node)
+    before = state_of(copy)
+    items, log = (inspect(copy, command, node, 1) for command in ("items", "log"))
+    assert items.code == log.code == 1
+    assert said in items.err
+    assert items.out.count("\n") > 10
+    assert log.out.count("\n") > 10
+    compared = inspect(copy, "compare", 1)
+    assert compared.code == 1
+    assert f"{node} DOES NOT AGREE" in compared.out or f"{node} has the highest applied index" in compared.out
+    assert state_of(copy) == before

@@ -1,0 +1,214 @@
+"""The parts of `trizone inspect` that need no cluster: its command line, and reading on behind damage."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from cli.inspection.agreement import compare
+from cli.inspection.entries import actions_of
+from cli.inspection.group import folder_behind
+from cli.inspection.names import Names
+from cli.inspection.reading import Gap, Salvage
+from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
+from node.storage import keyspace
+from node.storage.errors import StoreDamaged
+from node.storage.memory import MemoryStore
+from replication.ports import Family
+from replication.records import LOG_KEY, seal
+from wire import catalog_pb2, data_pb2, log_pb2
+
+pytestmark = pytest.mark.unit
+
+COMMANDS = {"nodes", "log"}
+NO_NAMES = Names(catalog_pb2.Catalog())
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("nodes --json", "nodes --json"),
+        ("log n1 3", "log n1 3"),
+        ("log nodes 3", "log nodes 3"),
+        ("DIR log n1 3", "log --data DIR n1 3"),
+        ("--data DIR log n1 3", "log --data DIR n1 3"),
+        ("DIR", "nodes --data DIR"),
+        ("none", "none"),
+        ("DIR fly", "DIR fly"),
+        ("--help", "--help"),
+        ("", ""),
+    ],
+)
+def test_a_folder_may_come_first(typed: str, meant: str, tmp_path: Path) -> None:
+    words = [str(tmp_path) if word == "DIR" else word for word in typed.split()]
+    assert folder_behind(words, COMMANDS) == [str(tmp_path) if word == "DIR" else word for word in meant.split()]
+
+
+class BadBlocks(MemoryStore):
+    """A store of which stretches of keys cannot be read, as RocksDB's blocks: whoever comes to one gets an error."""
+
+    bad: tuple[tuple[bytes, bytes], ...] = ()
+
+    def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        for key, value in super().scan(family, start, end):
+            if any(first <= key <= last for first, last in self.bad):
+                raise StoreDamaged("bad block")
+            yield key, value
+
+
+keys = st.lists(st.binary(min_size=1, max_size=6), min_size=1, max_size=30, unique=True)
+
+
+def read(present: list[bytes], bad: list[tuple[bytes, bytes]]) -> tuple[list[bytes], list[Gap], list[bytes]]:
+    """What is found, what is told to be missing, and what could be read."""
+    store = BadBlocks()
+    for key in present:
+        store.put(Family.DATA, key, b"")
+    store.write_batch()
+    store.bad = tuple((min(pair), max(pair)) for pair in bad)
+    found = list(Salvage(store, (), lambda _: None).scan_on(Family.DATA, b"", b"\xff" * 8))
+    gaps = [one for one in found if isinstance(one, Gap)]
+    readable = [key for key in sorted(present) if not any(first <= key <= last for first, last in store.bad)]
+    return [one[0] for one in found if not isinstance(one, Gap)], gaps, readable
+
+
+ends = st.binary(max_size=3)
+
+
+@settings(deadline=None, max_examples=50)
+@given(keys, st.tuples(ends, ends))
+def test_everything_before_and_behind_a_bad_block_is_read(present: list[bytes], bad: tuple[bytes, bytes]) -> None:
+    found, gaps, readable = read(present, [bad])
+    assert found == readable
+    assert len(gaps) == (len(readable) < len(present))
+
+
+@settings(deadline=None, max_examples=50)
+@given(keys, st.lists(st.tuples(ends, ends), max_size=3), st.sampled_from([b"", b"p" * 100]))
+def test_what_is_not_read_is_told(present: list[bytes], bad: list[tuple[bytes, bytes]], head: bytes) -> None:
+    present = [head + key for key in present]
+    found, gaps, readable = read(present, [(head + first, head + last) for first, last in bad])
+    assert sorted(set(found)) == found
+    assert set(found) <= set(readable)
+    for key in set(present) - set(found):
+        assert any(gap.after <= key and (gap.before is None or key < gap.before) for gap in gaps)
+
+
+def test_each_row_of_a_write_is_shown() -> None:
+    entry = log_pb2.LogEntry(hybrid_time=1)
+    entry.mutations.add(table_id=7, rows=data_pb2.Rows(keys=[b"a", b"b"], items=[b"item", b""]))
+    entry.mutations.add(table_id=7, key=b"c", item=b"item")
+    _, actions = actions_of(b"\x00" + entry.SerializeToString(), 1, Names(catalog_pb2.Catalog()))
+    assert [action.text for action in actions] == [
+        "put table 7 61 (4 bytes)",
+        "delete table 7 62",
+        "put table 7 63 (4 bytes)",
+    ]
+
+
+TRANSACTION = bytes(range(16))
+
+
+def texts_of(*mutations: log_pb2.Mutation) -> list[str]:
+    entry = log_pb2.LogEntry(hybrid_time=1, mutations=mutations)
+    return [action.text for action in actions_of(b"\x00" + entry.SerializeToString(), 1, NO_NAMES)[1]]
+
+
+def yes(vote: data_pb2.Vote = data_pb2.VOTE_YES) -> log_pb2.TransactionVote:
+    return log_pb2.TransactionVote(
+        id=TRANSACTION,
+        partitions=[1, 3],
+        writes=[log_pb2.Mutation(table_id=7, key=b"a", item=b"item")],
+        checks=[log_pb2.ItemKey(table_id=7, key=b"b")],
+        answer=data_pb2.TransactionAnswer(vote=vote, time=1 << 16),
+    )
+
+
+def test_votes_and_ends_of_transactions_are_shown() -> None:
+    name = TRANSACTION.hex()
+    assert texts_of(log_pb2.Mutation(vote=yes())) == [
+        f"transaction {name} on partitions 1, 3: votes yes",
+        "lock to put table 7 61 (4 bytes)",
+        "lock table 7 62",
+    ]
+    assert texts_of(log_pb2.Mutation(vote=yes(data_pb2.VOTE_APPLIED)))[:2] == [
+        f"transaction {name}: committed (single partition)",
+        "put table 7 61 (4 bytes)",
+    ]
+    ends = [log_pb2.TransactionEnd(id=TRANSACTION, time=time) for time in (1000 << 16, 0)]
+    assert texts_of(*(log_pb2.Mutation(end=end) for end in ends)) == [
+        f"transaction {name}: committed at 1970-01-01T00:00:01.000Z, write and unlock",
+        f"transaction {name}: cancelled, unlock",
+    ]
+    assert texts_of(log_pb2.Mutation(applied_everywhere=[TRANSACTION])) == [
+        "forget 1 transaction that all partitions have applied"
+    ]
+
+
+def partition_store(applied_index: int, rows: dict[bytes, bytes]) -> MemoryStore:
+    """Of partition 1."""
+    store, prefix = MemoryStore(), keyspace.prefix(1, 1)
+    store.put(Family.META, keyspace.applied_key(1), keyspace.encode_applied(keyspace.Applied(applied_index, 1, 1)))
+    for key, value in rows.items():
+        store.put(Family.OUTBOX if key >= keyspace.FIRST_BESIDE else Family.DATA, prefix + key, value)
+    return store
+
+
+def salvaged(store: MemoryStore) -> Salvage:
+    store.write_batch()
+    return Salvage(store, (), lambda _: None)
+
+
+def test_what_a_store_keeps_of_transactions_is_read() -> None:
+    rows = {
+        keyspace.transaction_key(TRANSACTION): log_pb2.TransactionRow(vote=yes()).SerializeToString(),
+        keyspace.transaction_key(b"\xff" * 16): b"\xff",
+        keyspace.FORGOTTEN_TRANSACTIONS: bytes(8),
+        keyspace.token_key(1, b"token"): b"a token is no transaction",
+    }
+    row, damaged = read_transactions(salvaged(partition_store(2, rows)), 1)
+    assert isinstance(row, log_pb2.TransactionRow)
+    assert transaction_line(row, NO_NAMES) == (
+        f"{TRANSACTION.hex()}  1970-01-01T00:00:00.001Z  open       partitions 1, 3  locks table 7 61; table 7 62"
+    )
+    assert transaction_document(row, NO_NAMES)["locks"] == [{"table": "table 7", "key": key} for key in ("61", "62")]
+    assert isinstance(damaged, str)
+    assert damaged.startswith(f"transaction {'ff' * 16} cannot be read")
+
+
+def test_a_replica_that_lacks_the_end_of_a_transaction_agrees() -> None:
+    """The end does not say what it writes: the vote does, which the replica behind has."""
+    vote = log_pb2.TransactionRow(vote=yes()).SerializeToString()
+    end = log_pb2.LogEntry(mutations=[log_pb2.Mutation(end=log_pb2.TransactionEnd(id=TRANSACTION, time=5))])
+    behind = partition_store(2, {keyspace.item_key(7, b"a"): b"old", keyspace.transaction_key(TRANSACTION): vote})
+    ahead = partition_store(3, {keyspace.item_key(7, b"a"): b"item"})
+    place = LOG_KEY.pack(1, 3)
+    ahead.put(Family.LOG, place, seal(place, (1).to_bytes(8, "little") + b"\x00" + end.SerializeToString()))
+    found = compare(salvaged(ahead), salvaged(behind), 1)
+    assert (found.agrees, found.ahead, found.unknown) == (True, 1, [])
+
+
+@pytest.mark.parametrize(
+    ("version", "agrees"), [(keyspace.INDEXED_ROW_VERSION, True), (keyspace.STREAM_ROW_VERSION, False)]
+)
+def test_a_replica_may_lack_only_such_rows_of_a_stream_as_can_be_deferred(version: int, agrees: bool) -> None:
+    stored = partition_store(2, {})
+    stored.put(Family.HISTORY, keyspace.prefix(1, 1) + keyspace.stream_row_key(8, 5), bytes([version]) + b"changes")
+    assert compare(salvaged(stored), salvaged(partition_store(2, {})), 1).agrees is agrees
+
+
+def test_a_replica_that_lacks_a_merge_agrees_in_items_and_versions() -> None:
+    rows = {"keys": [b"a"], "items": [b"item"], "versions": [b"version"]}
+    command = b"\x00" + log_pb2.LogEntry(mutations=[{"table_id": 7, "merge": {"rows": rows}}]).SerializeToString()
+    ahead = partition_store(3, {keyspace.item_key(7, b"a"): b"item", keyspace.item_key(8, b"a"): b"version"})
+    outbox = keyspace.prefix(1, 1) + keyspace.stream_shards_key(8)
+    ahead.put(Family.HISTORY, outbox, data_pb2.StreamShards(table_id=7).SerializeToString())
+    place = LOG_KEY.pack(1, 3)
+    ahead.put(Family.LOG, place, seal(place, (1).to_bytes(8, "little") + command))
+    found = compare(salvaged(ahead), salvaged(partition_store(2, {})), 1)
+    assert (found.agrees, found.ahead) == (True, 2)
+    assert [action.do for action in actions_of(command, 3, NO_NAMES)[1]] == ["merge", "put"]

@@ -1,0 +1,105 @@
+"""Ctrl-C at any moment: a command ends with status 130 and without a word, also while it is being imported."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from local.folder import ClusterFolder, read_settings
+from local.resolve import resolve
+
+pytestmark = pytest.mark.integration
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture
+def command(tmp_path: Path) -> list[str]:
+    """The command as it is installed, telling on standard error what it has imported."""
+    script = tmp_path / "bin" / "trizone"
+    script.parent.mkdir()
+    script.write_text("from cli.main import main\nmain()\n")
+    return [sys.executable, "-X", "importtime", str(script)]
+
+
+def interrupted_at(command: list[str], module: str) -> tuple[int, str, list[str]]:
+    """Exit status and output of a command that gets its Ctrl-C when it has just imported `module`."""
+    # A small pipe holds the command back when this process is slow to read.
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT, pipesize=4096
+    ) as process:
+        assert process.stderr is not None
+        for line in process.stderr:
+            if line.split("|")[-1].strip() == module:
+                process.send_signal(signal.SIGINT)
+                break
+        else:
+            raise AssertionError(f"{module} was never imported")
+        # `communicate` would pass over what is buffered, and might begin within a line.
+        err = process.stderr.read()
+        out, _ = process.communicate(timeout=60)
+    return process.returncode, out, [line for line in err.splitlines() if not line.startswith("import time:")]
+
+
+@pytest.mark.parametrize("module", ["cli.interrupts", "typer", "grpc", "pydantic", "local.status"])
+@pytest.mark.parametrize("arguments", [["version"], ["load", "list"]], ids=" ".join)
+def test_while_importing(command: list[str], module: str, arguments: list[str]) -> None:
+    assert interrupted_at([*command, *arguments], module) == (130, "", [])
+
+
+@pytest.fixture
+def silent_cluster(tmp_path: Path) -> Iterator[tuple[Path, socket.socket]]:
+    """The folder of a cluster whose router takes connections and never answers."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        folder = ClusterFolder(tmp_path / "data")
+        folder.create()
+        folder.remember(
+            resolve(
+                read_settings(ROOT / "cluster.yaml"),
+                folder=folder.path,
+                previous=None,
+                http_port=server.getsockname()[1],
+                running=frozenset(),
+                is_free=lambda host, port: True,
+                spare_ports=range(20_000, 30_000),
+                cores=4,
+            )
+        )
+        yield folder.path, server
+
+
+@pytest.mark.parametrize("arguments", [["status"], ["health", "r1"]], ids=" ".join)
+def test_while_it_waits_for_an_answer(
+    command: list[str], silent_cluster: tuple[Path, socket.socket], arguments: list[str]
+) -> None:
+    data, server = silent_cluster
+    server.settimeout(60)
+    asking = [command[0], command[-1], *arguments, "--data", str(data)]
+    with subprocess.Popen(asking, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
+        connection, _ = server.accept()
+        with connection:
+            process.send_signal(signal.SIGINT)
+            out, err = process.communicate(timeout=60)
+    assert (process.returncode, out, err) == (130, "", "")
+
+
+def interrupted_in(place: str, *arguments: str) -> tuple[int, str, str]:
+    command = [sys.executable, str(Path(__file__).with_name("interrupted_command.py")), place, *arguments]
+    ended = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, timeout=60, check=False)
+    return ended.returncode, ended.stdout, ended.stderr
+
+
+@pytest.mark.parametrize("name", ["status", "transactions"])
+def test_while_grpc_begins_a_call(silent_cluster: tuple[Path, socket.socket], name: str) -> None:
+    assert interrupted_in("call_begun", name, "--data", str(silent_cluster[0])) == (130, "", "")
+
+
+@pytest.mark.parametrize("place", ["destructor", "finalizer", "lock_taken", "lock_given_up", "long_call"])
+def test_where_an_exception_would_be_lost_or_leave_a_lock_wrong(place: str) -> None:
+    assert interrupted_in(place) == (130, "", "")

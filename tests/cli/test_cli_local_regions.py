@@ -1,0 +1,109 @@
+"""`trizone up --regions`: two real regions from their start to their second stop."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from in_process_cli import run_trizone
+
+from local.folder import ClusterFolder
+from local.harness.clients import client_of
+from local.harness.cluster import processes_below
+from local.harness.settings import free_http_port
+from local.harness.waiting import wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+
+EAST, WEST = "us-east-1", "us-west-1"
+PATIENCE_S = 120
+
+
+def command(data: Path, *arguments: str) -> list[str]:
+    return [sys.executable, "-P", "-m", "trizone_server", *arguments, "--data", str(data)]
+
+
+@contextmanager
+def foreground(data: Path, *arguments: str) -> Iterator[tuple[subprocess.Popen[bytes], str]]:
+    """`up` when it serves, and what it has said. It must have been told to stop at the end."""
+    said = data.with_name("said")
+    # A test run in the background would hand down that Ctrl-C is ignored.
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    with said.open("wb") as file:
+        up = subprocess.Popen(command(data, "up", *arguments), stdout=file, stderr=file, cwd=data.parent)
+    signal.signal(signal.SIGINT, before)
+    try:
+        wait_until(
+            lambda: up.poll() is not None or "Ctrl-C" in said.read_text(), timeout_s=PATIENCE_S, what="it serves"
+        )
+        assert up.poll() is None, said.read_text()
+        yield up, said.read_text()
+        assert up.wait(PATIENCE_S) == 0, said.read_text()
+        assert processes_below(data) == []
+    finally:
+        up.kill()
+        up.wait()
+        run_trizone("down", "--data", data)
+
+
+def make_global_table(east: Any) -> None:
+    east.create_table(
+        TableName="things",
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    east.get_waiter("table_exists").wait(TableName="things", WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S})
+    east.update_table(TableName="things", ReplicaUpdates=[{"Create": {"RegionName": WEST}}])
+
+
+def wait_for_items(client: Any, count: int) -> None:
+    def are_there() -> bool:
+        try:
+            return bool(client.scan(TableName="things")["Count"] == count)
+        except client.exceptions.ResourceNotFoundException:
+            return False
+
+    wait_until(are_there, timeout_s=PATIENCE_S, what=f"the replica has {count} items")
+
+
+@pytest.mark.fast
+def test_two_regions_lose_one_stop_and_start_again_with_their_data(tmp_path: Path) -> None:
+    data, port = tmp_path / "world", free_http_port(tmp_path, 3)
+    east_url, west_url = (f"http://127.0.0.1:{port + number}" for number in range(2))
+    east, west = client_of(east_url, region=EAST, retries=True), client_of(west_url, region=WEST, retries=True)
+    with foreground(data, "--regions", f"{EAST},{WEST}", "--http-port", str(port)) as (up, said):
+        settings = ClusterFolder(data / WEST).settings()
+        assert f"{WEST}  endpoint {west_url}  console {settings.routers[0].console}" in said
+        with pytest.raises(
+            east.exceptions.ClientError, match=f"InvalidSignatureException.*{WEST} is served by {west_url}"
+        ):
+            client_of(east_url, region=WEST).list_tables()
+        make_global_table(east)
+        wait_for_items(west, 0)
+
+        assert run_trizone("kill", WEST, "--data", data).code == 0
+        assert processes_below(data / WEST) == []
+        east.put_item(TableName="things", Item={"id": {"S": "meanwhile"}})
+        status = run_trizone("status", "--json", "--data", data)
+        assert (status.code, json.loads(status.out)["regions"][WEST]["healthy"]) == (1, False)
+        subprocess.run(command(data, "start", WEST), check=True, timeout=PATIENCE_S)
+        wait_for_items(west, 1)
+        up.send_signal(signal.SIGINT)
+
+    with foreground(data):
+        wait_for_items(west, 1)
+        assert ClusterFolder(data / WEST).settings().regions.token == settings.regions.token
+        assert run_trizone("down", "--data", data).code == 0
+
+    logs = [run_trizone("logs", f"{name}/r1", "-n", 10_000, "--data", data).out for name in (EAST, WEST)]
+    assert "region_router_connected" in logs[0]
+    assert settings.regions.token not in "".join([said, status.out, *logs])
+    assert (data / WEST / "cluster.yaml").stat().st_mode & 0o077 == 0

@@ -1,0 +1,62 @@
+"""`trizone transactions`: the tables, and a node of a version that has no such call."""
+
+from __future__ import annotations
+
+import io
+from concurrent import futures
+
+import grpc
+import pytest
+from rich.console import Console
+
+from cli.transactions import ROWS_SHOWN, tables
+from topology.transaction_view import view_of
+from topology.transactions import new_id
+from wire import data_pb2 as pb
+from wire.transaction_reports import ask_transactions
+
+pytestmark = pytest.mark.unit
+
+
+def shown(reply: pb.TransactionsReply) -> str:
+    console = Console(file=io.StringIO(), width=220)
+    for table in tables(view_of({"n1": reply})):
+        console.print(table)
+    text = console.file.getvalue()  # type: ignore[attr-defined]
+    assert isinstance(text, str)
+    return text
+
+
+def test_a_stalled_transaction_says_what_it_waits_for() -> None:
+    item = pb.ItemPlace(region="eu", table="Music", key_json=b'{"artist":{"S":"[Nina]"}}')
+    held = pb.OpenTransaction(
+        id=new_id(1 << 16, b"12345678"), partition=1, partitions=[1, 4], locked_ms=2500, items=3, first_items=[item]
+    )
+    text = shown(pb.TransactionsReply(led_partitions=[1], open=[held]))
+    for part in ("2500", "1, 4", 'Music artist="[Nina]"', "and 2 more", "stalled: no leader of partition 4 answers"):
+        assert part in text
+    assert "ended lately" not in text
+
+
+def test_many_ends_are_cut_and_said_to_be() -> None:
+    ended = [
+        pb.EndedTransaction(
+            id=new_id(number, b"12345678"), time=1, ended_at_ms=number, tables=[pb.ItemPlace(table="Music")]
+        )
+        for number in range(1, ROWS_SHOWN + 6)
+    ]
+    text = shown(pb.TransactionsReply(ended=ended))
+    assert text.count("committed") == text.count("Music") == ROWS_SHOWN
+    assert f"{ROWS_SHOWN} of {ROWS_SHOWN + 5} (--json shows all)" in text
+
+
+def test_a_node_of_an_older_version_is_shown_as_such() -> None:
+    # A server without the method answers as such a node does.
+    server = grpc.server(futures.ThreadPoolExecutor(1))
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+            assert ask_transactions({"n1": channel}, "c", 5.0) == {"n1": "runs a version that knows no transactions"}
+    finally:
+        server.stop(0).wait()

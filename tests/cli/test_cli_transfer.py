@@ -1,0 +1,140 @@
+"""`trizone import` and `trizone export` on a real cluster."""
+
+from __future__ import annotations
+
+import csv
+import gzip
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from in_process_cli import Ended, run_trizone
+
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(200)]
+
+SHEET = "id;name;price\r\n1;bolt;5\r\n2;Müller €;7\r\n1;nut;6\r\n"
+
+
+class User:
+    def __init__(self, cluster: LocalCluster) -> None:
+        self.data, self.db = cluster.data, cluster.dynamodb(retries=True)
+
+    def run(self, *words: object, code: int = 0) -> Ended:
+        ended = run_trizone(*words, "--data", self.data)
+        assert ended.code == code, ended
+        return ended
+
+    def items(self, table: str) -> list[Any]:
+        pages = self.db.get_paginator("scan").paginate(TableName=table, ConsistentRead=True)
+        return sorted(pages.search("Items"), key=lambda item: str(item.get("id") or item["pk"]))
+
+
+@pytest.fixture(scope="module")
+def user(shared_cluster: LocalCluster) -> User:
+    return User(shared_cluster)
+
+
+@pytest.mark.fast
+def test_an_excel_file_is_refused_until_its_encoding_is_named(user: User, tmp_path: Path) -> None:
+    (sheet := tmp_path / "stock.csv").write_bytes(SHEET.encode("cp1252"))
+    command = "import", "ExcelStock", sheet, "--key", "id:N"
+    said = user.run(*command, code=1).err
+    assert "stock.csv, line 3, column 2: not a text in UTF-8: byte 0xfc" in said
+    assert "--encoding" in said
+    assert "ExcelStock" not in user.db.get_paginator("list_tables").paginate().search("TableNames")
+
+    result = json.loads(user.run(*command, "--encoding", "Windows-1252", "--column", "price:N", "--json").out)
+    assert (result["created"], result["items"], result["replaced"]) == (True, 2, 1)
+    assert user.items("ExcelStock") == [
+        {"id": {"N": "1"}, "name": {"S": "nut"}, "price": {"N": "6"}},
+        {"id": {"N": "2"}, "name": {"S": "Müller €"}, "price": {"N": "7"}},
+    ]
+    user.run("export", "ExcelStock", sheet, "--encoding", "cp1252", "--delimiter", ";", "--force")
+    assert sorted(sheet.read_text("cp1252").splitlines()) == ["1;nut;6", "2;Müller €;7", "id;name;price"]
+
+
+@pytest.mark.parametrize("ending", ["json", "json.gz", "ion.zst"])
+def test_an_exported_table_comes_back_equal(
+    user: User, new_table: Callable[..., str], tmp_path: Path, ending: str
+) -> None:
+    origin, copy = new_table(), new_table()
+    values = [{"N": "9" * 38}, {"B": b"\xff"}, {"NULL": True}, {"SS": ["é"]}, {"M": {"a": {"L": [{"BOOL": False}]}}}]
+    for number, value in enumerate(values + [{"S": "😀\n" * 70_000}] * 4):
+        user.db.put_item(TableName=origin, Item={"pk": {"S": str(number)}, "v": value})
+    assert "exported 9 items" in user.run("export", origin, tmp_path / f"all.{ending}").out
+    (tmp_path / f"all.{ending}").rename(tmp_path / "without-extension")
+    user.run("import", copy, tmp_path)
+    assert user.items(copy) == user.items(origin)
+
+
+def test_text_does_not_become_a_formula(user: User, new_table: Callable[..., str]) -> None:
+    table = new_table()
+    user.db.put_item(TableName=table, Item={"pk": {"S": "=1+1"}, "@n": {"N": "-1"}, "l": {"L": []}})
+    escaped, raw = (user.run("export", table, "-", "--format", "csv", *more) for more in ([], ["--raw"]))
+    assert list(csv.reader(escaped.out.splitlines())) == [["pk", "'@n", "l"], ["'=1+1", "-1", '{"L":[]}']]
+    assert ("--raw" in escaped.err, raw.out.splitlines()[1].startswith("=1+1,")) == (True, True)
+
+
+def test_a_failed_export_keeps_the_old_file(user: User, new_table: Callable[..., str], tmp_path: Path) -> None:
+    table, file = new_table(), tmp_path / "old.csv"
+    user.db.put_item(TableName=table, Item={"pk": {"S": "a"}, "v": {"S": "😀"}})
+    file.write_text("old")
+    assert "add --force" in user.run("export", table, file, code=2).err
+    assert 'in the item {"pk":{"S":"a"}}' in user.run("export", table, file, "--force", "--encoding=cp1252", code=1).err
+    assert [one.read_text() for one in tmp_path.iterdir()] == ["old"]
+
+
+def test_invalid_records_are_skipped_only_on_request(user: User, new_table: Callable[..., str], tmp_path: Path) -> None:
+    table, file = new_table(), tmp_path / "rows.csv"
+    file.write_text("a,1\nb,2,3\n")
+    assert "--skip-invalid" in user.run("import", table, file, "--header", "pk,v", code=1).err
+    assert user.items(table) == []
+    assert "skipped: 1" in user.run("import", table, file, "--header", "pk,v", "--skip-invalid").out
+    assert user.items(table) == [{"pk": {"S": "a"}, "v": {"S": "1"}}]
+
+
+def test_a_file_that_is_cut_short_is_never_skipped(user: User, new_table: Callable[..., str], tmp_path: Path) -> None:
+    table = new_table()
+    (tmp_path / "a.csv").write_text("pk,v\ngood,1\n" + "bad,2,3\n" * 25)
+    (tmp_path / "b.csv.gz").write_bytes(gzip.compress(b"pk,v\n" + b"key,1\n" * 5000)[:-12])
+    said = user.run("import", table, tmp_path, "--skip-invalid", code=1).err
+    assert "b.csv.gz cannot be read to its end" in " ".join(said.split())
+    assert user.items(table) == []
+
+
+def test_mistakes_of_import_and_export_are_named(user: User, tmp_path: Path) -> None:
+    make_table(user.db, "Shipments")
+    (file := tmp_path / "a.csv").write_text("pk,price\na,1\n")
+    for words, said, code in (
+        (["import", "Shipmnts", file], 'did you mean "Shipments"?', 2),
+        (["export", "Shipmnts", "-"], 'did you mean "Shipments"?', 2),
+        (["import", "ab", file], "not a valid table name", 2),
+        (["import", "Shipments", tmp_path / "none.csv"], "No such file", 2),
+        (["import", "Shipments", file, "--key", "id"], "exists with the key pk:S", 2),
+        (["import", "Shipments", file, "--encoding", "base64"], "no encoding 'base64'", 2),
+        (["import", "Shipments", file, "--column", "prize:N"], 'did you mean "price"?', 1),
+        (["export", "Shipments", tmp_path / "a.xlsx"], "add --format", 2),
+        (["export", "Shipments", tmp_path / "none" / "a.csv"], "cannot write", 1),
+    ):
+        assert said in user.run(*words, code=code).err
+
+
+def test_ctrl_c_says_how_far_an_import_came(user: User, new_table: Callable[..., str]) -> None:
+    table = new_table()
+    command = [sys.executable, "-P", "-m", "trizone_server", "import", table, "-", "--data", user.data]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as typed:
+        typed.stdin.write("pk\n" + "\n".join(map(str, range(50_000))))
+        typed.stdin.close()
+        wait_until(lambda: user.db.scan(TableName=table, Limit=1)["Items"], what="writing has begun", timeout_s=120)
+        typed.send_signal(signal.SIGINT)
+        assert "of 50,000 items; it is safe to run the import again" in typed.stderr.read()
+        assert typed.wait() == 130

@@ -1,0 +1,98 @@
+"""Operators' calls when nodes do not answer: who did not, and what to do next. With nodes: tests/cluster."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import grpc
+import pytest
+
+from local.admin import Operator
+from local.errors import CommandError
+from local.invocation import Commands
+from topology.settings import NodeSettings
+from wire import data_pb2
+from wire.levels import needs_finished_upgrade
+from wire.services import ADMIN_MOVE
+
+pytestmark = pytest.mark.unit
+
+
+@pytest.fixture
+def operator() -> Iterator[Operator]:
+    """Of two nodes whose ports nobody listens on."""
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        ports = [server.getsockname()[1] for server in (first, second)]
+    nodes = [
+        NodeSettings(id=f"n{number}", az=f"az-{number}", port=port, metrics_port=port)
+        for number, port in enumerate(ports, start=1)
+    ]
+    with Operator(nodes, Commands("trizone up --data there")) as made:
+        yield made
+
+
+def test_a_sweep_names_the_nodes_that_did_not_answer(operator: Operator) -> None:
+    with pytest.raises(CommandError) as caught:
+        operator.sweep()
+    assert str(caught.value) == ("0 expired items deleted, but no answer from n1 (unavailable), n2 (unavailable)")
+    assert caught.value.hint == "start the cluster: trizone up --data there"
+
+
+def test_a_delay_that_no_leader_took_is_an_error(operator: Operator) -> None:
+    with pytest.raises(CommandError) as caught:
+        operator.set_index_delay(5)
+    assert str(caught.value) == "the delay was not set: n1: unavailable, n2: unavailable"
+    assert caught.value.hint == "start the cluster: trizone up --data there"
+
+
+@contextmanager
+def operator_of(answer: Callable[[grpc.ServicerContext], data_pb2.MoveReply], wait_s: float) -> Iterator[Operator]:
+    """Of two nodes that both answer a move so."""
+    service, _, method = ADMIN_MOVE[1:].partition("/")
+    handler = grpc.unary_unary_rpc_method_handler(lambda _, context: answer(context).SerializeToString())
+    with ThreadPoolExecutor(1) as threads:
+        server = grpc.server(threads, [grpc.method_handlers_generic_handler(service, {method: handler})])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        try:
+            nodes = [NodeSettings(id=name, az=name, port=port, metrics_port=port) for name in ("n1", "n2")]
+            with Operator(nodes, leader_wait_s=wait_s) as made:
+                yield made
+        finally:
+            server.stop(None).wait()
+
+
+def test_a_leadership_that_goes_to_a_node_that_was_just_asked_is_found() -> None:
+    leads = [False, False, True]
+    with operator_of(lambda _: data_pb2.MoveReply(accepted=leads.pop(0)), 60) as operator:
+        operator.move(1, ["n1"])
+    assert leads == []
+
+
+def test_a_catalog_that_stays_without_a_leader_is_an_error() -> None:
+    with operator_of(lambda _: data_pb2.MoveReply(), 0.1) as operator, pytest.raises(CommandError) as caught:
+        operator.move(1, ["n1"])
+    assert str(caught.value) == "partition 1 was not moved: n1 does not lead the catalog, n2 does not lead the catalog"
+
+
+def test_a_refusal_during_an_upgrade_gets_no_unrelated_hint() -> None:
+    assert CommandError(needs_finished_upgrade("Streams"), hint="check the table's name").hint == ""
+    assert CommandError("there is no such table", hint="check the table's name").hint == "check the table's name"
+
+
+def test_what_a_leader_refuses_is_not_asked_again() -> None:
+    asked = []
+
+    def answer(context: grpc.ServicerContext) -> data_pb2.MoveReply:
+        asked.append(context)
+        if len(asked) == 1:
+            context.abort(grpc.StatusCode.FAILED_PRECONDITION, "the upgrade is not finished")
+        return data_pb2.MoveReply()
+
+    with operator_of(answer, 60) as operator, pytest.raises(CommandError, match="n1: the upgrade is not") as refused:
+        operator.move(1, ["n1"])
+    assert refused.value.hint == "trizone upgrade finish"
+    assert len(asked) == 2

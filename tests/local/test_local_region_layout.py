@@ -1,0 +1,64 @@
+"""What `trizone up --regions` and its folder refuse, and what regions do not share."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+
+from local.folder import SHIPPED_CONFIG, ClusterFolder
+from local.harness.settings import settings_text
+from local.region_layout import for_region
+from topology.settings import load_settings
+
+pytestmark = pytest.mark.unit
+
+
+def refused(data: Path, *arguments: object) -> str:
+    ended = run_trizone(*arguments, "--data", data)
+    assert ended.code == 2, ended
+    return ended.err
+
+
+@pytest.mark.parametrize(
+    ("regions", "said"),
+    [
+        ("", "'' must be 1 to 32"),
+        ("a", "2 to 8 regions are needed, not 1"),
+        (",".join("abcdefghi"), "not 9"),
+        ("a,b,a", "a is named twice"),
+        ("a,../b", "'../b' must be"),
+        ("a,*system", "'*system' must be"),
+        ("a,-b", "must not begin with -"),
+        ("a,lock", "name of a file"),
+    ],
+)
+def test_wrong_regions_leave_nothing_behind(regions: str, said: str, tmp_path: Path) -> None:
+    assert said in refused(tmp_path / "data", "up", "--regions", regions)
+    assert not list(tmp_path.iterdir())
+
+
+def test_folder_and_file_of_one_cluster_are_not_for_several(tmp_path: Path) -> None:
+    config = SHIPPED_CONFIG.parent / "deploy" / "regions" / "east.yaml"
+    assert "is for the one region" in refused(tmp_path, "up", "--regions", "a,b", "--config", config)
+    run_trizone("init", "--config", SHIPPED_CONFIG, "--data", tmp_path)
+    assert "holds one cluster" in refused(tmp_path, "up", "--regions", "a,b")
+
+
+def test_a_folder_of_regions_says_how_to_name_one(tmp_path: Path) -> None:
+    ClusterFolder(tmp_path).remember_regions(["a", "b"])
+    assert "leaves out b" in refused(tmp_path, "up", "--regions", "a,c")
+    assert "as in a/n1" in refused(tmp_path, "kill", "n1")
+    assert "as in b/n1" in refused(tmp_path, "start", "b", "--rebuild")
+    assert f"start b --data {tmp_path}" in refused(tmp_path / "b", "up")
+    for command in (("ttl", "sweep"), ("doctor",), ("init", "--config", SHIPPED_CONFIG)):
+        assert f"--data {tmp_path / 'b'}" in refused(tmp_path, *command)
+
+
+def test_regions_share_no_folder_outside_of_their_own() -> None:
+    folders = {"n1": Path("/disk"), "n2": Path("inside")}
+    text = settings_text(nodes=3, routers=1, overrides={"archive": {"url": "/backups/"}}, data_folders=folders)
+    settings = for_region(load_settings(text, "file"), "a")
+    assert [node.data_folder for node in settings.nodes] == ["/disk/a", "inside", "nodes/n3"]
+    assert settings.archive.url == "/backups/a"

@@ -1,0 +1,154 @@
+"""The wheel, installed: one name is ours, all files are there, and it serves beside a project with names like ours."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import sysconfig
+import urllib.request
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from local.harness.clients import client_of, make_table
+from local.harness.cluster import processes_below
+from runtime import compiled
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+ROOT = Path(__file__).parents[2]
+NAME = "trizone_server"
+# What a project of somebody else has, and what it says of itself.
+THEIRS = ("cli/__init__.py", "node.py", "router.py", "runtime/__init__.py", "load/__main__.py", "wire.py")
+IMPORTS = "import cli, node, router, wire; print(node.OWNER, router.OWNER, cli.OWNER, wire.OWNER)"
+
+
+def run(command: list[str | Path], folder: Path) -> subprocess.CompletedProcess[str]:
+    """As somebody in `folder`, whose PYTHONPATH names it."""
+    environment = os.environ | {"PYTHONPATH": "."}
+    return subprocess.run(
+        command, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=120
+    )
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Built from this tree, as `pip install` of a folder or a git URL does."""
+    folder = tmp_path_factory.mktemp("wheel")
+    options = ["--quiet", "--disable-pip-version-check", "--no-index", "--no-deps", "--no-build-isolation"]
+    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, "--wheel-dir", folder, ROOT], check=True)
+    (built,) = folder.iterdir()
+    return built
+
+
+@pytest.fixture(scope="module")
+def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """bin/ of a new environment with the wheel in it."""
+    folder = tmp_path_factory.mktemp("environment")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    python = folder / "bin" / "python"
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
+    subprocess.run([*pip, "install", "--quiet", "--no-index", "--no-deps", wheel], check=True)
+    # What the wheel needs is taken from the environment of the tests. Their editable installation does not come with
+    # it: files of paths count in an environment's own folder only.
+    shown = subprocess.run(
+        [python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))"],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    packages = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
+    (Path(shown.stdout.strip()) / "needed.pth").write_text("\n".join(sorted(packages)) + "\n")
+    return folder / "bin"
+
+
+def test_the_wheel_owns_one_name_and_has_every_file(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        names = {name for name in archive.namelist() if ".dist-info/" not in name}
+    assert {name.split("/")[0] for name in names} == {NAME}
+    folders = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"scripts", "simulation"}
+    assert len(folders) > 10
+    ours = {
+        str(path.relative_to(ROOT / NAME if folder == NAME else ROOT))
+        for folder in folders
+        for path in (ROOT / folder).rglob("*")
+        if path.is_file() and "__pycache__" not in path.parts and path.suffix != ".whl"
+    }
+    is_compiled = bool(compiled.current_modules(ROOT))
+    assert wheel.name.endswith("-py3-none-any.whl") is not is_compiled
+    if is_compiled:
+        ours |= {str(path.relative_to(ROOT)) for path in compiled.folder_of(ROOT).rglob("*") if path.is_file()}
+    assert names == {f"{NAME}/{name}" for name in ours | {"cluster.yaml"}}
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[Path]:
+    """Somebody's project, in which nothing of ours is left running."""
+    for name in THEIRS:
+        path = tmp_path / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("OWNER = 'theirs'\nif __name__ == '__main__':\n    raise SystemExit('theirs was run')\n")
+    yield tmp_path
+    left = processes_below(tmp_path)
+    for process in left:
+        process.kill()
+    psutil.wait_procs(left)
+    assert left == []
+
+
+def test_it_serves_in_a_project_with_modules_that_are_called_like_ours(installed: Path, project: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+    command = [installed / "trizone", "up", "--http-port", str(port)]
+    environment = os.environ | {"PYTHONPATH": "."}
+    with subprocess.Popen(
+        command, cwd=project, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as up:
+        assert up.stdout is not None
+        said = ""
+        while "Ctrl-C stops the cluster" not in said:
+            line = up.stdout.readline()
+            assert line, said
+            said += line
+        assert "no cluster.yaml here: built-in settings" in said
+        assert (
+            f"{compiled.form_of_children()}: n1, n2, n3, r1" in run([installed / "trizone", "status"], project).stdout
+        )
+        client = client_of(f"http://127.0.0.1:{port}")
+        make_table(client, "Music")
+        client.put_item(TableName="Music", Item={"pk": {"S": "a"}, "n": {"N": "1"}})
+        found = client.get_item(TableName="Music", Key={"pk": {"S": "a"}}, ConsistentRead=True)
+        assert found["Item"]["n"] == {"N": "1"}
+        (console,) = (word for word in said.split() if word.startswith("http://") and word.endswith("/"))
+        for page in ("", "main.js", "style.css"):
+            with urllib.request.urlopen(console + page, timeout=30) as answer:
+                assert answer.status == 200
+        load = ["load", "run", "mixed", "--seconds", "1", "--warmup", "0", "--records", "50", "--report", "report"]
+        loaded = run([installed / "trizone", *load], project)
+        assert loaded.returncode == 0, loaded.stderr
+        up.send_signal(signal.SIGINT)
+        rest, _ = up.communicate(timeout=60)
+    assert up.returncode == 0, said + rest
+    assert run([installed / "python", "-c", IMPORTS], project).stdout.split() == ["theirs"] * 4
+
+
+def test_commands_find_their_files_in_an_empty_folder(installed: Path, tmp_path: Path) -> None:
+    trizone = installed / "trizone"
+    for command, shown in ((["chaos", "list"], "kill-leader"), (["load", "list"], "ycsb-a"), (["version"], "trizone")):
+        ended = run([trizone, *command], tmp_path)
+        assert (ended.returncode, ended.stderr) == (0, "")
+        assert shown in ended.stdout
+    findings = json.loads(run([trizone, "doctor", "--json"], tmp_path).stdout)["findings"]
+    assert {one["about"]: one["level"] for one in findings}["packages"] == "ok"
+    assert list(tmp_path.iterdir()) == []
+
+    assert run([trizone, "init"], tmp_path).returncode == 0
+    assert (tmp_path / "cluster.yaml").read_text() == (ROOT / "cluster.yaml").read_text()
+    assert run([installed / "python", "-c", "import cli"], tmp_path).stderr.endswith("No module named 'cli'\n")

@@ -1,0 +1,46 @@
+"""The first `make up`: what is told while pip works, and how it ends."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from scripts.setup_packages import steps
+
+pytestmark = pytest.mark.unit
+
+SCRIPT = Path(__file__).parents[2] / "scripts" / "setup_packages.py"
+PIP = """\
+Obtaining file:///home/me/trizone
+  Installing build dependencies: started
+Collecting grpcio==1.75.0 (from trizone-server==0.1.0)
+  Downloading grpcio-1.75.0-cp311-cp311-manylinux2014_x86_64.whl.metadata (3.7 kB)
+Collecting pysyncobj==0.3.17 (from trizone-server==0.1.0)
+  Using cached pysyncobj-0.3.17.tar.gz (67 kB)
+Collecting grpcio==1.75.0 (from trizone-server==0.1.0)
+Downloading https://files/of/grpcio-1.75.0-cp311-cp311-manylinux2014_x86_64.whl (6.5 MB)
+Installing collected packages: pysyncobj, grpcio, trizone-server
+Successfully installed grpcio-1.75.0 pysyncobj-0.3.17 trizone-server-0.1.0
+"""
+
+
+def test_the_steps_of_pip_in_few_words() -> None:
+    assert list(steps(PIP.splitlines())) == [
+        "preparing",
+        "choosing versions: 1 packages, grpcio",
+        "choosing versions: 2 packages, pysyncobj",
+        "fetching: 1 packages, pysyncobj (67 kB)",
+        "choosing versions: 2 packages, grpcio",
+        "fetching: 2 packages, grpcio (6.5 MB)",
+        "installing 3 packages",
+    ]
+
+
+def test_what_pip_refuses_is_said_and_is_the_exit_status(tmp_path: Path) -> None:
+    command = [sys.executable, "-P", SCRIPT, "--no-index", "no-such-package"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=100)
+    assert ended.returncode != 0
+    assert "No matching distribution found for no-such-package" in ended.stderr

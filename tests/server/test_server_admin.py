@@ -1,0 +1,245 @@
+"""The console's pure parts: who may ask, rates from counters, the view of a cluster, rules behind fault buttons."""
+
+from __future__ import annotations
+
+import socket
+import sys
+import threading
+from typing import Any
+
+import pytest
+
+from router.counts import LATENCY_BOUNDS_S, Counts
+from runtime.clock import SystemClock
+from server.admin import guard, limits
+from server.admin.cluster_view import LagMemory, NodeSnapshot, partitions_of
+from server.admin.faults import Places, WrongFault, rules_for
+from server.admin.peers import is_own_user, user_of
+from server.admin.traffic import Traffic, checked_counters, quantile_ms, read_counters
+from server.admin.watcher import Feed, TooManyViewers
+from wire import data_pb2 as pb
+
+pytestmark = pytest.mark.unit
+
+PLACES = Places(
+    nodes={"n1": "az-a", "n2": "az-b", "n3": "az-c"},
+    routers={"r1": "az-a"},
+    addresses={"n1": "h:1", "n2": "h:2", "n3": "h:3"},
+)
+
+
+@pytest.mark.parametrize(
+    ("host", "is_known"),
+    [
+        ("127.0.0.1:7211", True),
+        ("[::1]:7211", True),
+        ("localhost:7211", True),
+        ("10.1.2.3", True),
+        ("r1.az-a:7201", True),
+        ("R1.AZ-A:7201", True),
+        ("evil.example", False),
+        ("localhost.evil.example:7211", False),
+        ("127.0.0.1.evil.example", False),
+        ("", False),
+        ("[::1", False),
+    ],
+)
+def test_a_name_that_a_stranger_may_own_is_refused(host: str, is_known: bool) -> None:
+    assert guard.is_known_host(host, {"r1.az-a"}) is is_known
+
+
+@pytest.mark.parametrize(
+    ("headers", "is_own"),
+    [
+        pytest.param({}, True, id="no browser"),
+        pytest.param({"HTTP_SEC_FETCH_SITE": "same-origin", "HTTP_ORIGIN": "http://localhost:7211"}, True, id="ours"),
+        pytest.param({"HTTP_SEC_FETCH_SITE": "none"}, True, id="typed in"),
+        pytest.param({"HTTP_SEC_FETCH_SITE": "cross-site"}, False, id="another site"),
+        pytest.param({"HTTP_SEC_FETCH_SITE": "same-site"}, False, id="another port of this machine"),
+        pytest.param({"HTTP_ORIGIN": "http://localhost:8080"}, False, id="another origin, old browser"),
+        pytest.param({"HTTP_ORIGIN": "null"}, False, id="a sandboxed frame"),
+    ],
+)
+def test_only_the_consoles_own_page_may_ask(headers: dict[str, str], is_own: bool) -> None:
+    assert guard.is_own_page({"HTTP_HOST": "localhost:7211", **headers}) is is_own
+
+
+def test_quantiles_are_linear_within_a_bucket() -> None:
+    buckets = [0] * (len(LATENCY_BOUNDS_S) + 1)
+    assert quantile_ms(buckets, 0.5) is None
+    buckets[LATENCY_BOUNDS_S.index(0.002)] = 10
+    assert quantile_ms(buckets, 0.5) == 1.5
+    buckets[-1] = 1000
+    assert quantile_ms(buckets, 0.99) == 5000
+
+
+def test_rates_are_of_the_last_snapshots_and_survive_a_router_that_starts_again() -> None:
+    counts = Counts(("unknown", "GetItem", "PutItem"))
+    traffic = Traffic()
+    traffic.add(0.0, {"r1": read_counters(counts)})
+    for number in range(20):
+        counts.observe(1, "Throttled" if number < 4 else "", 0.001)
+    traffic.add(2.0, {"r1": read_counters(counts), "r2": read_counters(counts)})
+    report = traffic.report()
+    # What r2 counted before anybody watched is not of these seconds.
+    assert (report["per_s"], report["errors_per_s"]) == (10.0, 2.0)
+    assert [one["name"] for one in report["operations"]] == ["GetItem"]
+    traffic.add(4.0, {"r1": {}, "r2": read_counters(counts)})
+    traffic.add(6.0, {"r1": {}})
+    assert traffic.report() == {"per_s": 0.0, "errors_per_s": 0.0, "p50_ms": None, "p99_ms": None, "operations": []}
+
+
+def test_a_router_that_answers_every_second_snapshot_is_counted() -> None:
+    counts = Counts(("unknown", "GetItem"))
+    traffic = Traffic()
+    for snapshot in range(5):
+        traffic.add(snapshot / 2, {"r1": {}} | ({} if snapshot % 2 else {"r2": read_counters(counts)}))
+        for _ in range(10):
+            counts.observe(1, "", 0.001)
+    assert traffic.report()["per_s"] == 20.0
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells whose a socket is")
+@pytest.mark.parametrize(
+    ("family", "host", "target"),
+    [
+        (socket.AF_INET, "127.0.0.1", "127.0.0.1"),
+        (socket.AF_INET6, "::1", "::1"),
+        (socket.AF_INET6, "::", "::ffff:127.0.0.1"),
+    ],
+)
+def test_the_user_at_the_other_end_is_known_while_the_connection_is_open(
+    family: socket.AddressFamily, host: str, target: str
+) -> None:
+    with socket.create_server((host, 0), family=family, dualstack_ipv6=host == "::") as server:
+        client = socket.create_connection((target, server.getsockname()[1]))
+        accepted, peer = server.accept()
+        with accepted:
+            ends = peer[:2], accepted.getsockname()[:2]
+            assert is_own_user(*ends)
+            assert not is_own_user((ends[0][0], 1), ends[1])
+            # What a closed socket leaves behind seems to be root's.
+            client.close()
+            assert not is_own_user(*ends)
+
+
+def test_a_socket_of_another_user_is_told_from_ours() -> None:
+    line = "0: 0100007F:{:04X} 0100007F:1F40 {} 00000000:00000000 00:00000000 00000000 {} 0 4711 1 0 20 4 30 10 -1"
+    lines = [line.format(40001, "01", 1000), line.format(40002, "01", 1001), line.format(40003, "05", 0)]
+    own = ("127.0.0.1", 8000)
+    assert [user_of(lines, ("127.0.0.1", port), own) for port in (40001, 40002, 40003)] == [1000, 1001, None]
+
+
+@pytest.mark.parametrize("value", [[], {"GetItem": 3}, {"GetItem": [1]}, {"GetItem": ["1"] * 19}])
+def test_what_is_no_counters_is_refused(value: Any) -> None:
+    with pytest.raises(ValueError, match="invalid counters"):
+        checked_counters(value)
+
+
+def replica(role: str, term: int, applied: int, last: int | None = None) -> pb.ReplicaStatus:
+    return pb.ReplicaStatus(
+        partition=1, role=role, term=term, applied_index=applied, last_index=last or applied, voters=["n1", "n2", "n3"]
+    )
+
+
+def snapshots(**replicas: pb.ReplicaStatus) -> dict[str, NodeSnapshot]:
+    return {node: NodeSnapshot("up", status=pb.NodeStatus(replicas=[one])) for node, one in replicas.items()}
+
+
+def test_the_leader_is_who_says_so_in_the_highest_term() -> None:
+    seen = snapshots(n1=replica("leader", 4, 9), n2=replica("leader", 5, 12), n3=replica("follower", 5, 11))
+    [drawn] = partitions_of(seen, {1: ("n1", "n2", "n3")}, LagMemory(), 0.0)
+    assert (drawn["leader"], drawn["term"]) == ("n2", 5)
+    roles = {one["node"]: (one["role"], one["lag"]) for one in drawn["replicas"]}
+    assert roles == {"n1": ("deposed", 3), "n2": ("leader", 0), "n3": ("follower", 1)}
+
+
+def test_who_says_nothing_is_unknown_and_nobody_leads_for_it() -> None:
+    [drawn] = partitions_of({"n1": NodeSnapshot("down")}, {1: ("n1", "n2")}, LagMemory(), 0.0)
+    assert drawn["leader"] == ""
+    assert {one["role"] for one in drawn["replicas"]} == {"unknown"}
+
+
+def test_staleness_counts_from_when_the_leader_had_what_the_follower_lacks() -> None:
+    memory = LagMemory()
+
+    def behind(now_s: float, leader: int, follower: int) -> int:
+        seen = snapshots(n1=replica("leader", 1, leader), n2=replica("follower", 1, follower))
+        [drawn] = partitions_of(seen, {}, memory, now_s)
+        found: int = drawn["replicas"][1]["behind_ms"]
+        return found
+
+    assert behind(0.0, 10, 10) == 0
+    assert behind(60.0, 11, 10) == 0, "an entry of this moment is not a minute late"
+    assert behind(60.5, 12, 10) == 500
+    assert behind(61.0, 13, 11) == 500, "it caught up a part"
+    assert behind(61.5, 13, 13) == 0
+
+
+def test_a_button_becomes_rules_for_the_nodes_that_must_know() -> None:
+    killed = rules_for({"action": "kill", "target": "n2"}, PLACES)
+    assert [rule.machine.kill for rule in killed["n2"]] == [True]
+    paused = rules_for({"action": "pause", "target": "n1", "seconds": 10}, PLACES)
+    assert [rule.machine.pause_ms for rule in paused["n1"]] == [10_000]
+    cut = rules_for({"action": "cut", "target": "az-b", "seconds": 5}, PLACES)
+    ends = {
+        node: [(rule.link.peer or rule.link.router, rule.link.cut) for rule in rules] for node, rules in cut.items()
+    }
+    assert ends == {"n1": [("n2", True)], "n2": [("n1", True), ("n3", True), ("r1", True)], "n3": [("n2", True)]}
+    delayed = rules_for({"action": "delay", "target": "az-a", "seconds": 5, "ms": 100}, PLACES)
+    assert {node: len(rules) for node, rules in delayed.items()} == {"n1": 2, "n2": 2, "n3": 2}
+    assert all(rule.link.latency_ms == 100 for rules in delayed.values() for rule in rules)
+
+
+@pytest.mark.parametrize(
+    ("request_", "text"),
+    [
+        ({}, "unknown action None"),
+        ({"action": "kill", "target": "n9"}, "node 'n9' does not exist"),
+        ({"action": "pause", "target": "n1", "seconds": 3600}, "seconds must be a number from 1 to 60"),
+        ({"action": "cut", "target": "az-z", "seconds": 5}, "no AZ 'az-z'"),
+        ({"action": "cut", "target": "az-a", "seconds": "5"}, "seconds must be a number"),
+        ({"action": "delay", "target": "az-a", "seconds": 5, "ms": True}, "ms must be a number"),
+    ],
+)
+def test_a_wrong_button_breaks_nothing(request_: dict[str, Any], text: str) -> None:
+    with pytest.raises(WrongFault, match=text):
+        rules_for(request_, PLACES)
+
+
+class CountedSnapshots:
+    record_interval_s = 0.001
+
+    def __init__(self) -> None:
+        self.taken = 0
+        self.recorded, self.closed = threading.Event(), threading.Event()
+        self.record, self.close = self.recorded.set, self.closed.set
+
+    def take(self) -> bytes:
+        self.taken += 1
+        return b"snapshot"
+
+
+def test_the_history_is_recorded_while_nobody_watches() -> None:
+    source = CountedSnapshots()
+    feed = Feed(source, SystemClock())
+    feed.start()
+    try:
+        unread = feed.join()
+        assert source.recorded.wait(30)
+        assert source.taken == 0, "a page that never read is no viewer"
+        unread.close()
+        viewers = [feed.join() for _ in range(limits.VIEWERS_MAX)]
+        assert {next(viewer) for viewer in viewers} == {b"snapshot"}
+        with pytest.raises(TooManyViewers):
+            feed.join()
+        source.recorded.clear()
+        for viewer in viewers:
+            viewer.close()
+        assert source.recorded.wait(30), "the last viewer has left"
+        again = feed.join()
+        assert next(again) == b"snapshot"
+    finally:
+        feed.close()
+    assert list(again) == []
+    assert source.closed.wait(30)

@@ -1,0 +1,137 @@
+"""What the console remembers and warns of: events, samples, outages, and the polling of background work."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from dynamo.errors import service_unavailable
+from server.admin import limits
+from server.admin.cluster_view import is_degraded, storage_problems
+from server.admin.history import History, Observation
+from server.admin.problems import ProblemReader
+from services.backups.status import job_row
+from services.jobs.table import ABANDONED_AFTER_MS, Job
+from topology.problems import Problem
+from wire import data_pb2 as pb
+
+pytestmark = pytest.mark.unit
+
+TRAFFIC = {"per_s": 7.0, "errors_per_s": 0.0, "p50_ms": 1.0, "p99_ms": 2.0}
+
+
+def seen(
+    at_ms: int, n1: str = "up", leader: str = "n1", term: int = 1, faults: tuple[str, ...] = (), **more: Any
+) -> Observation:
+    nodes = [
+        {"id": "n1", "az": "az-a", "state": n1, "reason": "no connection", "faults": [], "peers": ["n2"]},
+        {"id": "n2", "az": "az-b", "state": "up", "reason": "", "faults": faults, "peers": ["n1"]},
+    ]
+    partitions = [{"id": number, "leader": leader, "term": term, "replicas": []} for number in (0, 1)]
+    return Observation(at_ms, nodes, partitions, TRAFFIC, **more)
+
+
+def recorded(*observations: Observation) -> dict[str, Any]:
+    history = History("r1")
+    for one in observations:
+        history.add(one)
+    return history.to_json()
+
+
+def texts(*observations: Observation) -> list[str]:
+    return [event["text"] for event in recorded(*observations)["events"][1:]]
+
+
+def test_a_kill_leaves_events_samples_and_the_start_of_the_outage() -> None:
+    kill = seen(1000), seen(3000, "silent", ""), seen(5000, "down", "n2", 2)
+    assert texts(*kill) == [
+        "n1 is silent: no connection",
+        "no leader for the catalog and partition 1",
+        "n1 is down: no connection",
+        "n2 took over the catalog and partition 1 (term 2)",
+    ]
+    found = recorded(*kill)
+    assert found["outages"] == {"n1": {"since_ms": 3000, "may_be_older": False}}
+    assert found["samples"][1:] == [(3000, 7.0, 0.0, 1.0, 2.0, 0, 0), (5000, 7.0, 0.0, 1.0, 2.0, 0, 2)]
+    assert found["elections"] == 4
+    assert recorded(*kill, seen(7000))["outages"] == {}
+
+
+def test_what_is_wrong_from_the_start_is_an_event_too() -> None:
+    first = seen(1000, "down", "n2", silent_routers=frozenset({"r2"}))
+    assert texts(first) == ["n1 is down: no connection", "router r2 is not responding"]
+    assert recorded(first)["outages"]["n1"]["may_be_older"]
+
+
+def test_the_rules_that_cut_off_an_az_are_one_event() -> None:
+    cut = seen(2, faults=("az-az-a-1: to n1 cut", "az-az-a-2: from n1 cut", "x1: syncs take 5 ms longer"))
+    expected = ["az-a is cut off", "fault on n2: syncs take 5 ms longer", "all injected faults have ended"]
+    assert texts(seen(1), cut, seen(3)) == expected
+
+
+def test_a_problem_is_one_event_however_its_detail_changes() -> None:
+    failing = [seen(n, problems={"a fails": Problem("kind", "a fails", f"error {n}")}) for n in (1, 2)]
+    assert texts(*failing, seen(3)) == ["a fails: error 1", "resolved: a fails"]
+
+
+def test_the_history_is_bounded() -> None:
+    found = recorded(*(seen(1000 * second, "down" if second % 2 else "up") for second in range(1000)))
+    assert (len(found["events"]), found["events"][-1]["number"]) == (limits.EVENTS_MAX, 1000)
+    assert found["samples"][-1][0] - found["samples"][0][0] == limits.CHART_MS
+
+
+def test_a_cluster_that_takes_writes_can_still_need_attention() -> None:
+    well = seen(1).nodes
+    unwell = [seen(1, "down").nodes, seen(1, faults=("x1: slow",)).nodes, [well[0] | {"peers": []}, well[1]]]
+    assert [is_degraded(nodes) for nodes in (well, *unwell)] == [False, True, True, True]
+    full = pb.ReplicaStatus(partition=2, role="leader", history_bytes=9, history_bytes_max=9, missing_since_ms=5)
+    assert [
+        one.text for one in storage_problems([pb.NodeStatus(node_id="n1", disk_full=True, replicas=[full])], str)
+    ] == [
+        "the disk of n1 is full",
+        "partition 2 may have lost writes: writes since 5 are affected",
+        "the stream records of partition 2 have reached their size limit",
+    ]
+
+
+def test_a_problem_is_kept_while_the_cluster_does_not_respond() -> None:
+    failing = [Problem("kind", "a fails")]
+    answers = [failing, None, []]
+
+    async def check() -> list[Problem]:
+        if (answer := answers.pop(0)) is None:
+            raise service_unavailable()
+        return answer
+
+    async def poll() -> list[list[Problem]]:
+        reader, found = ProblemReader({"streams": check}, asyncio.get_running_loop()), []
+        for now_s in (0, 10, 20):
+            reader.read(now_s, 10)
+            for _ in range(10):
+                await asyncio.sleep(0)
+            found.append(reader.read(now_s + 1, 10)["streams"])
+        return found
+
+    assert asyncio.run(poll()) == [failing, failing, []]
+
+
+def test_a_job_has_its_times() -> None:
+    def times(progress: dict[str, Any], *, is_active: bool) -> tuple[int, int]:
+        job = Job("export", "00000000001000-abcdef01", {"table_arn": ""}, progress, is_active, renewed_at_ms=9000)
+        row = job_row(job, 9000)
+        return row["started_ms"], row["ended_ms"]
+
+    assert times({}, is_active=True) == (1000, 0)
+    assert times({}, is_active=False) == (1000, 9000)
+    assert times({"outcome": {"EndTime": 8.5}}, is_active=False) == (1000, 8500)
+
+
+@pytest.mark.parametrize(
+    ("owner", "may_be_queued", "is_abandoned"), [("r1", True, True), ("", True, False), ("", False, True)]
+)
+def test_a_job_that_lost_its_worker_has_a_problem(owner: str, may_be_queued: bool, is_abandoned: bool) -> None:
+    job = Job("recovery", "id", {}, owner=owner, renewed_at_ms=1)
+    assert job.problem(ABANDONED_AFTER_MS, may_be_queued=may_be_queued) == ""
+    assert bool(job.problem(2 * ABANDONED_AFTER_MS, may_be_queued=may_be_queued)) == is_abandoned

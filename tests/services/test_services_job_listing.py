@@ -1,0 +1,46 @@
+"""Client tokens of jobs, and their lists in pages."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from dynamo.errors import DynamoError
+from services.jobs.listing import TOKEN_MS, Claim, page_of
+from services.jobs.table import Job
+
+pytestmark = pytest.mark.unit
+
+
+def claim(now_ms: int = 0, region: str = "here", **request: str) -> Claim:
+    return Claim.of(request, region, now_ms, "Conflict")
+
+
+def test_a_token_names_one_request_in_one_region_for_eight_hours() -> None:
+    jobs = [Job("", "1", claim(a="1").mark), Job("", "2", claim(ClientToken="t", a="1").mark)]
+    assert claim(TOKEN_MS - 1, a="1", ClientToken="t").earlier(jobs) is jobs[1]
+    with pytest.raises(DynamoError, match="Conflict"):
+        claim(ClientToken="t", a="2").earlier(jobs)
+    for other in (
+        claim(a="1"),
+        claim(ClientToken="u"),
+        claim(TOKEN_MS, ClientToken="t"),
+        claim(0, "", ClientToken="t"),
+    ):
+        assert other.earlier(jobs) is None
+
+
+def test_a_page_goes_on_behind_a_job_that_is_gone() -> None:
+    jobs = [Job("", str(number), {}) for number in range(5)]
+    first, more = page_of(jobs[:4], 2, None)
+    assert first == [jobs[3], jobs[2]]
+    assert re.fullmatch("([0-9a-f]{16}){7,64}", more["NextToken"])
+    del jobs[2]
+    assert page_of(jobs, 2, more["NextToken"]) == ([jobs[1], jobs[0]], {})
+
+
+@pytest.mark.parametrize("token", ["", "next", "00" * 64, "ff" * 64])
+def test_a_next_token_that_nobody_gave_is_refused(token: str) -> None:
+    with pytest.raises(DynamoError, match="Invalid NextToken"):
+        page_of([], None, token)

@@ -1,0 +1,217 @@
+"""Three regions of a strong table in virtual time: the real protocol and acceptors, and replicas that are dicts.
+
+Every write appends its request id to an item, so an item tells all that happened to it. A write with a size first
+replaces the item by so many zeros.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import random
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
+from copy import deepcopy
+from itertools import count
+from typing import Any, TypeVar
+
+from dynamo.errors import DynamoError, service_unavailable
+from node.acceptor import Acceptor
+from router.routing.pending import Failure
+from runtime.clock import ManualClock
+from services.global_tables.strong.forwarder import Outcome
+from services.global_tables.strong.quorum import Trimmed
+from services.global_tables.strong.roles import Roles
+from services.global_tables.strong.trimming import slot_to_trim
+from simulation.loop import VirtualLoop
+from topology.journals import BASE_SLOT
+from wire import data_pb2
+from wire import journal_pb2 as pb
+
+T = TypeVar("T")
+PATIENCE_S = 1.5
+
+
+class World:
+    """Seat 2 may be a witness."""
+
+    def __init__(self, seed: int = 0, *, has_witness: bool = False) -> None:
+        self.rng, self.clock = random.Random(seed), ManualClock()
+        self.replica_seats = [0, 1] if has_witness else [0, 1, 2]
+        self.rows: list[dict[str, bytes]] = [{}, {}, {}]
+        # By seat and key, the version and the item.
+        self.items: list[dict[bytes, tuple[bytes, bytes]]] = [{}, {}, {}]
+        self.cut: list[set[int]] = []
+        # How often a message is lost, or seconds late, or goes to another router.
+        self.mishap_rate = 0.0
+        self.copied_pages = 0
+        # What it takes to try, accept or merge a MiB.
+        self.seconds_per_mib = 0.0
+        self._by_version: dict[bytes, int] = {}
+        self._events: list[tuple[float, int, Callable[[], None]]] = []
+        self._numbers = count(1)
+        self._errors: list[BaseException] = []
+        self.loop = VirtualLoop(self._later, self.clock, self._errors.append)
+        self.routers = [[self.process(seat), self.process(seat)] for seat in self.replica_seats]
+        for seat in range(3):
+            self.answer(seat, pb.JournalRequest(open=True))
+        for seat in self.replica_seats:
+            self.answer(seat, pb.JournalRequest(news=pb.JournalHead(applied_slot=BASE_SLOT)))
+
+    def _later(self, delay_s: float, action: Callable[[], None]) -> None:
+        heapq.heappush(self._events, (self.clock.now_s + max(delay_s, 1e-6), next(self._numbers), action))
+
+    def run(self, scenario: Coroutine[Any, Any, T]) -> T:
+        task = self.loop.create_task(scenario)
+        while not task.done() and not self._errors:
+            self.clock.now_s, _, action = heapq.heappop(self._events)
+            self.loop.run(action)
+        if self._errors:
+            raise self._errors[0]
+        self.loop.bury()
+        result: T = task.result()
+        return result
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        def ended(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and (error := task.exception()):
+                self._errors.append(error)
+
+        self.loop.create_task(work).add_done_callback(ended)
+
+    def process(self, seat: int) -> Roles:
+        return Roles(_Site(self, seat))
+
+    def lose(self, seat: int) -> None:
+        self.cut = [{seat, other} for other in range(3) if other != seat]
+
+    def has_mishap(self) -> bool:
+        return self.rng.random() < self.mishap_rate
+
+    def answer(self, seat: int, request: pb.JournalRequest) -> pb.JournalReply:
+        acceptor = Acceptor(lambda name: self.rows[seat].get(name, b""))
+        reply = acceptor.answer(deepcopy(request))
+        self.rows[seat].update(acceptor.changes)
+        return reply
+
+    def item(self, seat: int, key: bytes) -> bytes:
+        return self.items[seat].get(key, (b"", b""))[1]
+
+    def merge(self, seat: int, rows: data_pb2.VersionedRows) -> None:
+        for key, item, version in zip(rows.keys, rows.items, rows.versions, strict=True):
+            assert self._by_version.setdefault(version, hash(item)) == hash(item), (
+                "two entries were chosen for one slot"
+            )
+            self.items[seat][key] = max(self.items[seat].get(key, (b"", b"")), (version, item))
+
+    async def _travel(self, source: int, target: int) -> bool:
+        usual_s = 0.002 if source == target else 0.03
+        await asyncio.sleep(self.rng.uniform(0, 3) if self.has_mishap() else usual_s * self.rng.uniform(0.5, 1))
+        return {source, target} not in self.cut and not self.has_mishap()
+
+    async def call(self, source: int, target: int, serve: Callable[[], Awaitable[T]], timeout_s: float = 0.5) -> T:
+        """What is late still arrives when its sender has given up."""
+        answers: asyncio.Queue[T] = asyncio.Queue()
+
+        async def deliver() -> None:
+            if await self._travel(source, target):
+                answer = await serve()
+                if await self._travel(target, source):
+                    answers.put_nowait(answer)
+
+        self.start(deliver())
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await answers.get()
+        except TimeoutError:
+            raise service_unavailable() from None
+
+    def new_write(self, key: bytes, *, is_clients: bool = False, size_bytes: int = 0) -> data_pb2.Operation:
+        write = data_pb2.Operation(kind=data_pb2.UPDATE, key=key, request_id=b"<%d>" % next(self._numbers))
+        write.item = bytes(size_bytes)
+        if is_clients:
+            write.owner, write.issued_at = data_pb2.CLIENT, self.clock.wall_ms() << 16
+        return write
+
+    async def write(self, seat: int, write: data_pb2.Operation) -> Outcome:
+        ended: asyncio.Queue[Outcome] = asyncio.Queue()
+        router = self.rng.choice(self.routers[seat])
+        router.forwarder.write(deepcopy(write), self.clock.now_s + 2 * PATIENCE_S, ended.put_nowait)
+        return await ended.get()
+
+    async def read(self, seat: int, key: bytes) -> bytes | None:
+        passed: asyncio.Queue[Failure | None] = asyncio.Queue()
+        self.rng.choice(self.routers[seat]).barrier.wait(self.clock.now_s + 2 * PATIENCE_S, passed.put_nowait)
+        return self.item(seat, key) if await passed.get() is None else None
+
+    async def keep(self, seat: int) -> None:
+        """A job whose journal is always too full to wait for a third replica."""
+        roles = self.process(seat)
+        while True:
+            await asyncio.sleep(1)
+            with suppress(DynamoError):
+                try:
+                    await roles.learner.catch_up(await roles.barrier.find_end())
+                except Trimmed:
+                    await roles.learner.heal()
+                await roles.learner.save()
+            heads = deepcopy(roles.quorum.heads)
+            heads[seat].size_bytes = 1 << 40
+            news = pb.JournalHead(trimmed_slot=slot_to_trim(heads, self.replica_seats, ()))
+            roles.quorum.tell(pb.JournalRequest(news=news))
+
+
+class _Site:
+    def __init__(self, world: World, seat: int) -> None:
+        self._world, self.seat, self.rng = world, seat, world.rng
+        self.replica_seats: Sequence[int] = world.replica_seats
+
+    def now_s(self) -> float:
+        return self._world.clock.now_s
+
+    def patience_s(self) -> float:
+        return PATIENCE_S
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        self._world.start(work)
+
+    async def _at(self, seat: int, act: Callable[[], T], size_bytes: int = 0) -> T:
+        async def serve() -> T:
+            return act()
+
+        if self._world.seconds_per_mib:
+            await asyncio.sleep(self._world.seconds_per_mib * size_bytes / (1 << 20))
+        return await self._world.call(self.seat, seat, serve)
+
+    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+        return await self._at(seat, lambda: self._world.answer(seat, request), request.accept.size_bytes)
+
+    async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
+        proposer = self._world.routers[seat][self._world.has_mishap()].proposer
+        timeout_s = submission.patience_ms / 1000 + 0.25
+        try:
+            return await self._world.call(self.seat, seat, lambda: proposer.serve(submission), timeout_s)
+        except DynamoError:
+            return pb.SubmissionReply(results=[data_pb2.Result(status=data_pb2.UNKNOWN)] * len(submission.writes))
+
+    async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
+        world, size_bytes = self._world, sum(len(one.item) for one in writes)
+        items = await self._at(
+            self.seat, lambda: {one.key: world.item(self.seat, one.key) for one in writes}, size_bytes
+        )
+        tried = {}
+        for write in writes[: len(writes) if world.seconds_per_mib else self.rng.choice((1, len(writes), len(writes)))]:
+            item = items[write.key] = (write.item or items[write.key]) + write.request_id
+            result = data_pb2.Result(status=data_pb2.OK, item=item[item.rfind(0) + 1 :])
+            tried[write.id] = pb.TriedWrite(result=result, item=item)
+        return tried
+
+    async def merge(self, rows: data_pb2.VersionedRows) -> None:
+        await self._at(self.seat, lambda: self._world.merge(self.seat, rows), rows.ByteSize())
+
+    async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
+        items = await self._at(seat, self._world.items[seat].copy)
+        keys = sorted(key for key in items if key > request.after)[:2]
+        self._world.copied_pages += 1
+        versions, values = [items[key][0] for key in keys], [items[key][1] for key in keys]
+        return pb.CopyPage(rows=data_pb2.VersionedRows(keys=keys, items=values, versions=versions), partitions=1)

@@ -1,3 +1,0 @@
-"""tools: see OVERVIEW.md."""
-
-from tools import interrupts as interrupts
