@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import orjson
 
-from server.admin.desk import Desk
+from server.admin.loop_bridge import LoopBridge
 from services.backups.schedule_api import change_schedule, schedule_rows
 from services.backups.status import overview
 from services.jobs.client import Json
@@ -25,13 +25,13 @@ async def backup_report(cluster: Cluster) -> Json:
     return await overview(cluster) | {"schedules": await schedule_rows(cluster), "archive_problem": problem}
 
 
-class BackupDesk(Desk):
-    """Every method raises Refusal."""
+class BackupBridge(LoopBridge):
+    """Serves the backup endpoints. Every method can raise Refusal."""
 
     def report(self) -> bytes:
         """What `trizone backup list --json` prints."""
-        return orjson.dumps(self._answer(backup_report(self._cluster)))
+        return orjson.dumps(self._run(backup_report(self._cluster)))
 
     def schedule(self, request: Json, region: str) -> bytes:
         """Add, change or remove a schedule."""
-        return orjson.dumps(self._answer(change_schedule(self._cluster, region, request)))
+        return orjson.dumps(self._run(change_schedule(self._cluster, region, request)))

@@ -24,13 +24,13 @@ from runtime.clock import Clock, SystemClock
 from runtime.listening import bind_each
 from runtime.logs import get_logger
 from server.admin.app import Application, Refusal, Reply
-from server.admin.backups import BackupDesk
+from server.admin.backups import BackupBridge
 from server.admin.calls import Caller
 from server.admin.faults import WrongFault, act
 from server.admin.nodes import WRONG_TOKEN
 from server.admin.peers import End, is_own_user
 from server.admin.problems import ProblemReader, checks_of
-from server.admin.regions import RegionDesk
+from server.admin.regions import RegionBridge
 from server.admin.server import AdminServer
 from server.admin.snapshots import ClusterSnapshots, Surroundings
 from server.admin.traffic import read_counters
@@ -91,8 +91,8 @@ class RouterConsole:
         problems = ProblemReader(checks_of(core.cluster, mappings), asyncio.get_running_loop())
         snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)
         self._feed = Feed(snapshots, self._clock)
-        self._backups = BackupDesk(core.cluster, wait_s)
-        self.region_desk = RegionDesk(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
+        self._backups = BackupBridge(core.cluster, wait_s)
+        self.region_bridge = RegionBridge(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
 
     def start(self) -> None:
         """Start recording the cluster's history."""
@@ -120,11 +120,11 @@ class RouterConsole:
 
     def regions(self) -> bytes:
         """Regions, global tables, links and lags."""
-        return self.region_desk.report()
+        return self.region_bridge.report()
 
     def link(self, body: bytes) -> bytes:
         """Delay, pause or resume the link between two regions."""
-        return self.region_desk.link(body)
+        return self.region_bridge.link(body)
 
     def schedule(self, request: dict[str, Any], region: str) -> bytes:
         """Add, change or remove a schedule of backups."""
@@ -165,7 +165,7 @@ def _checked_region(given: str) -> str:
 
 def serve(console: RouterConsole, registry: CollectorRegistry, host: str, port: int) -> Callable[[], None]:
     """Start the admin port; returns what stops it. Raises OSError when the port is taken."""
-    registry.register(console.region_desk)
+    registry.register(console.region_bridge)
     application = Application(console, make_wsgi_app(registry))
     servers: list[AdminServer] = []
 

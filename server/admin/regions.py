@@ -14,22 +14,22 @@ from prometheus_client.registry import Collector
 
 from runtime.logs import get_logger
 from server.admin.app import Refusal
-from server.admin.desk import Desk
+from server.admin.loop_bridge import LoopBridge
 from services.global_tables.status import READ_TIMEOUT_S, read_all, read_own, set_link
 
 log = get_logger()
 
 
-class RegionDesk(Desk, Collector):
-    """That of one router."""
+class RegionBridge(LoopBridge, Collector):
+    """Serves the region endpoints and the replication lag metric."""
 
     def report(self) -> bytes:
         """What `trizone region --json` prints. Raises Refusal."""
-        return orjson.dumps(self._answer(read_all(self._cluster)))
+        return orjson.dumps(self._run(read_all(self._cluster)))
 
     def link(self, body: bytes) -> bytes:
         """Delay, pause or resume a link. Raises Refusal."""
-        answer = self._answer(set_link(self._cluster, body))
+        answer = self._run(set_link(self._cluster, body))
         log.warning("region_link_set", **answer)
         return orjson.dumps(answer)
 
@@ -38,7 +38,7 @@ class RegionDesk(Desk, Collector):
         if all(table.global_table is None for table in self._cluster.copy.tables.by_id.values()):
             return
         try:
-            replicas = self._answer(read_own(self._cluster), READ_TIMEOUT_S)["replicas"]
+            replicas = self._run(read_own(self._cluster), READ_TIMEOUT_S)["replicas"]
         except Refusal:
             # The other metrics matter most when the loop is stuck.
             return

@@ -7,7 +7,7 @@ import { listed } from "./format.js";
 const SECONDS = [5, 10, 30, 60];
 const DELAYS_MS = [20, 100, 500, 2000];
 
-export class FaultDesk {
+export class FaultControls {
   constructor(root, events) {
     this.root = root;
     this.events = events;

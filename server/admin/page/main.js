@@ -6,7 +6,7 @@ import { Charts } from "./charts.js";
 import { DataView } from "./data.js";
 import { byId } from "./dom.js";
 import { Events } from "./events.js";
-import { FaultDesk, Restarts } from "./faults.js";
+import { FaultControls, Restarts } from "./faults.js";
 import { showHeader } from "./header.js";
 import { ClusterMap } from "./map.js";
 import { operationTable, replicaTable } from "./numbers.js";
@@ -15,8 +15,8 @@ import { StreamsView } from "./streams.js";
 import { TransactionsView } from "./transactions.js";
 
 const events = new Events(byId("events"));
-const desk = new FaultDesk(byId("fault-tools"), events);
-const map = new ClusterMap(byId("map"), (action, target) => desk.press(action, target));
+const faultControls = new FaultControls(byId("fault-tools"), events);
+const map = new ClusterMap(byId("map"), (action, target) => faultControls.press(action, target));
 const restarts = new Restarts(byId("map"));
 const charts = new Charts(byId("charts"));
 const data = new DataView(byId("view-data"));
@@ -28,7 +28,7 @@ const VIEWS = ["cluster", "data", "transactions", "streams", "backups", "regions
 
 watchCluster((snapshot) => {
   showHeader(snapshot);
-  desk.update(snapshot);
+  faultControls.update(snapshot);
   map.update(snapshot);
   restarts.update(snapshot);
   charts.update(snapshot);

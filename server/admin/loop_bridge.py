@@ -1,6 +1,6 @@
-"""Work that a thread of the admin port has the router's event loop do.
+"""Runs coroutines on the router's event loop for the threads of the admin port.
 
-Law: the thread waits, for a bounded time; the loop never does.
+Invariant: the calling thread blocks for a bounded time, and the event loop never blocks.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 
-class Desk:
-    """Made on the router's loop, called by threads of the admin port."""
+class LoopBridge:
+    """Must be created on the router's event loop. Its methods are called from the threads of the admin port."""
 
     def __init__(self, cluster: Cluster, wait_s: float) -> None:
         self._cluster = cluster
         self._loop = asyncio.get_running_loop()
         self._wait_s = wait_s
 
-    def _answer(self, work: Coroutine[None, None, Json], wait_s: float | None = None) -> Json:
+    def _run(self, work: Coroutine[None, None, Json], wait_s: float | None = None) -> Json:
         running = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
             return running.result(wait_s or self._wait_s)
