@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parents[1]
 PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"
 README = ROOT / "README.md"
 # How the row of README.md begins that repeats figures of the page, and whose.
-REPEATED = "| longest time without writes when an AZ is killed, or falls silent, 50 times each |"
+REPEATED = "| Longest write outage in 50 AZ crashes, and in 50 AZ network partitions |"
 MEASURED = ("failover-killed-50", "failover-silent-50")
 # The column of the longest time without writes.
 LONGEST = 6
@@ -61,7 +61,7 @@ def repeated(page: str) -> str:
     """The row of README.md, from the page's text."""
     rows = {cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > LONGEST}
     longest = ", ".join(f"{rows[name][LONGEST].strip()} ms" for name in MEASURED)
-    return f"{REPEATED} {longest} ([how](docs/reference/operating_under_fault.md)) |"
+    return f"{REPEATED} {longest} ([details](docs/reference/operating_under_fault.md)) |"
 
 
 def picture(result: RunResult) -> str:

@@ -1,4 +1,4 @@
-"""How long a node that was away takes to catch up: `python -m chaos.catch_up --writes 10000`.
+"""Measure how long a node takes to catch up after it was down: `python -m scripts.measure_catch_up --writes 10000`.
 
 Run by hand for docs/reference/operating_under_fault.md. A cluster of its own; one node is killed, so many items are
 written without it, it is started again, and the time is taken until every replica of it lags by nothing. Law: what is
@@ -129,7 +129,7 @@ def main(
 ) -> None:
     """Measure how long a node takes to catch up on the writes that it missed while it was down.
 
-    Example: python -m chaos.catch_up --writes 1000000
+    Example: python -m scripts.measure_catch_up --writes 1000000
     """
     # Else nothing below is cleaned up.
     raise_them()

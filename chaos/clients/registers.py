@@ -125,7 +125,7 @@ class Load:
                 thread.join(THREAD_END_TIMEOUT_S)
             self._ended = time.monotonic()
             if any(thread.is_alive() for thread in self._threads):
-                self._violated("a client never got an answer")
+                self._violated("a client never received a response")
 
     def report(self) -> Report:
         """What was seen so far."""
