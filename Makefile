@@ -1,11 +1,12 @@
-# Two commands do everything on a fresh machine: `make up` and `make test`.
-# PYTHON=... names another; version managers leave names on the path that do not run, so each is tried. The system's first:
-# distributions build theirs with profile-guided optimisation, version managers do not, and that is a sixth of all speed.
+# `make up` and `make test` work on a fresh machine and install what they need.
+# PYTHON=... selects an interpreter. By default each candidate is tried in turn, because version managers leave broken
+# shims on the path. The system Python comes first: distributions build it with profile-guided optimisation, which
+# accounts for a sixth of the speed, and version managers do not.
 SYSTEM_PYTHON := /usr/bin/python3
 PYTHONS := $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11)
 VENV := .venv
 BIN := $(VENV)/bin
-# What a cluster and its clients need, and what only tests and checks need: who just wants to see it run does not wait for that.
+# Runtime, test and build dependencies are installed separately, so that `make up` installs only what a cluster needs.
 STAMP := $(VENV)/.installed
 TESTS := $(VENV)/.installed-tests
 BUILD := $(VENV)/.installed-build
@@ -15,21 +16,21 @@ INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint r
 
 setup: $(STAMP)
 
-# The version first: pip would refuse a wrong one too, but in a venv that then stands in the way of the right one.
+# Check the Python version first. pip would also reject a wrong one, but would leave an unusable venv behind.
 $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 	@for python in $(PYTHONS); do \
 		$$python -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] < (3, 15))' 2>/dev/null || continue; \
-		echo "setting up $(VENV), once: some minutes"; \
+		echo "setting up $(VENV) (first run only; this takes a few minutes)"; \
 		$$python -m venv $(VENV) >/dev/null 2>&1 && exit 0; \
 		rm -rf $(VENV); \
 	done; \
-	echo "Trizone needs Python 3.11 to 3.14 (tried: $(PYTHONS)), with its module venv. Name one with: make PYTHON=... $(MAKECMDGOALS)" >&2; \
+	echo "Trizone needs Python 3.11 to 3.14 (tried: $(PYTHONS)) with the venv module. Select one with: make PYTHON=... $(MAKECMDGOALS)" >&2; \
 	exit 1
 	@$(INSTALL) --editable '.[aws]' --editable ./client
 	@touch $@
 
 $(TESTS): $(STAMP)
-	@echo "adding to $(VENV) what tests and checks need"
+	@echo "installing test and lint dependencies into $(VENV)"
 	@$(INSTALL) --editable '.[dev]'
 	@touch $@
 
@@ -37,12 +38,13 @@ $(BUILD): $(STAMP)
 	@$(INSTALL) --editable '.[build]'
 	@touch $@
 
-# The hot modules as C extensions (docs/decisions/0031): again after every change of a source, or the sources run.
+# Compile the hot modules to C extensions (docs/decisions/0031). Rerun it after every source change, or the modules
+# run interpreted.
 .PHONY: compile wheel test-compiled bench-paired
 compile: $(BUILD)
 	@$(BIN)/python -m scripts.compile
 
-# A compiled wheel for this Python and this kind of machine, in dist/.
+# Build a compiled wheel for this Python version and platform in dist/.
 wheel: compile
 	@$(BIN)/python -m hatchling build --target wheel
 
@@ -55,52 +57,53 @@ down: $(STAMP)
 status: $(STAMP)
 	@$(BIN)/trizone status $(ARGS)
 
-# Tests start hundreds of processes. Where the environment forbids cached bytecode, each would compile our sources again.
+# Tests start hundreds of processes. Enable the bytecode cache so that they do not each recompile the sources.
 CACHING := PYTHONDONTWRITEBYTECODE=
 PYTEST := $(CACHING) $(BIN)/python -m pytest
 # ARGS="-n 0" runs without workers.
 PARALLEL := $(PYTEST) -n auto
 
-# Two tiers that together are the whole suite (tests/support/suite_tiers.py).
+# The two tiers together make up the whole suite (tests/support/suite_tiers.py).
 test: $(TESTS)
 	$(PARALLEL) -m "not slow" $(ARGS)
 
 test-slow: npm-packages test-programs
 	$(PARALLEL) -m slow $(ARGS)
 
-# For the tests of JavaScript clients and of the console. Tests themselves download nothing.
+# Install the packages for the JavaScript client and console tests. The tests themselves download nothing.
 npm-packages: $(TESTS)
 	@$(BIN)/python tests/support/npm_packages.py tests/clients/dynamodb_admin tests/clients/javascript tests/console/browser
 
-# OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is installed.
+# Install OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is available.
 test-programs: $(TESTS)
 	@$(BIN)/python tests/support/third_party_programs.py
 
 test-unit: $(TESTS)
 	$(PARALLEL) -m unit $(ARGS)
 
-# Both forms behave alike: the tests of the hot modules against their extensions, and equal digests of simulated runs.
+# Check that compiled and interpreted code behave alike: test the extensions and compare simulation digests.
 HOT_TESTS := tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
-# For a second version of Python: every unit test once (compiled where possible), the wheel, and killed nodes.
+# Test a second Python version: every unit test once (compiled where possible), the wheel and the node kill tests.
 test-python: test-compiled
 	$(PARALLEL) -m "unit and interpreted" $(HOT_TESTS)
 	$(PARALLEL) -m unit $(addprefix --ignore=,$(HOT_TESTS))
 	$(PARALLEL) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py
 
-# Real containers, apart from both tiers: it needs a docker engine, or root and Debian's docker.io to start one.
-# TRIZONE_PULL=1 lets it pull images.
+# Test with real containers (not part of either tier). This requires a Docker engine, or root and Debian's docker.io
+# package to start one. TRIZONE_PULL=1 allows pulling images.
 test-compose: $(TESTS)
 	$(BIN)/python -m scripts.compose.prove
 
-# A docker engine in the foreground, where none runs (root): it says what the next command needs in its environment.
+# Run a Docker engine in the foreground if none is running (requires root), and print the environment needed to use it.
 .PHONY: engine
 engine: $(STAMP)
 	@$(BIN)/python -m scripts.compose.foreground
 
-# The containers of deploy/compose.yaml, with images built here where no registry has them. ARGS: of `docker compose up`.
+# Start the containers of deploy/compose.yaml. Images that no registry provides are built locally. ARGS is passed to
+# `docker compose up`.
 .PHONY: up-compose
 up-compose: $(STAMP)
 	@$(BIN)/python -m scripts.compose.up $(ARGS)
@@ -120,64 +123,70 @@ format: $(TESTS)
 stubs: $(TESTS)
 	$(BIN)/python scripts/generate_stubs.py
 
-# docs/reference/api_support.md, from what the router serves.
+# Generate docs/reference/api_support.md from the operations that the router serves.
 .PHONY: api-support
 api-support: $(TESTS)
 	$(BIN)/python -m scripts.generate_api_support
 
-# docs/reference/settings.md, the reference of cluster.yaml, from its schema.
+# Generate docs/reference/settings.md, the cluster.yaml reference, from the settings schema.
 .PHONY: settings
 settings: $(TESTS)
 	$(BIN)/python -m scripts.generate_settings
 
-# SEEDS=N runs N seeds from FIRST on, on all cores; SECONDS=S begins none after S seconds. SEED=K runs one again and tells
-# its story, KEY=... or GROUP=... only that of one key or partition (GROUP on the command line: some shells set it).
-# TRANSACTIONS=1: shorter runs with nothing but transactions; STREAMS=1, BACKUPS=1, REGIONS=1: with nothing but those.
-# EVERYTHING=1: one table with every feature. MIXED=1: all these kinds and ordinary runs, in turn.
+# Run the deterministic simulation.
+#   SEEDS=N         run N seeds on all cores, starting at FIRST
+#   SECONDS=S       start no new seed after S seconds
+#   SEED=K          replay one seed and print its trace
+#   KEY=, GROUP=    limit the trace to one key or partition (GROUP only on the command line, as some shells set it)
+#   TRANSACTIONS=1  shorter runs with only transactions
+#   STREAMS=1, BACKUPS=1, REGIONS=1  runs with only that feature
+#   EVERYTHING=1    one table with every feature
+#   MIXED=1         all of these kinds and ordinary runs, in turn
 sim: $(TESTS)
 	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)
 
-# This tree beside the commit BASE, in alternation.
+# Compare this tree with the commit BASE in alternating runs.
 bench-paired: $(STAMP)
 	@$(BIN)/python tests/bench/paired.py $(or $(BASE),HEAD) $(ARGS)
 
-# One client process with the SDK beside one with boto3.
+# Compare the SDK with boto3, using one client process each.
 bench-sdk: $(TESTS)
 	$(BIN)/python tests/bench/clients.py $(ARGS)
 
-# What a stream costs writers, how soon its records are seen, how fast one consumer reads.
+# Measure the write overhead of a stream, the latency of its records and the throughput of one consumer.
 .PHONY: bench-streams
 bench-streams: $(STAMP)
 	@$(BIN)/python tests/bench/streams.py $(ARGS)
 
-# What backups and recovery cost writers; time, memory and bytes of a backup and its restore. ARGS=--help names the parts.
+# Measure the write overhead of backups and recovery, and the time, memory and size of a backup and its restore.
+# ARGS=--help lists the parts.
 .PHONY: bench-backups
 bench-backups: $(STAMP)
 	@$(BIN)/python tests/bench/backups.py $(ARGS)
 
-# PutItem on a global table against an ordinary one, and the lag between two clusters.
+# Compare PutItem on a global table and an ordinary table, and measure the lag between two clusters.
 .PHONY: bench-regions
 bench-regions: $(STAMP)
 	@$(BIN)/python tests/bench/two_regions.py $(ARGS)
 
-# How many plain reads right after one's own write see it.
+# Measure how many eventually consistent reads see the write that the same client has just made.
 bench-reads: $(STAMP)
 	$(BIN)/python tests/bench/read_after_write.py $(ARGS)
 
-# From a write to the call of a Python function.
+# Measure the latency from a write to the invocation of a Python function.
 .PHONY: bench-functions
 bench-functions: $(STAMP)
 	$(BIN)/python tests/bench/function_delay.py $(ARGS)
 
-# Beside etcd, dynalite, DynamoDB Local and moto, which are installed under ~/.cache/trizone, and whether each goal of
-# speed is reached; the second beside etcd only.
+# Compare with etcd, dynalite, DynamoDB Local and moto, which are installed under ~/.cache/trizone, and report whether
+# each performance goal is met. bench-goals compares with etcd only.
 bench-peers: $(TESTS)
 	$(BIN)/python tests/bench/compare.py $(ARGS)
 
-# Writes what it measures into docs/performance.md and README.md.
+# Run the benchmarks and write the results to docs/performance.md and README.md.
 .PHONY: bench-page
 bench-page: $(TESTS)
 	@mkdir -p load-reports
@@ -187,7 +196,7 @@ bench-page: $(TESTS)
 bench-goals: $(TESTS)
 	$(BIN)/python tests/bench/compare.py --peers etcd $(ARGS)
 
-# Runs scenarios and writes what clients saw into docs/reference/operating_under_fault.md, with the README's picture.
+# Run the chaos scenarios, then update docs/reference/operating_under_fault.md and the README's chart with the results.
 SCENARIOS ?= $(shell sed -n 's/^| `\([a-z0-9-]*\)` |.*/\1/p' docs/reference/operating_under_fault.md)
 .PHONY: chaos-page
 chaos-page: $(TESTS)

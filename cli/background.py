@@ -39,7 +39,7 @@ def background_warnings(
         try:
             return readers[name](api.post(name))
         except (Unanswered, Refused) as error:
-            return [f"the state of {name} is not known: {error}"]
+            return [f"cannot get the status of {name}: {error}"]
 
     pool = ThreadPoolExecutor(len(readers))
     try:

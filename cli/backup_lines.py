@@ -47,7 +47,8 @@ def folder_lines(report: Json, settings: ClusterSettings) -> list[str]:
     if not is_used or len(machines) < 2 or settings.archive.url.startswith(S3_SCHEME):
         return []
     return [
-        "routers are on several machines and the archive is a folder: all must share it, or use s3:// as archive.url"
+        "the routers run on several machines, but the archive is a directory;"
+        " share it between all of them, or set archive.url to an s3:// URL"
     ]
 
 

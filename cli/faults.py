@@ -29,15 +29,17 @@ from wire import faults_pb2 as pb
 
 DEFAULT_FOR_S = 60.0
 
-fault = typer.Typer(no_args_is_help=True, help="Break things on purpose (needs `trizone up --fault-injection`).")
+fault = typer.Typer(no_args_is_help=True, help="Inject faults (requires `trizone up --fault-injection`).")
 
-DataOption = Annotated[Path, typer.Option("--data", help="The cluster's data folder.", show_default=True)]
-ForOption = Annotated[float, typer.Option("--for", min=0.001, max=600, help="Seconds until it heals by itself.")]
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
+ForOption = Annotated[float, typer.Option("--for", min=0.001, max=600, help="Duration of the fault in seconds.")]
 EndArgument = Annotated[
-    str, typer.Argument(help="A node or router, such as n1 or r1.", autocompletion=complete_process)
+    str, typer.Argument(help="Node or router name, such as n1 or r1.", autocompletion=complete_process)
 ]
-NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="A node, such as n1.", autocompletion=complete_node)]
-OneWayOption = Annotated[bool, typer.Option("--one-way", help="Only what FIRST sends to SECOND.")]
+NodeArgument = Annotated[
+    str, typer.Argument(metavar="NODE", help="Node name, such as n1.", autocompletion=complete_node)
+]
+OneWayOption = Annotated[bool, typer.Option("--one-way", help="Affect only traffic from FIRST to SECOND.")]
 
 # Node id -> its rules.
 Rules = dict[str, list[pb.FaultRule]]
@@ -70,8 +72,8 @@ class _Cluster:
                 raise unknown_name("node", name, self.settings.zones)
         if first == second or {first, second} <= self.routers:
             raise CommandError(
-                f"{first} and {second} do not talk to each other",
-                hint="name two nodes, or a node and a router",
+                f"there is no link between {first} and {second}",
+                hint="specify two nodes, or a node and a router",
                 exit_code=EXIT_USAGE,
             )
         rules: Rules = {}
@@ -90,16 +92,16 @@ class _Cluster:
             new = {rule.id for rule in rules[name]}
             for active in client.set(rules[name], keep=True).faults:
                 if active.rule.id in new:
-                    say(f"{name}: {active.text} (heals by itself in {math.ceil(active.ms_left / 1000)} s)")
+                    say(f"{name}: {active.text} (expires in {math.ceil(active.ms_left / 1000)} s)")
 
         self.each(rules, add)
-        say(f"heal it with: {TRIZONE} fault clear{self._option}")
+        say(f"clear it with: {TRIZONE} fault clear{self._option}")
 
     def kill(self, node: str) -> None:
         """Let a node kill itself: the one fault that nothing heals. Raises CommandError."""
         rule = machine_rule(for_s=1.0, kill=True)
         self.each([self.require_node(node)], lambda _, client: client.add(rule))
-        say(f"{node} kills itself; start it again with: {TRIZONE} start {node}{self._option}")
+        say(f"{node} is killing itself; restart it with: {TRIZONE} start {node}{self._option}")
 
     def each(self, names: Iterable[str], act: Callable[[str, FaultClient], None]) -> None:
         """Call `act` for each node. Raises the last error when none of them could be told."""
@@ -111,7 +113,7 @@ class _Cluster:
                     act(name, client)
                 except FaultError as error:
                     failed.append(error)
-                    note(f"{name}: not told: {error}")
+                    note(f"{name}: request failed: {error}")
         if failed and len(failed) == len(wanted):
             raise failed[-1]
 
@@ -124,7 +126,7 @@ def cut(
     one_way: OneWayOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Silence the link between two nodes, or between a node and a router.
+    """Block all traffic between two nodes, or between a node and a router.
 
     Example: trizone fault cut n1 n2 --for 5
     Example: trizone fault cut n1 r1 --one-way
@@ -137,13 +139,15 @@ def cut(
 def delay(
     first: EndArgument,
     second: EndArgument,
-    ms: Annotated[int, typer.Option("--ms", min=0, help="Later by so many milliseconds.")],
-    jitter_ms: Annotated[int, typer.Option("--jitter-ms", min=0, help="And up to so many more, at random.")] = 0,
+    ms: Annotated[int, typer.Option("--ms", min=0, help="Added latency in milliseconds.")],
+    jitter_ms: Annotated[
+        int, typer.Option("--jitter-ms", min=0, help="Maximum random extra latency in milliseconds.")
+    ] = 0,
     for_s: ForOption = DEFAULT_FOR_S,
     one_way: OneWayOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Delay everything on a link; the order is kept.
+    """Delay all traffic on a link without reordering it.
 
     Example: trizone fault delay n1 n2 --ms 200 --jitter-ms 50
     """
@@ -156,12 +160,14 @@ def delay(
 def loss(
     first: EndArgument,
     second: EndArgument,
-    percent: Annotated[float, typer.Option("--percent", min=0, max=100, help="So many of a hundred frames.")],
+    percent: Annotated[float, typer.Option("--percent", min=0, max=100, help="Percentage of frames to drop.")],
     for_s: ForOption = DEFAULT_FOR_S,
     one_way: OneWayOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Lose frames on a link as TCP shows it: what is lost is sent again later, and holds up all behind it.
+    """Simulate packet loss on a link.
+
+    As with TCP, a dropped frame is retransmitted later and delays all frames behind it.
 
     Example: trizone fault loss n1 n2 --percent 5
     """
@@ -171,7 +177,7 @@ def loss(
 
 @fault.command()
 def reset(first: EndArgument, second: EndArgument, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Break the connections of a link once; they are made again.
+    """Reset the connections of a link once. The processes then reconnect.
 
     Example: trizone fault reset n1 n2
     """
@@ -182,12 +188,12 @@ def reset(first: EndArgument, second: EndArgument, data: DataOption = DEFAULT_FO
 @fault.command()
 def az(
     name: Annotated[
-        str, typer.Argument(metavar="AZ", help="An availability zone, such as az-b.", autocompletion=complete_az)
+        str, typer.Argument(metavar="AZ", help="Availability zone, such as az-b.", autocompletion=complete_az)
     ],
     for_s: ForOption = DEFAULT_FOR_S,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Cut an AZ off: its nodes and routers reach each other and nobody else.
+    """Isolate an availability zone, so that its nodes and routers can reach only each other.
 
     Example: trizone fault az az-b --for 10
     """
@@ -208,7 +214,7 @@ def az_rules(settings: ClusterSettings, name: str, *, for_s: float) -> Rules:
 @fault.command("slow-disk")
 def slow_disk(
     node: NodeArgument,
-    ms: Annotated[int, typer.Option("--ms", min=1, help="Every sync takes so many milliseconds longer.")],
+    ms: Annotated[int, typer.Option("--ms", min=1, help="Added latency per sync in milliseconds.")],
     for_s: ForOption = DEFAULT_FOR_S,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
@@ -221,7 +227,7 @@ def slow_disk(
 
 @fault.command("fail-sync")
 def fail_sync(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Let a node's next sync fail: the node stops, as it must.
+    """Make a node's next disk sync fail. The node then stops, by design.
 
     Example: trizone fault fail-sync n1
     """
@@ -230,7 +236,7 @@ def fail_sync(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOp
 
 @fault.command("full-disk")
 def full_disk(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Let a node's next write fail as on a full disk: the node stops, as it must.
+    """Make a node's next write fail as if the disk were full. The node then stops, by design.
 
     Example: trizone fault full-disk n1
     """
@@ -240,8 +246,10 @@ def full_disk(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOp
 @fault.command()
 def clock(
     node: NodeArgument,
-    offset_ms: Annotated[int, typer.Option("--offset-ms", help="The wall clock is so far off.")] = 0,
-    drift_ppm: Annotated[int, typer.Option("--drift-ppm", help="Time-outs run so much faster (below 0: slower).")] = 0,
+    offset_ms: Annotated[int, typer.Option("--offset-ms", help="Wall clock offset in milliseconds.")] = 0,
+    drift_ppm: Annotated[
+        int, typer.Option("--drift-ppm", help="Drift of the timeout clock in parts per million; negative is slower.")
+    ] = 0,
     for_s: ForOption = DEFAULT_FOR_S,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
@@ -256,10 +264,10 @@ def clock(
 @fault.command()
 def stall(
     node: NodeArgument,
-    ms: Annotated[int, typer.Option("--ms", min=1, help="Milliseconds.")],
+    ms: Annotated[int, typer.Option("--ms", min=1, help="Duration of the stall in milliseconds.")],
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Let a node stand still once, as a process does that swaps.
+    """Stall a node once, as if its process were swapping.
 
     Example: trizone fault stall n1 --ms 3000
     """
@@ -272,7 +280,9 @@ def pause(
     for_s: ForOption = 10.0,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Stop a node's whole process for a while, as `kill -STOP` and `kill -CONT` do: connections open, nothing said.
+    """Suspend a node's process temporarily, like `kill -STOP` followed by `kill -CONT`.
+
+    Its connections stay open, but it sends nothing.
 
     Example: trizone fault pause n1 --for 10
     """
@@ -281,7 +291,9 @@ def pause(
 
 @fault.command()
 def kill(node: NodeArgument, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Let a node kill itself, as `kill -9` does, wherever it runs. Nothing starts it again by itself.
+    """Make a node kill itself, like `kill -9`, wherever it runs.
+
+    The node is not restarted automatically.
 
     Example: trizone fault kill n1
     """
@@ -296,9 +308,9 @@ def _machine(data: Path, node: str, for_s: float, **effects: Any) -> None:
 @fault.command("list")
 def list_faults(
     data: DataOption = DEFAULT_FOLDER,
-    as_json: Annotated[bool, typer.Option("--json", help="Print JSON for programs.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
 ) -> None:
-    """Show every fault in force and when it heals.
+    """List the active faults and when they expire.
 
     Example: trizone fault list
     """
@@ -313,23 +325,23 @@ def list_faults(
     if as_json:
         typer.echo(json.dumps(found, indent=2))
         return
-    table = Table(title="faults in force", title_justify="left", header_style="bold")
-    for heading in ("node", "id", "fault", "heals in, s"):
-        table.add_column(heading, justify="right" if heading.startswith("heals") else "left")
+    table = Table(title="active faults", title_justify="left", header_style="bold")
+    for heading in ("node", "id", "fault", "expires in (s)"):
+        table.add_column(heading, justify="right" if heading.startswith("expires") else "left")
     for one in found:
         table.add_row(one["node"], escape(one["id"]), escape(one["fault"]), f"{one['heals_in_ms'] / 1000:.1f}")
-    show(out, table) if table.row_count else say("no fault is in force")
+    show(out, table) if table.row_count else say("no active faults")
 
 
 @fault.command()
 def clear(
     nodes: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[NODE]...", help="Default: every node.", autocompletion=complete_node),
+        typer.Argument(metavar="[NODE]...", help="Nodes to clear (default: all nodes).", autocompletion=complete_node),
     ] = None,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Heal everything now.
+    """Clear all active faults.
 
     Example: trizone fault clear
     """
@@ -342,4 +354,4 @@ def clear(
         healed.append(name)
 
     cluster.each(names, heal)
-    say(f"healed: {', '.join(healed)}")
+    say(f"cleared faults on: {', '.join(healed)}")

@@ -26,7 +26,7 @@ from histories.streams import judge_saved
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
 
-history = typer.Typer(no_args_is_help=True, help="What clients asked and were told: judge it again.")
+history = typer.Typer(no_args_is_help=True, help="Check recorded histories of client requests and responses.")
 
 _SAID = {
     Verdict.LINEARIZABLE: "[green]holds[/green]",
@@ -38,29 +38,33 @@ _WORDS = {Verdict.LINEARIZABLE: "holds", Verdict.VIOLATED: "violated", Verdict.U
 
 @history.callback()
 def _group() -> None:
-    """What clients asked and were told: judge it again."""
+    """Check recorded histories of client requests and responses."""
 
 
 @history.command()
 def check(
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="A history, or records of a stream; also packed with gzip.")
+        Path, typer.Argument(metavar="FILE", help="File with a history or stream records, optionally gzipped.")
     ],
-    as_json: Annotated[bool, typer.Option("--json", help="Print JSON for programs.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
 ) -> None:
-    """Judge a saved history: orders of calls, sets, totals, and what eventual reads showed.
+    """Check a saved history for consistency violations.
 
-    Records of a stream (JSON lines, GetRecords answers, Lambda events) are judged by their chain of images.
+    The checks cover the order of calls, sets, totals and the results of eventually consistent reads.
+
+    For stream records (JSON lines, GetRecords responses or Lambda events), it checks the chain of item images.
 
     Example: trizone history check chaos-reports/kill-leader-7/history.jsonl
     """
     try:
         loaded = load_any(file)
     except OSError as error:
-        hint = "name the history.jsonl of a run: `trizone chaos run` says where it saves them"
+        hint = "specify the history.jsonl of a run; `trizone chaos run` prints where it is saved"
         raise CommandError(f"{file}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except HistoryError as error:
-        raise CommandError(str(error), hint="the file is damaged or no history", exit_code=EXIT_USAGE) from error
+        raise CommandError(
+            str(error), hint="check that the file is a history and is not damaged", exit_code=EXIT_USAGE
+        ) from error
     verdict = _check_calls(loaded, as_json) if isinstance(loaded, History) else _check_records(loaded, as_json)
     if verdict is not Verdict.LINEARIZABLE:
         raise typer.Exit(EXIT_FAILED if verdict is Verdict.VIOLATED else EXIT_USAGE)
@@ -113,12 +117,15 @@ def _show(loaded: History, findings: Findings) -> None:
     named = [counted(len(loaded.calls), "call"), header.scenario, "" if header.seed is None else f"seed {header.seed}"]
     show(out, escape(", ".join(part for part in named if part)))
     if header.command:
-        show(out, escape(f"made by: {header.command}"), soft_wrap=True)
+        show(out, escape(f"recorded by: {header.command}"), soft_wrap=True)
     if not loaded.is_complete:
-        show(out, "[yellow]the history has no end: its run was cut off; what is there is judged[/yellow]")
+        show(
+            out,
+            "[yellow]the history is incomplete because its run was interrupted; checking the recorded part[/yellow]",
+        )
     for finding in findings.findings:
         _show_finding(finding)
     if not findings.findings:
-        show(out, "[yellow]there is nothing to judge[/yellow]")
+        show(out, "[yellow]there is nothing to check[/yellow]")
     if findings.sessions.total.reads:
-        show(out, escape(f"eventual reads:\n{to_text(findings.sessions)}"), soft_wrap=True)
+        show(out, escape(f"eventually consistent reads:\n{to_text(findings.sessions)}"), soft_wrap=True)

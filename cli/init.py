@@ -21,17 +21,19 @@ from local.resolve import resolve
 
 def init(
     config: Annotated[
-        Path | None, typer.Option("--config", help="The settings file.", show_default=str(DEFAULT_CONFIG))
+        Path | None, typer.Option("--config", help="Settings file.", show_default=str(DEFAULT_CONFIG))
     ] = None,
     data: Annotated[
-        Path | None, typer.Option("--data", help="The cluster's data folder.", show_default=str(DEFAULT_FOLDER))
+        Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default=str(DEFAULT_FOLDER))
     ] = None,
 ) -> None:
-    """Write a commented cluster.yaml; from one that is there, the folder that containers read. Starts nothing.
+    """Create a commented cluster.yaml, or prepare a data directory for containers.
 
-    Without options, and where there is no cluster.yaml yet, it writes that file, to be edited before the first `up`.
-    Else it prepares the data folder for processes that something else starts. Again on the same folder, it keeps the
-    cluster's id and refuses settings that do not fit.
+    If you give no options and cluster.yaml does not exist, the command creates it for you to edit before `up`.
+
+    Otherwise it prepares the data directory for processes that another tool starts. It starts nothing itself.
+
+    If the directory is already prepared, the command keeps the cluster ID and rejects incompatible settings.
 
     Example: trizone init
     Example: trizone init --config deploy/cluster.yaml --data shared
@@ -47,7 +49,7 @@ def _write_config(path: Path) -> None:
     # Only a new file: another command may have made it since we looked.
     with path.open("x", encoding="utf-8") as file:
         file.write(text)
-    say(f"{path} is written: every setting, and what it does")
+    say(f"wrote {path} with a description of every setting")
     say(f"start the cluster with: {TRIZONE} up")
 
 
@@ -68,4 +70,4 @@ def _prepare(config: Path, data: Path) -> None:
             cores=usable_cores(),
         )
         folder.remember(resolved)
-    say(f"{folder.settings_path} and cluster-id are written; cluster {folder.cluster_id()}")
+    say(f"wrote {folder.settings_path} and cluster-id for cluster {folder.cluster_id()}")

@@ -87,9 +87,9 @@ app = typer.Typer(
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode="rich",
-    help="A DynamoDB you can run, look inside and break: replicated over three availability zones.",
+    help="Run, inspect and break a self-hosted DynamoDB that is replicated across three availability zones.",
 )
-ttl = typer.Typer(no_args_is_help=True, help="Time to live: expired items.")
+ttl = typer.Typer(no_args_is_help=True, help="Delete items whose time to live (TTL) has expired.")
 app.add_typer(ttl, name="ttl")
 app.add_typer(index, name="index")
 app.add_typer(replica, name="replica")
@@ -103,30 +103,32 @@ app.add_typer(upgrade, name="upgrade")
 
 RebuildOption = Annotated[
     bool,
-    typer.Option("--rebuild", help="The node lost its data: set aside what is left and rebuild it from its peers."),
+    typer.Option("--rebuild", help="Move the node's remaining data aside and rebuild it from its peers."),
 ]
 
 
 @app.command()
 def up(
-    config: Annotated[Path, typer.Option("--config", help="The settings file.")] = DEFAULT_CONFIG,
+    config: Annotated[Path, typer.Option("--config", help="Settings file.")] = DEFAULT_CONFIG,
     data: DataOption = DEFAULT_FOLDER,
     http_port: Annotated[
-        int | None, typer.Option("--http-port", min=1, max=65535, help="The first router's port; the next count up.")
+        int | None, typer.Option("--http-port", min=1, max=65535, help="First of the routers' consecutive HTTP ports.")
     ] = None,
-    detach: Annotated[bool, typer.Option("--detach", help="Return when the cluster serves.")] = False,
+    detach: Annotated[
+        bool, typer.Option("--detach", help="Run in the background and return once the cluster is ready.")
+    ] = False,
     fault_injection: Annotated[
-        bool, typer.Option("--fault-injection", help="Let `trizone fault` and chaos runs break nodes, for this run.")
+        bool, typer.Option("--fault-injection", help="Enable `trizone fault` and chaos faults for this run only.")
     ] = False,
     regions: Annotated[
-        str | None, typer.Option("--regions", metavar="A,B", help="A cluster for each of these regions, connected.")
+        str | None, typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster.")
     ] = None,
 ) -> None:
-    """Start a cluster, or what is missing of it, and look after it until Ctrl-C.
+    """Start a cluster, or its stopped processes, and supervise it until Ctrl-C.
 
-    Example: trizone up                                  by ./cluster.yaml, if any
+    Example: trizone up                                  uses ./cluster.yaml
     Example: trizone up --data other --http-port 8001    a second cluster
-    Example: trizone up --fault-injection                to break it on purpose
+    Example: trizone up --fault-injection                for failure testing
     Example: trizone up --regions us-east-1,us-west-1    for global tables
     """
     folder = ClusterFolder(data)
@@ -136,7 +138,7 @@ def up(
     if root := folder.regions_root:
         # By another file, or on other ports, it would be cut off from the rest.
         raise CommandError(
-            f"{folder.path} is one of several regions, which get their settings together",
+            f"{folder.path} belongs to a multi-region setup and cannot be configured separately",
             hint=f"{TRIZONE} start {folder.path.name}{root.option}",
             exit_code=EXIT_USAGE,
         )
@@ -146,7 +148,7 @@ def up(
     )
     wanted = folder.own_settings() if is_own else settings_to_start(config)
     if not is_own and not config.exists():
-        say(f"no {config} here: built-in settings (`{TRIZONE} init` writes them into one, to be changed)")
+        say(f"{config} not found; using built-in settings (`{TRIZONE} init` writes them to a file you can edit)")
     for_one_run = fault_injection and not wanted.fault_injection.enabled
     if for_one_run:
         wanted = with_faults(wanted)
@@ -155,7 +157,7 @@ def up(
         settings = _resolve(folder, wanted, None if is_own else config, http_port, for_one_run)
         warn_of_risks(settings, say)
         cluster = Supervisor(folder, settings, stops, say, die_with_parent=not detach)
-        say(f"processes start {compiled.describe()}")
+        say(f"execution mode: {compiled.describe()}")
         bring_up(cluster, folder, say)
         if detach:
             _show_cluster(cluster, settings, folder)
@@ -163,7 +165,7 @@ def up(
             return
         try:
             _show_cluster(cluster, settings, folder)
-            say("Ctrl-C stops the cluster; its data stays.")
+            say("Ctrl-C stops the cluster and keeps its data.")
             cluster.watch()
         finally:
             try:
@@ -200,12 +202,14 @@ def _show_cluster(cluster: Supervisor, settings: ClusterSettings, folder: Cluste
     show(out)
     show(out, f"endpoint  [bold]{endpoint}[/]", soft_wrap=True)
     say(f"try       {first_command(settings, installed_client())}")
-    say(f"look      {settings.routers[0].console} or {TRIZONE} status{folder.option}")
+    say(f"monitor   {settings.routers[0].console} or {TRIZONE} status{folder.option}")
 
 
 @app.command()
 def down(data: DataOption = DEFAULT_FOLDER) -> None:
-    """Stop a cluster, or all regions of a folder; the data stays. Does nothing when it is stopped already.
+    """Stop a cluster, or all regions in a data directory.
+
+    The data is kept. The command does nothing if the cluster is already stopped.
 
     Example: trizone down
     """
@@ -213,7 +217,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
     places: list[tuple[ClusterFolder, Say]] = [(one, say_of(name)) for name, one in folder.regions().items()]
     clusters = [(one, one.settings(), tell) for one, tell in places or [(folder, say)] if one.exists]
     if not clusters:
-        say(f"nothing is running in {folder.path}: there is no cluster in that folder; --data names another one")
+        say(f"nothing is running in {folder.path}: the directory contains no cluster; select another with --data")
         return
     holder = folder.supervisor()
     if holder is not None:
@@ -234,7 +238,7 @@ def _stop_supervisor(holder: ProcessRecord, clusters: list[ClusterSettings]) -> 
     if not wait_for_end([holder], patience_s):
         raise CommandError(
             f"`trizone up` (pid {holder.pid}) did not stop within {patience_s:g} s",
-            hint=f"kill -9 {holder.pid} ends it and its processes",
+            hint=f"run `kill -9 {holder.pid}` to kill it and its processes",
         )
     say(f"trizone up (pid {holder.pid}) stopped its cluster")
 
@@ -246,7 +250,7 @@ app.command()(transactions)
 
 @app.command()
 def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: RebuildOption = False) -> None:
-    """Start one process, or one region of `up --regions`, again and wait until it answers.
+    """Start a stopped process, or a region created by `up --regions`, and wait until it responds.
 
     Example: trizone start n1
     """
@@ -264,28 +268,30 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
             _set_data_aside(cluster, folder, settings, name)
             options = ("--rebuild",)
         if not cluster.start_one(name, *options):
-            say(f"{title} runs already")
+            say(f"{title} is already running")
         elif rebuild:
-            say(f"{title} is being rebuilt from its peers: `{TRIZONE} status{folder.option}` shows how far it is")
+            say(f"{title} is being rebuilt from its peers; `{TRIZONE} status{folder.option}` shows the progress")
 
 
 def _set_data_aside(cluster: Supervisor, folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
     title = cluster.title(name)
     if name not in cluster.node_names:
-        raise CommandError(f"{title} has no data to be rebuilt", hint="name a node", exit_code=EXIT_USAGE)
+        raise CommandError(f"{title} has no data to rebuild", hint="specify a node", exit_code=EXIT_USAGE)
     if name in cluster.running():
         raise CommandError(
-            f"{title} runs: its data is in use",
-            hint=f"{TRIZONE} stop {name}{folder.option} first, if it is to be rebuilt",
+            f"cannot rebuild {title} while it is running",
+            hint=f"stop it first: {TRIZONE} stop {name}{folder.option}",
         )
     aside = folder.set_data_aside(settings.node(name).data_folder, SystemClock().wall_ms())
     if aside is not None:
-        say(f"{title}: what was left of its data is now {aside}")
+        say(f"{title}: moved its remaining data to {aside}")
 
 
 @app.command()
 def stop(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Stop one process, or one region, gracefully: a node hands its leaderships over first.
+    """Stop a process or a region gracefully.
+
+    A node transfers the leadership of its partitions before it exits.
 
     Example: trizone stop n1
     """
@@ -294,7 +300,7 @@ def stop(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
 
 @app.command()
 def kill(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Kill one process, or one region, with SIGKILL, as a crash would, to see what clients notice.
+    """Kill a process or a region with SIGKILL to simulate a crash.
 
     Example: trizone kill n1
     """
@@ -318,10 +324,12 @@ def _end_one(name: str, data: Path, number: signal.Signals) -> None:
 def logs(
     name: NameArgument,
     data: DataOption = DEFAULT_FOLDER,
-    lines: Annotated[int, typer.Option("--lines", "-n", min=0, max=100_000, help="How many of the last lines.")] = 50,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing until Ctrl-C.")] = False,
+    lines: Annotated[
+        int, typer.Option("--lines", "-n", min=0, max=100_000, help="Number of recent lines to print.")
+    ] = 50,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines until Ctrl-C.")] = False,
 ) -> None:
-    """Print the log of one process (JSON lines).
+    """Print the log of a process as JSON lines.
 
     Example: trizone logs n1 --follow
     """
@@ -343,7 +351,7 @@ def _raw(text: str) -> None:
 
 @ttl.command("sweep")
 def ttl_sweep(data: DataOption = DEFAULT_FOLDER) -> None:
-    """Delete every item that is expired now, without waiting for the next sweep.
+    """Delete all expired items now instead of waiting for the next sweep.
 
     Example: trizone ttl sweep
     """

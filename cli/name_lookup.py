@@ -35,14 +35,14 @@ def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int
         names = _table_names(api, region)
         if table in names:
             return
-        text, regions = f"there is no table {table!r} in {region}", _local_regions(api)
+        text, regions = f"table {table!r} not found in {region}", _local_regions(api)
         for other in regions:
             if other != region and table in _table_names(api, other):
                 hint = f"use --region {other}"
-                raise CommandError(f"{text}, but there is one in {other}", hint=hint, exit_code=exit_code)
+                raise CommandError(f"{text}, but it exists in {other}", hint=hint, exit_code=exit_code)
         _check_region(folder, region, regions)
         more = ", ..." if len(names) > NAMES_SHOWN_MAX else ""
-        hint = f"its tables: {', '.join(names[:NAMES_SHOWN_MAX])}{more}" if names else "create the table first"
+        hint = f"use one of: {', '.join(names[:NAMES_SHOWN_MAX])}{more}" if names else "create the table first"
         raise CommandError(text + did_you_mean(table, names), hint=hint, exit_code=exit_code)
 
 
@@ -58,8 +58,8 @@ def _check_region(folder: ClusterFolder, region: str, regions: list[str]) -> Non
     known = {DEFAULT_REGION, *regions}
     if region not in known:
         raise CommandError(
-            f"region {region!r} is not configured and has no table{did_you_mean(region, known)}",
-            hint=f"`{TRIZONE} region list{folder.option}` shows the regions",
+            f"region {region!r} is not configured and has no tables{did_you_mean(region, known)}",
+            hint=f"list the regions with `{TRIZONE} region list{folder.option}`",
             exit_code=EXIT_USAGE,
         )
 

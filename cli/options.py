@@ -13,25 +13,25 @@ import typer
 from cli.completion import complete_process
 from local.errors import EXIT_USAGE, CommandError
 
-DataOption = Annotated[Path, typer.Option("--data", help="The cluster's data folder.", show_default=True)]
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
 NameArgument = Annotated[
     str,
     typer.Argument(
         metavar="NAME",
-        help="A node or router, such as n1 or r1; among regions us-east-1/n1.",
+        help="Node or router name, such as n1 or r1 (us-east-1/n1 if there are several regions).",
         autocompletion=complete_process,
     ),
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON for programs.")]
-SettingOption = Annotated[bool, typer.Option("--setting", help="What cluster.yaml says holds again.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
+SettingOption = Annotated[bool, typer.Option("--setting", help="Revert to the value in cluster.yaml.")]
 
 
-def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "0 ends it") -> int | None:
+def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "0 to disable it") -> int | None:
     """The number of `MS|--setting`, None for the setting. Raises CommandError unless exactly one was given."""
     if (given_ms is None) != is_setting:
         raise CommandError(
-            "either a number of milliseconds or --setting is needed",
-            hint=f"{example}; --setting lets cluster.yaml decide again",
+            "expected either a number of milliseconds or --setting",
+            hint=f"pass {example}, or --setting to revert to the value in cluster.yaml",
             exit_code=EXIT_USAGE,
         )
     return given_ms

@@ -16,7 +16,7 @@ from local.admin import Operator
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 
-partition = typer.Typer(no_args_is_help=True, help="Where the replicas of a partition are.")
+partition = typer.Typer(no_args_is_help=True, help="Manage the placement of partition replicas.")
 
 
 @partition.command("move")
@@ -26,21 +26,25 @@ def move(
         typer.Argument(
             metavar="PARTITION",
             min=1,
-            help="As `trizone status` counts them.",
+            help="Partition number, as shown by `trizone status`.",
             autocompletion=complete_partition,
         ),
     ],
     to: Annotated[
         str,
         typer.Option(
-            "--to", help="The nodes that shall hold it: three, in three AZs.", autocompletion=complete_node_list
+            "--to",
+            help="Three comma-separated target nodes, each in a different AZ.",
+            autocompletion=complete_node_list,
         ),
     ],
     data: Annotated[
-        Path, typer.Option("--data", help="The cluster's data folder.", show_default=True)
+        Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)
     ] = DEFAULT_FOLDER,
 ) -> None:
-    """Move the replicas of a partition to other nodes while it serves. Back to where they were ends a move under way.
+    """Move the replicas of a partition to other nodes while it keeps serving requests.
+
+    To cancel a move in progress, move the partition back to its original nodes.
 
     Example: trizone partition move 3 --to n1,n2,n4
     """
@@ -48,4 +52,4 @@ def move(
     folder = ClusterFolder(data)
     with Operator(folder.settings().nodes, folder.commands) as operator:
         operator.move(number, target)
-    say(f"partition {number} shall be on {', '.join(target)}: `{TRIZONE} status{folder.option}` shows how far it is")
+    say(f"moving partition {number} to {', '.join(target)}; `{TRIZONE} status{folder.option}` shows the progress")

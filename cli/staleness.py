@@ -20,19 +20,22 @@ from wire import catalog_pb2 as pb
 # A delay is for looking at staleness; an hour of changes would fill the outboxes of a busy cluster.
 INDEX_DELAY_MS_MAX = 3_600_000
 
-replica = typer.Typer(no_args_is_help=True, help="Replicas: how old the items are that plain reads see.")
-index = typer.Typer(no_args_is_help=True, help="Global indexes: how far they are behind their tables.")
+replica = typer.Typer(no_args_is_help=True, help="Control the staleness of eventually consistent reads.")
+index = typer.Typer(no_args_is_help=True, help="Show and control the lag of global indexes.")
 
 
 @replica.command("delay")
 def replica_delay(
     delay_ms: Annotated[
-        int | None, typer.Argument(metavar="MS", min=0, max=REPLICA_DELAY_MS_MAX, help="0: none.")
+        int | None,
+        typer.Argument(metavar="MS", min=0, max=REPLICA_DELAY_MS_MAX, help="Delay in milliseconds; 0 disables it."),
     ] = None,
     setting: SettingOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Let plain reads see what was there so long ago; strong reads and what is durable are as ever.
+    """Make eventually consistent reads return stale data.
+
+    Strongly consistent reads and durability are not affected.
 
     Example: trizone replica delay 2000
     Example: trizone replica delay 0
@@ -44,16 +47,21 @@ def replica_delay(
     with Operator(settings.nodes, folder.commands) as operator:
         operator.tune(pb.REPLICA_DELAY_MS, value)
     held_ms = settings.replication.replica_delay_ms if value is None else value
-    say(f"plain reads see a write {held_ms} ms after it at the earliest" if held_ms else "no delay")
+    say(f"eventually consistent reads lag behind writes by at least {held_ms} ms" if held_ms else "no delay")
 
 
 @index.command("wait")
 def index_wait(
-    wait_ms: Annotated[int | None, typer.Argument(metavar="MS", min=0, max=INDEX_WAIT_MS_MAX, help="0: none.")] = None,
+    wait_ms: Annotated[
+        int | None,
+        typer.Argument(metavar="MS", min=0, max=INDEX_WAIT_MS_MAX, help="Maximum wait in milliseconds; 0 disables it."),
+    ] = None,
     setting: SettingOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Answer writes when their entries are in the global indexes, or after so long, whatever is there by then.
+    """Make writes wait until the global indexes are updated.
+
+    After the maximum wait, a write is acknowledged even if the indexes are still behind.
 
     Example: trizone index wait 1000
     Example: trizone index wait 0
@@ -65,22 +73,24 @@ def index_wait(
     operation_ms = settings.timeouts.operation_ms
     if value is not None and value >= operation_ms:
         raise CommandError(
-            f"{value} ms must be less than timeouts.operation_ms ({operation_ms} ms): nobody waits longer",
-            hint="give less, or let operations take longer in cluster.yaml",
+            f"the wait ({value} ms) must be less than timeouts.operation_ms ({operation_ms} ms)",
+            hint="use a shorter wait, or raise timeouts.operation_ms in cluster.yaml",
             exit_code=EXIT_USAGE,
         )
     with Operator(settings.nodes, folder.commands) as operator:
         operator.tune(pb.INDEX_WAIT_MS, value)
     held_ms = settings.timeouts.index_wait_ms if value is None else value
-    say(f"writes wait at most {held_ms} ms for their entries in global indexes" if held_ms else "writes do not wait")
+    say(f"writes wait at most {held_ms} ms for global index updates" if held_ms else "writes do not wait")
 
 
 @index.command("delay")
 def index_delay(
-    delay_ms: Annotated[int, typer.Argument(metavar="MS", min=0, max=INDEX_DELAY_MS_MAX, help="0: none.")],
+    delay_ms: Annotated[
+        int, typer.Argument(metavar="MS", min=0, max=INDEX_DELAY_MS_MAX, help="Delay in milliseconds; 0 disables it.")
+    ],
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Let every change reach the global indexes only when it is this old, to see what readers of stale indexes see.
+    """Delay global index updates, to test how applications handle stale indexes.
 
     Example: trizone index delay 5000
     Example: trizone index delay 0
@@ -88,4 +98,4 @@ def index_delay(
     folder = ClusterFolder(data)
     with Operator(folder.settings().nodes, folder.commands) as operator:
         operator.set_index_delay(delay_ms)
-    say(f"changes reach global indexes {delay_ms} ms after the write at the earliest" if delay_ms else "no delay")
+    say(f"global indexes lag behind writes by at least {delay_ms} ms" if delay_ms else "no delay")

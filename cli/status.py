@@ -54,9 +54,11 @@ def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterSt
 
 
 def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show every node, router, partition and replica. Exit code 1 when clients cannot write to every partition.
+    """Show the status of all nodes, routers, partitions and replicas.
 
-    It also warns of failed background work: triggers, backups, exports, imports and replication between regions.
+    The exit code is 1 if clients cannot write to every partition.
+
+    The output also warns about failed triggers, backups, exports, imports and replication between regions.
 
     Example: trizone status --json
     """
@@ -76,7 +78,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
         if region:
             show(out, f"\n[bold]region {region}[/]")
         if region and not running_in(folder, settings):
-            say(f"nothing of it runs: {TRIZONE} start {region}{root.option}")
+            say(f"not running; start it with: {TRIZONE} start {region}{root.option}")
         else:
             _show_status(folder, settings, found, warnings)
     if as_json:
@@ -102,9 +104,11 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
 
 
 def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Ask one process of this machine, or of this container, whether it serves. Exit code 1 when it does not.
+    """Check the health of a process on this machine or in this container.
 
-    A router serves when every partition takes writes through it; a node when it answers, whatever became of the others.
+    The exit code is 1 if the process is unhealthy.
+
+    A router is healthy if it can write to every partition. A node is healthy if it responds, even if others are down.
 
     Example: trizone health n1
     """
@@ -123,12 +127,12 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     else:
         raise unknown_name("process", name, settings.zones)
     if reason:
-        raise CommandError(f"{name} does not serve: {reason}", hint=f"{TRIZONE} status{folder.option}")
-    say(f"{name} serves")
+        raise CommandError(f"{name} is unhealthy: {reason}", hint=f"{TRIZONE} status{folder.option}")
+    say(f"{name} is healthy")
 
 
 def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show for each partition how many changes its global indexes lack, and how old the oldest is.
+    """Show each partition's backlog of global index changes and the age of the oldest change.
 
     Example: trizone index lag
     """

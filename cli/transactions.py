@@ -42,7 +42,9 @@ def look(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
 
 
 def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show open transactions, those that ended lately, and items in conflict. Exit code 1 when one is stalled.
+    """Show open transactions, recently ended transactions and items in conflict.
+
+    The exit code is 1 if a transaction is stalled.
 
     Example: trizone transactions
     Example: trizone transactions --json
@@ -52,14 +54,14 @@ def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
     found = look(settings, folder.cluster_id())
     if len(found.silent) == len(settings.nodes):
         reasons = ", ".join(f"{node}: {reason}" for node, reason in found.silent.items())
-        raise CommandError(f"no node answers: {reasons}", hint=folder.commands.status)
+        raise CommandError(f"no node is responding: {reasons}", hint=folder.commands.status)
     if as_json:
         typer.echo(json.dumps(found.to_json(), indent=2))
     else:
         for table in tables(found):
             show(out, table)
         for node, reason in found.silent.items():
-            say(f"{node} is not heard: {reason}")
+            say(f"{node} is unreachable: {reason}")
         say(found.summary)
     if found.stalled:
         raise typer.Exit(EXIT_FAILED)
@@ -69,11 +71,11 @@ def tables(found: TransactionsView) -> list[FittedTable]:
     """Those of the three tables that have a row."""
     shown = []
     if found.open:
-        headings = ("transaction", "since", "locked, ms", "partitions", "items", "state")
+        headings = ("transaction", "since", "locked (ms)", "partitions", "items", "state")
         table = FittedTable(
             *headings,
             title=_title("open transactions", len(found.open)),
-            numbers=("locked, ms",),
+            numbers=("locked (ms)",),
             wraps=("items", "state"),
             drops=("since",),
         )
@@ -83,9 +85,9 @@ def tables(found: TransactionsView) -> list[FittedTable]:
             )
         shown.append(table)
     if found.ended:
-        title = _title("ended lately", len(found.ended))
-        columns = ("transaction", "ended", "", "tables", "locked, ms", "partitions")
-        table = FittedTable(*columns, title=title, numbers=("locked, ms",), wraps=("tables",), drops=("partitions",))
+        title = _title("recently ended", len(found.ended))
+        columns = ("transaction", "ended", "", "tables", "locked (ms)", "partitions")
+        table = FittedTable(*columns, title=title, numbers=("locked (ms)",), wraps=("tables",), drops=("partitions",))
         for ended in found.ended[:ROWS_SHOWN]:
             names, where = escape(", ".join(ended.tables)), _list(ended.partitions)
             table.add_row(ended.id, _moment(ended.ended_at_ms), ended.ending, names, str(ended.locked_ms), where)
@@ -112,8 +114,8 @@ def _items(one: OpenRow) -> str:
 
 def _state(one: OpenRow) -> str:
     if not one.is_stalled:
-        return "under way"
-    reason = f": no leader of partition {_list(one.unheard)} answers" if one.unheard else ""
+        return "in progress"
+    reason = f": no response from a leader of partition {_list(one.unheard)}" if one.unheard else ""
     return f"[red]stalled[/]{reason}"
 
 

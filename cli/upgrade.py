@@ -31,13 +31,13 @@ LOOK_INTERVAL_S = 0.2
 LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
 
-upgrade = typer.Typer(help="Let all processes run this version, one after the other, while clients go on.")
-DataOption = Annotated[Path, typer.Option("--data", help="The cluster's data folder.", show_default=True)]
+upgrade = typer.Typer(help="Upgrade all processes to this version, one at a time, while the cluster keeps serving.")
+DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
 
 
 def missing(status: ClusterStatus) -> list[str]:
     """What keeps a further node from being stopped without harm, in words."""
-    found = [f"node {node.id} does not answer" for node in status.nodes if not node.up]
+    found = [f"node {node.id} is not responding" for node in status.nodes if not node.up]
     for partition in status.partitions:
         if not partition.leader:
             found.append(f"partition {partition.id} has no leader")
@@ -72,14 +72,14 @@ class RollingUpgrade:
         for name in [*self._cluster.node_names, *self._cluster.router_names]:
             if name not in running:
                 raise CommandError(
-                    f"{self._cluster.title(name)} does not run: all replicas are needed while others restart",
-                    hint=f"{TRIZONE} start {name}{self._folder_option}, then the same again",
+                    f"{self._cluster.title(name)} is not running; a rolling upgrade requires all processes",
+                    hint=f"run `{TRIZONE} start {name}{self._folder_option}`, then retry",
                 )
         for name in self._cluster.node_names:
-            self._await_whole(f"before {name} restarts")
+            self._await_whole(f"timed out before restarting {name}")
             self._cluster.stop_one(name)
             self._cluster.start_one(name)
-        self._await_whole("after the last node")
+        self._await_whole("timed out after restarting the last node")
         for name in self._cluster.router_names:
             self._cluster.replace_router(name)
 
@@ -89,7 +89,7 @@ class RollingUpgrade:
         while found := missing(self._cluster.status()):
             if self._clock.monotonic() > deadline:
                 raise CommandError(
-                    f"{when}: {', '.join(found[:_SHOWN_MAX])}", hint="the same again, once the cluster is whole"
+                    f"{when}: {', '.join(found[:_SHOWN_MAX])}", hint="retry when all replicas are up and have caught up"
                 )
             if not told:
                 self._say(f"waiting: {found[0]}")
@@ -101,9 +101,9 @@ class RollingUpgrade:
 
 @upgrade.callback(invoke_without_command=True)
 def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
-    """Let all processes run this version, one after the other, while clients go on.
+    """Upgrade all processes to this version, one at a time, while the cluster keeps serving.
 
-    Until `trizone upgrade finish` the version before can be started again in the same way.
+    Until you run `trizone upgrade finish`, you can roll back to the previous version in the same way.
 
     Example: trizone upgrade
     Example: trizone upgrade finish
@@ -114,18 +114,20 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
         RollingUpgrade(cluster, stops, say, folder.option).run()
-    say("every process runs this version; what is new in it they use a day from now, or after")
+    say("every process runs this version; its new features are enabled after one day, or when you run")
     say(f"  {TRIZONE} upgrade finish{folder.option}")
 
 
 @upgrade.command("finish")
 def finish(
     without: Annotated[
-        str, typer.Option("--without", metavar="NODES", help="Lost nodes that are not waited for, such as n3.")
+        str, typer.Option("--without", metavar="NODES", help="Comma-separated lost nodes not to wait for, such as n3.")
     ] = "",
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Let the cluster use all that this version can. From then on the version before cannot open its data.
+    """Finish the upgrade and enable the new features of this version.
+
+    After this, the previous version can no longer open the cluster's data.
 
     Example: trizone upgrade finish
     """
@@ -138,4 +140,4 @@ def finish(
             raise unknown_name("node", name, known)
     with Operator(nodes, folder.commands) as operator:
         level = operator.finish_upgrade(lost)
-    say(f"the cluster is at level {level}, the highest of this version")
+    say(f"the cluster is at level {level}, the highest that this version supports")

@@ -79,8 +79,8 @@ class Operator:
                 silent.append(f"{node} ({_reason(error)})")
         if silent:
             raise CommandError(
-                f"{counted(deleted, 'expired item')} deleted, but no answer from {', '.join(silent)}",
-                hint=self._hint(len(silent), "the same again, once every partition has a leader"),
+                f"{counted(deleted, 'expired item')} deleted, but got no response from {', '.join(silent)}",
+                hint=self._hint(len(silent), "retry when every partition has a leader"),
             )
         return deleted
 
@@ -95,32 +95,32 @@ class Operator:
     def set_index_delay(self, index_delay_ms: int) -> None:
         """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
         request = pb.IndexDelayRequest(index_delay_ms=index_delay_ms)
-        self._ask_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "the delay was not set")
+        self._ask_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "cannot set the delay")
 
     def tune(self, tunable: catalog_pb2.Tunable, value: int | None) -> None:
         """Replace a setting of cluster.yaml; None: let it hold again. Raises CommandError when there is no leader."""
         request = catalog_pb2.Tuning(tunable=tunable, value=value)
-        self._ask_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "the setting was not changed")
+        self._ask_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "cannot change the setting")
 
     def roll_over(self, region: str, table_name: str) -> None:
         """Ask for new shards of a table's stream. Raises CommandError when the catalog has no leader."""
         request = catalog_pb2.RollOverStream(region=region, table_name=table_name)
-        self._ask_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "the shards were not rolled over")
+        self._ask_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "cannot roll over the shards")
 
     def move(self, partition: int, target: Sequence[str]) -> None:
         """Let the catalog say where the replicas of a partition shall be. Raises CommandError with why it does not."""
         request = pb.MoveRequest(partition=partition, target_replicas=target)
         reply: pb.MoveReply = self._ask_catalog_leader(
-            ADMIN_MOVE, request, pb.MoveReply, f"partition {partition} was not moved"
+            ADMIN_MOVE, request, pb.MoveReply, f"cannot move partition {partition}"
         )
         if not reply.accepted:
-            raise CommandError(f"partition {partition} is not moved: {reply.reason}", hint=self._commands.status)
+            raise CommandError(f"cannot move partition {partition}: {reply.reason}", hint=self._commands.status)
 
     def finish_upgrade(self, without: Sequence[str] = ()) -> int:
         """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""
         request = pb.FinishUpgradeRequest(without=without)
         reply: pb.FinishUpgradeReply = self._ask_catalog_leader(
-            ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "the upgrade was not finished"
+            ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "cannot finish the upgrade"
         )
         if not reply.accepted:
             raise CommandError(f"the cluster stays at level {reply.level}: {reply.reason}", hint=self._commands.upgrade)
@@ -146,14 +146,14 @@ class Operator:
                     continue
                 if reply.accepted or getattr(reply, "reason", ""):
                     return reply
-                refusals.append(f"{node} does not lead the catalog")
+                refusals.append(f"{node} is not the catalog leader")
             now_s = SystemClock.monotonic()
             deadline_s = deadline_s or now_s + self._leader_wait_s
             if is_final:
                 # The cluster's level does not allow the command, so asking again would not help.
                 raise CommandError(f"{failure}: {', '.join(refusals)}", hint=self._commands.finish_upgrade)
             if silent == len(self._channels) or now_s >= deadline_s:
-                hint = self._hint(silent, "the same again, once the catalog has a leader")
+                hint = self._hint(silent, "retry when the catalog has a leader")
                 raise CommandError(f"{failure}: {', '.join(refusals)}", hint=hint)
             wait_for_end([], ROUND_PAUSE_S)
 

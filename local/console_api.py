@@ -33,7 +33,7 @@ class ConsoleApi:
         self._timeout_s = timeout_s
         said = self._ask("GET", "token", None, {})
         if said.get("cluster_id") != cluster_id:
-            raise Unanswered(f"another cluster has the admin port of {router.id}")
+            raise Unanswered(f"the admin port of {router.id} is in use by another cluster")
         self._token: str = said["token"]
 
     def post(self, path: str, request: Json | None = None, region: str = "") -> Json:
@@ -49,7 +49,7 @@ class ConsoleApi:
                 with connection.getresponse() as response:
                     answer: Json = dict(json.load(response))
         except (OSError, HTTPException, ValueError, TypeError) as error:
-            raise Unanswered(f"no answer from the admin port of {self._router.id}: {error}") from error
+            raise Unanswered(f"no response from the admin port of {self._router.id}: {error}") from error
         if response.status == 200:
             return answer
         text = answer.get("error") or answer.get("message") or answer.get("Message")
@@ -60,5 +60,5 @@ def best_api(settings: ClusterSettings, cluster_id: str, timeout_s: float) -> Co
     """That of a router that takes writes, or else of one that is ready. Raises Unanswered."""
     best = max(ask_routers(settings.routers, cluster_id), key=lambda one: (one.takes_writes, one.ready))
     if not best.ready:
-        raise Unanswered("no router answers")
+        raise Unanswered("no router is responding")
     return ConsoleApi(settings.router(best.router_id), cluster_id, timeout_s)

@@ -33,8 +33,8 @@ class InterruptedByUser(Exception):
 
 def unknown_name(kind: str, given: str, known: Collection[str]) -> CommandError:
     """The usage error for a node, AZ, region or other name that the cluster does not have."""
-    text = f"there is no {kind} {given!r} in this cluster{did_you_mean(given, known)}"
-    return CommandError(text, hint=f"known: {', '.join(known)}", exit_code=EXIT_USAGE)
+    text = f"{kind} {given!r} not found in this cluster{did_you_mean(given, known)}"
+    return CommandError(text, hint=f"use one of: {', '.join(known)}", exit_code=EXIT_USAGE)
 
 
 def explain(error: OSError) -> CommandError:
@@ -43,11 +43,11 @@ def explain(error: OSError) -> CommandError:
     reason = error.strerror or str(error) or type(error).__name__
     where = f" {path}" if path else ""
     hint = {
-        errno.ENOSPC: "make room on the disk, then try again",
-        errno.EDQUOT: "make room within the disk quota, then try again",
-        errno.EROFS: "choose a folder that can be written with --data DIR",
-        errno.EACCES: f"run this as the user who owns{where or ' it'}, or choose another folder with --data DIR",
-        errno.EPERM: f"run this as the user who owns{where or ' it'}, or choose another folder with --data DIR",
-        errno.EMFILE: "raise the limit of open files (ulimit -n), then try again",
-    }.get(error.errno or 0, "mend that, then try again")
+        errno.ENOSPC: "free some disk space, then try again",
+        errno.EDQUOT: "free some space within the disk quota, then try again",
+        errno.EROFS: "choose a writable directory with --data DIR",
+        errno.EACCES: f"run this as the user who owns{where or ' it'}, or choose another directory with --data DIR",
+        errno.EPERM: f"run this as the user who owns{where or ' it'}, or choose another directory with --data DIR",
+        errno.EMFILE: "raise the open file limit (ulimit -n), then try again",
+    }.get(error.errno or 0, "fix the problem, then try again")
     return CommandError(f"{path}: {reason}" if path else reason, hint=hint)

@@ -103,14 +103,14 @@ class FaultClient:
         code: grpc.StatusCode = error.code()
         details: str = error.details() or ""
         hints = {
-            grpc.StatusCode.UNIMPLEMENTED: "fault injection is off there: start the cluster with --fault-injection",
-            grpc.StatusCode.UNAUTHENTICATED: "use the token in the file `fault-token` of the cluster's data folder",
+            grpc.StatusCode.UNIMPLEMENTED: "restart the cluster with --fault-injection to enable it",
+            grpc.StatusCode.UNAUTHENTICATED: "use the token from `fault-token` in the cluster's data directory",
             grpc.StatusCode.INVALID_ARGUMENT: "correct the rule",
         }
         said = {
-            grpc.StatusCode.UNIMPLEMENTED: "it has no fault service",
-            grpc.StatusCode.DEADLINE_EXCEEDED: f"no answer within {CALL_TIMEOUT_S:g} s",
+            grpc.StatusCode.UNIMPLEMENTED: "the fault service is not enabled",
+            grpc.StatusCode.DEADLINE_EXCEEDED: f"no response within {CALL_TIMEOUT_S:g} s",
             grpc.StatusCode.UNAVAILABLE: "no connection",
         }
         text = said.get(code, details or code.name.lower().replace("_", " "))
-        return FaultError(f"{self._address}: {text}", code=code, hint=hints.get(code, "is the node running?"))
+        return FaultError(f"{self._address}: {text}", code=code, hint=hints.get(code, "check that the node is running"))

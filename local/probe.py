@@ -95,7 +95,7 @@ class NodeProbe:
         if status.node_id != node_id or status.cluster_id != self._cluster_id:
             # Its port was taken over by a node of another cluster.
             who = f"node {status.node_id} of cluster {status.cluster_id}"
-            return NodeAnswer(node_id, None, f"{who} answers at its address")
+            return NodeAnswer(node_id, None, f"its address is in use by {who}")
         return NodeAnswer(node_id, status)
 
 
@@ -103,7 +103,7 @@ def _reason(code: grpc.StatusCode, details: str) -> str:
     if code == grpc.StatusCode.UNAVAILABLE:
         return "no connection"
     if code == grpc.StatusCode.DEADLINE_EXCEEDED:
-        return "no answer in time"
+        return "timed out"
     return f"{code.name}: {details}"
 
 
@@ -129,7 +129,7 @@ def begin_routers(
         threading.Thread(target=ask, args=(router,), daemon=True).start()
 
     def collect() -> list[RouterAnswer]:
-        late = RouterHealth(False, "no answer in time")
+        late = RouterHealth(False, "timed out")
         with arrived:
             arrived.wait_for(lambda: len(answers) == len(routers), timeout_s)
             found = [(router.id, answers.get(router.id, late)) for router in routers]

@@ -171,7 +171,7 @@ def send(record: ProcessRecord, number: signal.Signals) -> bool:
         return False
     except PermissionError as error:
         raise CommandError(
-            f"{record.name} (pid {record.pid}) may not be signalled: it belongs to another user",
+            f"cannot signal {record.name} (pid {record.pid}): it belongs to another user",
             hint="run this as the user who started the cluster",
         ) from error
     return True

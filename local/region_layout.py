@@ -26,13 +26,13 @@ def region_names(text: str) -> list[str]:
     problems = [
         *(f"{name!r} must be {REGION_NAME_RULE}" for name in names if not REGION_NAME.fullmatch(name)),
         *(f"{name!r} must not begin with -" for name in names if name.startswith("-")),
-        *(f"{name!r} is the name of a file in the data folder" for name in names if name in _FILES),
-        *(f"{name} is named twice" for name in names if names.count(name) > 1),
+        *(f"{name!r} is reserved for a file in the data directory" for name in names if name in _FILES),
+        *(f"{name} is listed twice" for name in names if names.count(name) > 1),
     ]
     if not 2 <= len(names) <= REGIONS_MAX:
-        problems.append(f"2 to {REGIONS_MAX} regions are needed, not {len(names)}")
+        problems.append(f"expected 2 to {REGIONS_MAX} regions, got {len(names)}")
     if problems:
-        raise CommandError(f"--regions: {problems[0]}", hint=f"as in {EXAMPLE}", exit_code=EXIT_USAGE)
+        raise CommandError(f"--regions: {problems[0]}", hint=f"for example {EXAMPLE}", exit_code=EXIT_USAGE)
     return names
 
 

@@ -73,7 +73,7 @@ class _Chooser:
                 return port
         raise CommandError(
             f"no free port on {host} between {min(self.spare_ports)} and {max(self.spare_ports)}",
-            hint="stop what uses them",
+            hint="stop the processes that use these ports",
         )
 
 
@@ -208,8 +208,8 @@ def _check_fit(previous: ClusterSettings, wanted: ClusterSettings, folder: Path)
     found = differences(previous, wanted)
     if found:
         raise CommandError(
-            f"the settings do not fit the data in {folder}:\n" + "\n".join(f"  {line}" for line in found),
-            hint="undo these changes, or start a new cluster in another folder with --data DIR",
+            f"the settings are incompatible with the data in {folder}:\n" + "\n".join(f"  {line}" for line in found),
+            hint="undo these changes, or start a new cluster in another directory with --data DIR",
             exit_code=EXIT_USAGE,
         )
 
@@ -219,7 +219,7 @@ def _running_port(
 ) -> int:
     if use.key == HTTP_PORT and http_port is not None and known.given != http_port + router_number[use.member]:
         raise CommandError(
-            f"router {use.member} already serves port {known.given}",
+            f"router {use.member} is already listening on port {known.given}",
             hint=f"stop the cluster with `{commands.down}` before you change its port",
             exit_code=EXIT_USAGE,
         )
@@ -232,7 +232,7 @@ def _http_port(use: PortUse, known: PortUse | None, http_port: int | None, numbe
         if port > 65535:
             raise CommandError(
                 f"--http-port {http_port} leaves no port for router {use.member}",
-                hint="choose a lower one",
+                hint="choose a lower port",
                 exit_code=EXIT_USAGE,
             )
         return port
@@ -243,8 +243,8 @@ def _known_grpc_port(use: PortUse, known: PortUse, folder: Path) -> int:
     # The replicated catalog holds the nodes' addresses.
     if use.asked not in (known.asked, known.given):
         raise CommandError(
-            f"node {use.member}: port was {known.given} when {folder} was made, now {use.asked}",
-            hint=f"set it back to {known.asked}, or start a new cluster in another folder with --data DIR",
+            f"node {use.member}: port was {known.given} when {folder} was created, but is now {use.asked}",
+            hint=f"set it back to {known.asked}, or start a new cluster in another directory with --data DIR",
             exit_code=EXIT_USAGE,
         )
     return known.given
@@ -260,7 +260,7 @@ def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands:
         )
     raise CommandError(
         f"port {port} of node {use.member} is in use by another process",
-        hint="stop that process: other nodes and routers know this node by its port",
+        hint="stop that process; the port cannot change, because other nodes and routers use it to reach this node",
     )
 
 

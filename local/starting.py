@@ -62,11 +62,13 @@ def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
     listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
     if listening:
         say(
-            f"warning: not only this machine reaches nodes {', '.join(listening)}: gRPC is neither encrypted nor"
-            " authenticated, so whoever reaches their ports can read and change all data"
+            f"warning: other machines can reach nodes {', '.join(listening)}; gRPC is neither encrypted nor"
+            " authenticated, so anyone who can reach their ports can read and change all data"
         )
     if settings.fault_injection.enabled:
-        say("warning: fault injection is on: whoever can read fault-token in the data folder can break this cluster")
+        say(
+            "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
+        )
 
 
 def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:

@@ -187,7 +187,7 @@ def collect(
                 endpoint=router.endpoint,
                 grpc_address=router.grpc_address,
                 ready=router.id in router_answers and router_answers[router.id].ready,
-                reason=router_answers[router.id].reason if router.id in router_answers else "not asked",
+                reason=router_answers[router.id].reason if router.id in router_answers else "not queried",
                 pid=pids.get(router.id),
                 takes_writes=router.id in router_answers and router_answers[router.id].takes_writes,
                 compiled=router.id in router_answers and router_answers[router.id].compiled,
@@ -247,7 +247,7 @@ def _node_row(
     pids: Mapping[str, int],
 ) -> NodeRow:
     status = answer.status if answer is not None else None
-    reason = answer.reason if answer is not None else "not asked"
+    reason = answer.reason if answer is not None else "not queried"
     if status is None and name not in pids:
         reason = f"not running ({reason})"
     return NodeRow(
@@ -282,7 +282,7 @@ def process_table(status: ClusterStatus) -> FittedTable:
         leads = str(node.leads) if node.up else ""
         table.add_row(f"node {node.id}", node.az, node.address, _text(node.pid), state, leads, " ".join(node.peers))
     for router in status.routers:
-        state = "[green]serves[/]" if router.takes_writes else f"[red]{escape(_state(router))}[/]"
+        state = "[green]serving[/]" if router.takes_writes else f"[red]{escape(_state(router))}[/]"
         table.add_row(f"router {router.id}", router.az, router.endpoint, _text(router.pid), state, "", "")
         if router.grpc_address:
             table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
@@ -322,9 +322,9 @@ def partition_table(status: ClusterStatus) -> FittedTable:
 def index_lag_table(status: ClusterStatus) -> FittedTable:
     """How far the global indexes are behind the items of each data partition."""
     table = FittedTable(
-        *("partition", "leader", "records", "oldest, ms"),
-        title="changes on their way to global indexes",
-        numbers=("partition", "records", "oldest, ms"),
+        *("partition", "leader", "records", "oldest (ms)"),
+        title="pending global index changes",
+        numbers=("partition", "records", "oldest (ms)"),
     )
     for partition in status.partitions:
         if partition.id != 0:
@@ -352,14 +352,17 @@ def form_lines(status: ClusterStatus) -> list[str]:
 def damage_lines(status: ClusterStatus) -> list[str]:
     """A line for every node whose store was found damaged when it started."""
     return [
-        f"store of {node.id} was damaged, rebuilt from its peers: {node.damage}" for node in status.nodes if node.damage
+        f"store of {node.id} was damaged and rebuilt from its peers: {node.damage}"
+        for node in status.nodes
+        if node.damage
     ]
 
 
 def loss_lines(status: ClusterStatus) -> list[str]:
     """A line for every partition whose replicas all forgot what they had acknowledged."""
     return [
-        f"partition {partition.id}: writes since {_moment(partition.missing_since_ms)} may be missing: no disk has them"
+        f"partition {partition.id}: writes since {_moment(partition.missing_since_ms)} may be missing"
+        " because no replica has them on disk"
         for partition in status.partitions
         if partition.missing_since_ms
     ]
@@ -389,7 +392,9 @@ def fault_lines(status: ClusterStatus) -> list[str]:
 
 def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
     """A warning for every partition of which a replica is near its limit of stream records, or at it."""
-    effect = "writes to tables with a stream are refused" if when_full == "throttle" else "the oldest are deleted early"
+    effect = (
+        "writes to tables with a stream are rejected" if when_full == "throttle" else "the oldest are deleted early"
+    )
     lines = []
     for partition in status.partitions:
         percents = {
@@ -401,11 +406,11 @@ def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
         head = f"warning: stream records of partition {partition.id}"
         # Shares may differ from node to node, and only the leader's has an effect.
         if percents.get(partition.leader, 0) >= 100:
-            lines.append(f"{head} have filled their limit: {effect}")
+            lines.append(f"{head} have reached their limit; {effect}")
         elif near:
-            lines.append(f"{head} take {max(percents.values())} % of their limit on {', '.join(near)}")
+            lines.append(f"{head} use {max(percents.values())} % of their limit on {', '.join(near)}")
     if lines:
-        lines.append(f"for more room raise streams.node_bytes_max, or shorten `{TRIZONE} stream retention`")
+        lines.append(f"raise streams.node_bytes_max, or shorten the retention with `{TRIZONE} stream retention`")
     return lines
 
 
@@ -427,7 +432,7 @@ def trouble_lines(status: ClusterStatus) -> list[str]:
     if len(leaderless) == len(status.partitions):
         return ["clients cannot write: no partition has a leader"]
     if leaderless:
-        return [f"clients cannot write everything: no leader for {named(leaderless)}"]
+        return [f"clients cannot write to some partitions: no leader for {named(leaderless)}"]
     return [f"clients cannot write: {_listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
 
 

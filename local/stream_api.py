@@ -75,7 +75,7 @@ class StreamsApi:
             reasons.append(f"{router.id}: {message or code}")
             # Later calls do not wait for it again.
             self._routers.append(self._routers.pop(0))
-        raise CommandError(f"no router answers {operation}: {', '.join(reasons)}", hint=self._commands.status)
+        raise CommandError(f"{operation} failed on every router: {', '.join(reasons)}", hint=self._commands.status)
 
     def _post(self, router: RouterSettings, operation: str, request: dict[str, str]) -> tuple[int, dict[str, Any]]:
         headers = self._headers | {"X-Amz-Target": f"DynamoDBStreams_20120810.{operation}"}

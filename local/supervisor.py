@@ -75,7 +75,9 @@ class Supervisor:
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
             if started:
-                self._say("interrupted: stopping" if isinstance(reason, InterruptedByUser) else "stopping what started")
+                self._say(
+                    "interrupted: stopping" if isinstance(reason, InterruptedByUser) else "startup failed: stopping"
+                )
                 self._stop_in_order(started)
             raise
 
@@ -113,7 +115,7 @@ class Supervisor:
         for name in names:
             running = self._table.find(name)
             if running is not None:
-                self._say(f"{self.title(name)} runs already, pid {running.pid}")
+                self._say(f"{self.title(name)} is already running, pid {running.pid}")
             else:
                 self._spawn(name, started, *options)
 
@@ -150,7 +152,7 @@ class Supervisor:
             finally:
                 os.close(says_ready)
             while not select.select([ready], [], [], LOOK_INTERVAL_S)[0]:
-                self._pause(started, deadline, f"router {name} finds no node")
+                self._pause(started, deadline, f"router {name} cannot reach any node")
             if not os.read(ready, 1):
                 raise self._ended_early(started[0])
             self._stop(old)
@@ -172,7 +174,7 @@ class Supervisor:
             silent = {answer.node_id: answer.reason for answer in answers if answer.status is None}
             for answer in answers:
                 if answer.node_id not in silent and (before is None or answer.node_id in before):
-                    self._say(f"node {answer.node_id} answers")
+                    self._say(f"node {answer.node_id} is up")
             if silent:
                 missing = ", ".join(f"node {name}: {reason}" for name, reason in silent.items())
                 self._pause(started, deadline, missing)
@@ -199,8 +201,8 @@ class Supervisor:
             ready = {answer.router_id: answer for answer in ask_routers(waiting, self._folder.cluster_id())}
             for router in waiting:
                 if ready[router.id].ready:
-                    sdk = f", the SDK at {router.grpc_address}" if router.grpc_address else ""
-                    self._say(f"router {router.id} serves {router.endpoint}{sdk}")
+                    sdk = f" (SDK: {router.grpc_address})" if router.grpc_address else ""
+                    self._say(f"router {router.id} is serving {router.endpoint}{sdk}")
             waiting = [router for router in waiting if not ready[router.id].ready]
             if waiting:
                 missing = ", ".join(f"router {router.id}: {ready[router.id].reason}" for router in waiting)
@@ -215,14 +217,14 @@ class Supervisor:
             raise self._ended_early(ended[0])
         if self._clock.monotonic() > deadline:
             logs = f"{self._folder.path / 'logs'}/*.log"
-            raise CommandError(f"the cluster did not start in time: {missing}", hint=f"the logs are in {logs}")
+            raise CommandError(f"the cluster did not start in time: {missing}", hint=f"check the logs in {logs}")
 
     def _ended_early(self, record: ProcessRecord) -> CommandError:
         path = self._folder.log_path(record.name)
         lines = "".join(f"\n  {line}" for line in last_lines(path, LOG_LINES_SHOWN)) or "\n  (its log is empty)"
         return CommandError(
             f"{self.title(record.name)} {self._exit_status(record)} while starting. Its last log lines:{lines}",
-            hint=f"the whole log is {path}",
+            hint=f"see the full log in {path}",
         )
 
     # --- watch
@@ -230,8 +232,8 @@ class Supervisor:
     def watch(self) -> None:
         """Report processes that end or come back, until the user asks to stop or no process is left."""
         if not self.watch_all([self], self._stops):
-            again = f"start it again with `{TRIZONE} up{self._folder.up_option}`"
-            raise CommandError("every process of the cluster has ended", hint=again)
+            again = f"restart it with `{TRIZONE} up{self._folder.up_option}`"
+            raise CommandError("all processes of the cluster have exited", hint=again)
 
     @staticmethod
     def watch_all(clusters: Sequence[Supervisor], stops: StopRequests) -> bool:
@@ -263,23 +265,23 @@ class Supervisor:
         if not self.running():
             return
         again = f"{TRIZONE} start {record.name}{self._folder.option}"
-        self._say(f"the cluster goes on without it; `{again}` starts it again")
+        self._say(f"the cluster continues without it; restart it with `{again}`")
 
     def _exit_status(self, record: ProcessRecord) -> str:
         child = self._children.get(record.pid)
         if child is None:
             # Only a parent is told.
-            return "has ended"
+            return "exited"
         try:
             code = child.wait(timeout=KILL_TIMEOUT_S)
         except subprocess.TimeoutExpired:
-            return "has ended"
+            return "exited"
         if code >= 0:
-            return f"ended with exit status {code}"
+            return f"terminated with exit status {code}"
         try:
-            return f"was ended by {signal.Signals(-code).name}"
+            return f"was terminated by {signal.Signals(-code).name}"
         except ValueError:
-            return f"was ended by signal {-code}"
+            return f"was terminated by signal {-code}"
 
     # --- down
 
@@ -328,7 +330,7 @@ class Supervisor:
                 self._say(f"{self.title(record.name)} stopped")
             impatient = self._stops.take()
         if left:
-            self._kill(left, "killed at once" if impatient else f"did not stop within {drain_s:g} s: killed")
+            self._kill(left, "killed immediately" if impatient else f"did not stop within {drain_s:g} s and was killed")
 
     def _kill(self, records: Sequence[ProcessRecord], how: str) -> None:
         left = [record for record in records if send(record, signal.SIGKILL) or self._forget(record)]
@@ -340,7 +342,7 @@ class Supervisor:
                 self._say(f"{self.title(record.name)} {how}")
             if left and self._clock.monotonic() >= deadline:
                 names = ", ".join(f"{record.name} (pid {record.pid})" for record in left)
-                raise CommandError(f"still there after SIGKILL: {names}", hint="they may wait for a disk that hangs")
+                raise CommandError(f"still running after SIGKILL: {names}", hint="check for an unresponsive disk")
 
     def _forget(self, record: ProcessRecord) -> bool:
         """Remove its pid file and reap it if it is our child. False, for use in a condition."""

@@ -40,9 +40,9 @@ def _compiler() -> list[str]:
 def _missing() -> str:
     """What this machine lacks to compile; empty: nothing."""
     if shutil.which(_compiler()[0]) is None:
-        return f"there is no C compiler `{_compiler()[0]}` (Debian and Ubuntu: apt-get install gcc)"
+        return f"C compiler `{_compiler()[0]}` not found (Debian and Ubuntu: apt-get install gcc)"
     if not Path(sysconfig.get_path("include"), "Python.h").exists():
-        return "this Python has no header files (Debian and Ubuntu: apt-get install python3-dev)"
+        return "Python header files not found (Debian and Ubuntu: apt-get install python3-dev)"
     return ""
 
 
@@ -82,7 +82,7 @@ def build(modules: list[str]) -> None:
         _say(f"translating {len(modules)} modules to C")
         extensions = _translate(modules, Path(work))
         files = [(extension, source) for extension in extensions for source in extension.sources]
-        _say(f"compiling {len(files)} files: some minutes")
+        _say(f"compiling {len(files)} files (this takes a few minutes)")
         made = Path(work, "made")
         list(pool.map(lambda file: _compile(*file), files))
         list(pool.map(lambda extension: _link(extension, made), extensions))
@@ -100,7 +100,7 @@ def main() -> int:
     modules = hot_modules()
     if current_modules(ROOT) != modules:
         if missing := _missing():
-            _say(f"cannot compile: {missing}. Trizone runs without it, only slower")
+            _say(f"cannot compile: {missing}. Trizone also runs uncompiled, but more slowly")
             return EXIT_NO_COMPILER
         try:
             build(modules)
@@ -109,7 +109,7 @@ def main() -> int:
             return 1
         except KeyboardInterrupt:
             return EXIT_INTERRUPTED
-    _say(f"{len(modules)} modules are compiled: processes that start from now on use them")
+    _say(f"{len(modules)} modules are compiled; newly started processes will use them")
     return 0
 
 

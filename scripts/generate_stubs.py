@@ -44,7 +44,7 @@ def main() -> None:
             is_clients = path.name.startswith(f"{CLIENT_PROTO}_pb2")
             for committed in [ROOT / "wire" / path.name] + [CLIENT_STUBS / path.name] * is_clients:
                 if not committed.exists() or committed.read_text() != path.read_text():
-                    raise SystemExit(f"{committed.relative_to(ROOT)} is not what proto/ says: run `make stubs`")
+                    raise SystemExit(f"{committed.relative_to(ROOT)} does not match proto/; run `make stubs`")
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ def steps(lines: Iterable[str]) -> Iterator[str]:
     for line in lines:
         if found := _CHOSEN.match(line):
             chosen.add(found[1].lower())
-            yield f"choosing versions: {len(chosen)} packages, {found[1]}"
+            yield f"resolving versions: {len(chosen)} packages, {found[1]}"
         elif found := _FETCHED.match(line):
             fetched += 1
             yield f"fetching: {fetched} packages, {found[1]} {found[2]}"

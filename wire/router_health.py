@@ -46,7 +46,7 @@ def ask_health(router_id: str, cluster_id: str, host: str, port: int, timeout_s:
         if status == 404:
             status, body = _get(connection, _OLDER_PATH)
     except TimeoutError:
-        return RouterHealth(False, "no answer in time")
+        return RouterHealth(False, "timed out")
     except ConnectionRefusedError:
         return RouterHealth(False, "no connection")
     except (OSError, http.client.HTTPException) as error:
@@ -84,4 +84,4 @@ def _checked(said: RouterHealth, router_id: str, cluster_id: str) -> RouterHealt
     """Its port may have been taken over by a router of another cluster: that one's health is not this one's."""
     if not said.cluster_id or not cluster_id or (said.router_id, said.cluster_id) == (router_id, cluster_id):
         return said
-    return RouterHealth(False, f"router {said.router_id} of cluster {said.cluster_id} answers at its address")
+    return RouterHealth(False, f"its address is in use by router {said.router_id} of cluster {said.cluster_id}")

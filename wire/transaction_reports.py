@@ -18,7 +18,7 @@ from wire.services import ADMIN_TRANSACTIONS
 _REASONS = {
     grpc.StatusCode.UNIMPLEMENTED: "runs a version that knows no transactions",
     grpc.StatusCode.UNAVAILABLE: "no connection",
-    grpc.StatusCode.DEADLINE_EXCEEDED: "no answer in time",
+    grpc.StatusCode.DEADLINE_EXCEEDED: "timed out",
 }
 
 
@@ -46,5 +46,5 @@ def _answer(node_id: str, cluster_id: str, future: Any) -> pb.TransactionsReply 
     except grpc.FutureCancelledError:
         return "the call was cancelled"
     if (reply.node_id, reply.cluster_id) != (node_id, cluster_id):
-        return f"node {reply.node_id} of cluster {reply.cluster_id} answers at its address"
+        return f"its address is in use by node {reply.node_id} of cluster {reply.cluster_id}"
     return reply

@@ -25,9 +25,9 @@ from topology.region_links import DELAY_MS_MAX
 
 ANSWER_S_MAX = 30.0
 
-region = typer.Typer(help="Regions: global tables, and the lag between each two. Alone: list.")
-FirstArgument = Annotated[str, typer.Argument(metavar="A", help="A region, such as us-east-1.")]
-SecondArgument = Annotated[str, typer.Argument(metavar="B", help="Another one.")]
+region = typer.Typer(help="Show and control replication between regions. The default command is `list`.")
+FirstArgument = Annotated[str, typer.Argument(metavar="A", help="First region, such as us-east-1.")]
+SecondArgument = Annotated[str, typer.Argument(metavar="B", help="Second region.")]
 
 
 def delay_ms_of(text: str) -> int:
@@ -35,8 +35,10 @@ def delay_ms_of(text: str) -> int:
     found = re.fullmatch(r"(\d{1,9})(?:ms)?|(\d{1,9}(?:\.\d{1,3})?)s", text)
     if found and (delay_ms := int(found[1]) if found[1] else round(float(found[2]) * 1000)) <= DELAY_MS_MAX:
         return delay_ms
-    hint = f"give one such as 250ms or 1.5s; `{TRIZONE} region pause` holds writes back for longer"
-    raise CommandError(f"{text!r} is no time from 0 to {DELAY_MS_MAX // 1000}s", hint=hint, exit_code=EXIT_USAGE)
+    hint = f"use a value such as 250ms or 1.5s; to hold writes back for longer, use `{TRIZONE} region pause`"
+    raise CommandError(
+        f"invalid delay {text!r}; expected 0 to {DELAY_MS_MAX // 1000}s", hint=hint, exit_code=EXIT_USAGE
+    )
 
 
 @region.callback(invoke_without_command=True)
@@ -50,7 +52,7 @@ def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: Js
 
 @region.command("list")
 def list_regions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show regions, global tables, and how far each region is behind each other one.
+    """List regions, global tables and the replication lag between each pair of regions.
 
     Example: trizone region list
     """
@@ -62,7 +64,7 @@ def list_regions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
         for table in region_tables(report):
             show(out, table)
         if not report["tables"]:
-            say("no global table: UpdateTable with ReplicaUpdates adds a region to a table")
+            say("no global tables; to add a region to a table, call UpdateTable with ReplicaUpdates")
         for link in report["links"]:
             say(printable(link_line(link, lost)))
     if lost:
@@ -73,11 +75,11 @@ def list_regions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
 def delay(
     first: FirstArgument,
     second: SecondArgument,
-    time: Annotated[str, typer.Argument(metavar="TIME", help="Such as 250ms or 1.5s; 0: none.")],
+    time: Annotated[str, typer.Argument(metavar="TIME", help="Delay, such as 250ms or 1.5s; 0 disables it.")],
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Let everything between two regions take so much longer, each way.
+    """Delay all traffic between two regions, in each direction.
 
     Example: trizone region delay us-east-1 us-west-1 2s
     Example: trizone region delay us-east-1 us-west-1 0
@@ -89,7 +91,7 @@ def delay(
 def pause(
     first: FirstArgument, second: SecondArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
 ) -> None:
-    """Cut two regions off from each other until they are resumed.
+    """Block all traffic between two regions until you resume the link.
 
     Example: trizone region pause us-east-1 us-west-1
     """
@@ -100,7 +102,7 @@ def pause(
 def resume(
     first: FirstArgument, second: SecondArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
 ) -> None:
-    """End a pause: the regions catch up. A delay stays.
+    """Resume a paused link, so that the regions catch up. Any delay remains in effect.
 
     Example: trizone region resume us-east-1 us-west-1
     """
@@ -112,8 +114,8 @@ def _change(data: Path, change: Json, *, as_json: bool) -> None:
     if as_json:
         typer.echo(json.dumps(answer, indent=2))
     for name, why in answer["missed"].items():
-        text = f"only one end of the link is changed, for {name} did not confirm it: {why}"
-        raise CommandError(printable(text), hint=f"run this again when {name} is back")
+        text = f"only one end of the link was changed, because {name} did not confirm the change: {why}"
+        raise CommandError(printable(text), hint=f"retry when {name} is reachable")
     if not as_json:
         say(link_line(answer["link"]))
 
@@ -123,7 +125,7 @@ def _post(data: Path, path: str, request: Json | None = None) -> Json:
     try:
         return _connect(folder).post(path, request)
     except Refused as error:
-        hint = f"correct that; `{TRIZONE} region list{folder.option}` shows what there is"
+        hint = f"check the arguments; `{TRIZONE} region list{folder.option}` lists the regions"
         raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
     except Unanswered as error:
         raise CommandError(printable(str(error)), hint=folder.commands.status) from error

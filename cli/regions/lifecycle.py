@@ -60,7 +60,7 @@ def up_regions(
         if not kept:
             root.remember_source(config)
         warn_of_risks(resolved[names[0]].settings, say)
-        say(f"processes start {compiled.describe()}")
+        say(f"execution mode: {compiled.describe()}")
         clusters = []
         for name, one in resolved.items():
             cluster = Supervisor(root.region(name), one.settings, stops, say_of(name), die_with_parent=not detach)
@@ -74,9 +74,9 @@ def up_regions(
             return
         for cluster in clusters:
             stopping.callback(cluster.stop_all)
-        say("Ctrl-C stops all regions; their data stays.")
+        say("Ctrl-C stops all regions and keeps their data.")
         if not Supervisor.watch_all(clusters, stops):
-            raise CommandError("every process of every region has ended", hint=f"start them again: {commands.up}")
+            raise CommandError("all processes in all regions have exited", hint=f"restart them: {commands.up}")
         say("stopping")
 
 
@@ -90,14 +90,14 @@ def _names(root: ClusterFolder, asked: str | None, config: Path) -> list[str]:
     names = known if asked is None else region_names(asked)
     if root.exists:
         raise CommandError(
-            f"{root.path} holds one cluster, which cannot be divided into regions",
-            hint=f"give them a folder of their own: {_up_command(names, config)} --data world",
+            f"{root.path} contains a single cluster, which cannot be split into regions",
+            hint=f"use a separate directory for the regions: {_up_command(names, config)} --data world",
             exit_code=EXIT_USAGE,
         )
     if missing := [name for name in known if name not in names]:
         raise CommandError(
-            f"--regions leaves out {', '.join(missing)} of the regions in {root.path}",
-            hint="name all of them, or start others in another folder with --data DIR",
+            f"--regions omits existing regions of {root.path}: {', '.join(missing)}",
+            hint="list all existing regions, or use another directory with --data DIR",
             exit_code=EXIT_USAGE,
         )
     return list(dict.fromkeys(known + names))
@@ -107,8 +107,8 @@ def _wanted(name: str, config: Path) -> ClusterSettings:
     settings = settings_to_start(config)
     if settings.regions.own:
         raise CommandError(
-            f"{config} is for the one region {settings.regions.own}, and cannot be that of several",
-            hint="take regions.own and regions.others out of it, or start it alone, without --regions",
+            f"{config} configures the single region {settings.regions.own} and cannot be used with --regions",
+            hint="remove regions.own and regions.others from the file, or start it without --regions",
             exit_code=EXIT_USAGE,
         )
     return for_region(settings, name)
@@ -135,8 +135,8 @@ def _resolve(
     for name in running:
         if (before[name].regions.others, before[name].regions.token) != (joined[name].regions.others, token):
             raise CommandError(
-                f"{name} runs, and would not learn of a new region, port or token",
-                hint=f"stop all with `{commands.down}`, then try again",
+                f"cannot add a region or change a port or token while {name} is running",
+                hint=f"stop all regions with `{commands.down}`, then try again",
                 exit_code=EXIT_USAGE,
             )
     return {name: replace(one, settings=joined[name]) for name, one in resolved.items()}
@@ -151,8 +151,8 @@ def _show(root: ClusterFolder, regions: list[ClusterSettings]) -> None:
     last = f"{regions[-1].regions.own}{root.option}"
     say("")
     say(f"try       {first_command(regions[0], installed_client())}")
-    say(f"look      {TRIZONE} status{root.option}")
-    say(f"lose one  {TRIZONE} kill {last}, and back with {TRIZONE} start {last}")
+    say(f"monitor   {TRIZONE} status{root.option}")
+    say(f"outage    simulate with {TRIZONE} kill {last}, recover with {TRIZONE} start {last}")
 
 
 def process_in(root: ClusterFolder, name: str) -> tuple[ClusterFolder, str]:
@@ -165,8 +165,8 @@ def process_in(root: ClusterFolder, name: str) -> tuple[ClusterFolder, str]:
         raise unknown_name("region", region, regions)
     if not process:
         raise CommandError(
-            f"{name!r} is no process of the regions {', '.join(regions)}",
-            hint=f"name it with its region, as in {region if region in regions else next(iter(regions))}/n1",
+            f"invalid process name {name!r}; expected REGION/NAME (regions: {', '.join(regions)})",
+            hint=f"include the region, for example {region if region in regions else next(iter(regions))}/n1",
             exit_code=EXIT_USAGE,
         )
     return regions[region], process

@@ -27,7 +27,7 @@ def link_line(link: Json, lost: Collection[str] = ()) -> str:
     parts = ["paused" if link["is_paused"] else "down" if is_down else "open"]
     if link["delay_ms"]:
         parts.append(f"delayed by {time_text(link['delay_ms'])} each way")
-    uneven = "; one end has missed a change: make it again" if link["is_uneven"] else ""
+    uneven = "; one end missed a change, so repeat the command" if link["is_uneven"] else ""
     return f"the link between {link['first']} and {link['second']} is {', '.join(parts)}{uneven}"
 
 
@@ -35,8 +35,8 @@ def region_tables(report: Json) -> list[FittedTable]:
     """Regions, global tables and pairs, as far as there are any."""
     regions = FittedTable("region", "cluster", "state", wraps=("state",), drops=("cluster",))
     for one in report["regions"]:
-        state = f"lost: {one['problem']}" if one["is_lost"] else "answers"
-        _add(regions, one["name"], "this" if one["is_local"] else "another", state)
+        state = f"lost: {one['problem']}" if one["is_lost"] else "reachable"
+        _add(regions, one["name"], "local" if one["is_local"] else "remote", state)
     tables = FittedTable("global table", "consistency", "regions", wraps=("regions",))
     for one in report["tables"]:
         members = [name if state == "ACTIVE" else f"{name} ({state.lower()})" for name, state in one["members"].items()]

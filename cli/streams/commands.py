@@ -42,12 +42,12 @@ from wire import catalog_pb2 as pb
 ROLLOVER_TIMEOUT_S = 30.0
 _LOOK_INTERVAL_S = 0.05
 
-stream = typer.Typer(help="Streams: the changes of tables, in order. Without a command: list them.")
+stream = typer.Typer(help="Read and manage table streams. The default command is `list`.")
 
 
 def _checked_region(name: str) -> str:
     if name and not re.fullmatch(r"[a-z0-9-]{1,32}", name):
-        raise typer.BadParameter(f"{name!r} is not the name of a region, such as {DEFAULT_REGION}")
+        raise typer.BadParameter(f"invalid region {name!r}; expected a name such as {DEFAULT_REGION}")
     return name
 
 
@@ -55,7 +55,7 @@ RegionOption = Annotated[
     str,
     typer.Option(
         "--region",
-        help=f"The table's region. Default: {DEFAULT_REGION}, or this cluster's if it is one of several regions.",
+        help=f"Region of the table (default: {DEFAULT_REGION}, or the cluster's own region in a multi-region setup).",
         callback=_checked_region,
     ),
 ]
@@ -66,7 +66,7 @@ def _region_in(folder: ClusterFolder, given: str) -> str:
     regions = folder.settings().regions
     if any(other.name == given for other in regions.others):
         root = folder.regions_root
-        option = root.region(given).option if root else " --data and that cluster's folder"
+        option = root.region(given).option if root else " --data and that cluster's data directory"
         text = f"region {given} is served by another cluster; this one serves {regions.own}"
         raise CommandError(text, hint=f"run the command with{option}", exit_code=EXIT_USAGE)
     return given or (regions.own if regions.others else DEFAULT_REGION)
@@ -85,14 +85,16 @@ def alone(
 
 @stream.command()
 def tail(
-    table: Annotated[str, typer.Argument(metavar="TABLE", help="A table's name, or the ARN of a stream.")],
-    from_start: Annotated[bool, typer.Option("--from-start", help="Begin at the oldest record, not now.")] = False,
-    no_follow: Annotated[bool, typer.Option("--no-follow", help="Print the records that there are, and end.")] = False,
-    as_json: Annotated[bool, typer.Option("--json", help="One record of GetRecords a line.")] = False,
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="Table name or stream ARN.")],
+    from_start: Annotated[
+        bool, typer.Option("--from-start", help="Start at the oldest record, not the latest.")
+    ] = False,
+    no_follow: Annotated[bool, typer.Option("--no-follow", help="Print the existing records and exit.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one GetRecords record per line as JSON.")] = False,
     region: RegionOption = "",
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Print the changes of a table as they happen, until Ctrl-C or the end of its stream.
+    """Print a table's changes as they happen, until Ctrl-C or the end of the stream.
 
     Example: trizone stream tail Orders
     Example: trizone stream tail Orders --from-start --no-follow --json
@@ -103,7 +105,7 @@ def tail(
         from trizone import Client, errors
     except ImportError as error:
         raise CommandError(
-            f"Trizone's client is not installed here ({error})", hint="pip install ./client, in a clone of Trizone"
+            f"the Trizone SDK is not installed ({error})", hint="run `pip install ./client` in a clone of Trizone"
         ) from error
     line = json_line if as_json else human_line
     try:
@@ -112,40 +114,40 @@ def tail(
             changes = db.changes(table, start="oldest" if from_start or no_follow else "latest", follow=not no_follow)
             changes.open()
             if not no_follow:
-                note(f"following {table}; Ctrl-C ends it")
+                note(f"following {table}; press Ctrl-C to stop")
             for batch in filter(None, changes.batches()):
                 typer.echo("\n".join([line(change.record) for change in batch]))
     except errors.ResourceNotFoundException as error:
         if table.startswith("arn:"):
-            raise _no_stream(f"there is no stream {table!r} in {region}", folder) from error
+            raise _no_stream(f"stream {table!r} not found in {region}", folder) from error
         require_table(folder, region, table)
         raise _no_stream(f"{table!r} has no stream in {region}", folder) from error
     except errors.ValidationException as error:
         raise CommandError(error.message, hint=f"{TRIZONE} stream tail --help", exit_code=EXIT_USAGE) from error
     except errors.TrimmedDataAccessException as error:
-        hint = "the same with --from-start begins at the oldest that is left"
+        hint = "retry with --from-start to start at the oldest remaining record"
         raise CommandError("records were trimmed before they were read", hint=hint) from error
     except errors.TrizoneError as error:
-        raise CommandError(f"the stream cannot be read: {error}", hint=folder.commands.status) from error
+        raise CommandError(f"cannot read the stream: {error}", hint=folder.commands.status) from error
     if not no_follow:
-        note("the stream is disabled, and has no more records")
+        note("the stream is disabled and has no more records")
 
 
 def _sdk_addresses(folder: ClusterFolder) -> list[str]:
     routers = [router for router in folder.settings().routers if router.grpc_port]
     if not routers:
-        raise CommandError("no router has a port for the SDK", hint="give one a grpc_port in cluster.yaml")
+        raise CommandError("no router has an SDK port", hint="set grpc_port for a router in cluster.yaml")
     return [join_address(reachable_host(router.http_host), router.grpc_port) for router in routers]
 
 
 def _no_stream(message: str, folder: ClusterFolder) -> CommandError:
-    hint = f"{TRIZONE} stream list{folder.option} shows the streams; UpdateTable with StreamSpecification enables one"
+    hint = f"run `{TRIZONE} stream list{folder.option}`, or enable a stream with UpdateTable (StreamSpecification)"
     return CommandError(message, hint=hint)
 
 
 @stream.command("list")
 def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show every stream with its size, its shards, and how many of them nobody reads.
+    """List all streams with their size, shard count and number of unread shards.
 
     Example: trizone stream list
     """
@@ -179,35 +181,42 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
 @stream.command()
 def delay(
     delay_ms: Annotated[
-        int | None, typer.Argument(metavar="MS", min=0, max=STREAM_DELAY_MS_MAX, help="0: none.")
+        int | None,
+        typer.Argument(metavar="MS", min=0, max=STREAM_DELAY_MS_MAX, help="Delay in milliseconds; 0 disables it."),
     ] = None,
     setting: SettingOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Show records to readers only when they are this old, to see what a late stream does to a program.
+    """Delay stream records, to test how applications handle a lagging stream.
 
     Example: trizone stream delay 2000
     Example: trizone stream delay --setting
     """
     value, folder = value_or_setting(delay_ms, is_setting=setting), ClusterFolder(data)
     held_ms = _tune(folder, pb.STREAM_DELAY_MS, value, folder.settings().streams.delay_ms)
-    say(f"readers see a record {held_ms} ms after its write at the earliest" if held_ms else "no delay")
+    say(f"stream records lag behind writes by at least {held_ms} ms" if held_ms else "no delay")
 
 
 @stream.command()
 def retention(
     retention_ms: Annotated[
-        int | None, typer.Argument(metavar="MS", min=STREAM_RETENTION_MS_MIN, max=DAY_MS, help="At most 24 hours.")
+        int | None,
+        typer.Argument(
+            metavar="MS", min=STREAM_RETENTION_MS_MIN, max=DAY_MS, help="Retention in milliseconds (at most 24 hours)."
+        ),
     ] = None,
     setting: SettingOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Keep the records of all streams for this long; older ones are deleted for good.
+    """Set the retention period of all streams. Older records are deleted permanently.
 
     Example: trizone stream retention 60000
     Example: trizone stream retention --setting
     """
-    value, folder = value_or_setting(retention_ms, is_setting=setting, example="60000 is a minute"), ClusterFolder(data)
+    value, folder = (
+        value_or_setting(retention_ms, is_setting=setting, example="60000 for one minute"),
+        ClusterFolder(data),
+    )
     held_ms = _tune(folder, pb.STREAM_RETENTION_MS, value, folder.settings().streams.retention_ms)
     say(f"records are kept for {held_ms} ms")
 
@@ -221,11 +230,11 @@ def _tune(folder: ClusterFolder, tunable: pb.Tunable, value: int | None, setting
 
 @stream.command()
 def rollover(
-    table: Annotated[str, typer.Argument(metavar="TABLE", help="A table with a stream.")],
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="Name of a table that has a stream.")],
     region: RegionOption = "",
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Close the shards of a table's stream, and wait until each has a child.
+    """Close the shards of a table's stream and wait until each has a child shard.
 
     Example: trizone stream rollover Orders
     """
@@ -254,9 +263,10 @@ def _wait_closed(api: StreamsApi, arn: str, parents: set[str], folder: ClusterFo
             if SystemClock.monotonic() > until_s:
                 raise CommandError(
                     f"{len(left)} of {len(parents)} shards have no child after {ROLLOVER_TIMEOUT_S:g} s",
-                    hint=f"with very many shards some must be trimmed first; else {folder.commands.status}",
+                    hint=f"if the stream has very many shards, wait until some are trimmed;"
+                    f" otherwise run {folder.commands.status}",
                 )
             wait_for_end([], _LOOK_INTERVAL_S, stops.wake)
             if stops.take():
                 raise InterruptedByUser
-    raise _no_stream("the stream was disabled meanwhile", folder)
+    raise _no_stream("the stream was disabled during the rollover", folder)

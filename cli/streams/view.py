@@ -147,10 +147,10 @@ def stream_table(rows: Iterable[StreamRow]) -> FittedTable:
 def usage_line(rows: Sequence[HistoryRow]) -> str:
     """All partitions together, and the one that will reach its limit first."""
     if not rows:
-        return "no node tells how much the records take"
+        return "no node reported the size of its stream records"
     fullest = max(rows, key=lambda row: row.history_bytes / max(1, row.history_bytes_max))
     used, limit = sum(row.history_bytes for row in rows), sum(row.history_bytes_max for row in rows)
     return (
-        f"records take {decimal(used)} of {decimal(limit)}; in the fullest partition ({fullest.partition})"
+        f"records use {decimal(used)} of {decimal(limit)}; the fullest partition ({fullest.partition}) uses"
         f" {decimal(fullest.history_bytes)} of {decimal(fullest.history_bytes_max)}"
     )

@@ -69,7 +69,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
     up = subprocess.run(cluster.up("--detach"), capture_output=True, text=True, check=False, timeout=120)
     assert up.returncode == 0, up.stdout + up.stderr
-    assert f"router r1 serves http://127.0.0.1:{cluster.http_port}" in up.stdout
+    assert f"router r1 is serving http://127.0.0.1:{cluster.http_port}" in up.stdout
     assert "6 of 6 partitions have leaders" in up.stdout
     before = cluster.status()
     assert before["healthy"]
@@ -85,7 +85,7 @@ def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
     missing = subprocess.run(cluster.up("--detach"), capture_output=True, text=True, check=False, timeout=120)
     assert missing.returncode == 0, missing.stdout + missing.stderr
     assert "node n1 (az-a) started" in missing.stdout
-    assert "node n2 runs already" in missing.stdout
+    assert "node n2 is already running" in missing.stdout
     after = cluster.status()
     assert after["healthy"]
     assert after["cluster_id"] == before["cluster_id"]
@@ -93,7 +93,7 @@ def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
 
     assert cluster.run("stop", "n2").returncode == 0
     assert cluster.run("start", "n2").returncode == 0
-    assert "runs already" in cluster.run("start", "n2").stdout
+    assert "is already running" in cluster.run("start", "n2").stdout
     assert '"component":"node:n2"' in cluster.run("logs", "n2", "-n", "5").stdout
     assert cluster.run("down").returncode == 0
     assert cluster.processes() == []
@@ -116,7 +116,7 @@ def test_the_foreground_reports_deaths_refuses_a_second_and_stops_all_on_ctrl_c(
         second = subprocess.run(cluster.up(), capture_output=True, text=True, check=False, timeout=60)
         assert (second.returncode, f"pid {up.pid}" in second.stderr) == (1, True)
         cluster.run("kill", "n3")
-        read_until(up, "was ended by SIGKILL")
+        read_until(up, "was terminated by SIGKILL")
         read_until(up, "`trizone start n3")
         cluster.run("start", "n3")
         read_until(up, "node n3 is back")
@@ -163,7 +163,7 @@ def test_an_up_that_fails_says_why_and_stops_what_it_started(cluster: Cluster) -
     (cluster.data / "nodes" / "n2").write_text("a file where the node's folder should be")
     failed = subprocess.run(cluster.up("--detach"), capture_output=True, text=True, check=False, timeout=120)
     assert failed.returncode == 1
-    assert "error: node n2 ended with exit status" in failed.stderr
+    assert "error: node n2 terminated with exit status" in failed.stderr
     assert "nodes/n2" in failed.stderr
     assert "n2.log" in failed.stderr
     assert cluster.processes() == []

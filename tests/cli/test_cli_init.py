@@ -66,7 +66,7 @@ def test_containers_without_their_settings_file_are_refused(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, options: dict[str, Path]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(CommandError, match="there is no settings file"):
+    with pytest.raises(CommandError, match=r"settings file .* not found"):
         main.init(**options)
     assert list(tmp_path.iterdir()) == []
 
@@ -128,7 +128,7 @@ def test_health_fails_where_nothing_serves(tmp_path: Path, config: Path, name: s
     text = UNREACHABLE.replace("http_port: 8000", f"http_port: {free[0]}")
     config.write_text(text.replace("port: 7101", f"port: {free[1]}"))
     main.init(config=config, data=tmp_path / "shared")
-    with pytest.raises(CommandError, match=f"{name} does not serve: no connection"):
+    with pytest.raises(CommandError, match=f"{name} is unhealthy: no connection"):
         main.health(name, data=tmp_path / "shared")
 
 
@@ -136,4 +136,4 @@ def test_health_of_nobody_names_who_is_there(tmp_path: Path, config: Path) -> No
     main.init(config=config, data=tmp_path / "shared")
     with pytest.raises(CommandError) as refused:
         main.health("n9", data=tmp_path / "shared")
-    assert refused.value.hint == "known: n1, n2, n3, r1"
+    assert refused.value.hint == "use one of: n1, n2, n3, r1"

@@ -57,7 +57,7 @@ def test_version(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[
         pytest.param(["fly"], 2, "No such command", id="unknown command"),
         pytest.param(["up", "--http-port", "0"], 2, "--http-port", id="port out of range"),
         pytest.param(["kill"], 2, "NAME", id="no name"),
-        pytest.param(["up", "--config", "none.yaml"], 2, "next: name one with --config", id="no settings file"),
+        pytest.param(["up", "--config", "none.yaml"], 2, "next: specify one with --config", id="no settings file"),
         pytest.param(["up", "--config", "bad.yaml"], 2, "bad.yaml:2: durability: 'x' is not one of", id="bad settings"),
         pytest.param(
             ["status", "--data", "none"], 1, "start one with `trizone up --data none`", id="status of nothing"
@@ -87,7 +87,7 @@ def test_down_of_nothing_succeeds(
 ) -> None:
     code, out, _ = run(monkeypatch, capsys, "down", "--data", tmp_path / "none")
     assert code == 0
-    assert out.startswith(f"nothing is running in {tmp_path / 'none'}: there is no cluster in that folder")
+    assert out.startswith(f"nothing is running in {tmp_path / 'none'}: the directory contains no cluster")
     assert list(tmp_path.iterdir()) == []
 
 
@@ -128,7 +128,11 @@ def test_what_the_system_refuses_is_one_text(
 @pytest.mark.parametrize(
     ("error", "message", "hint"),
     [
-        (OSError(errno.ENOSPC, "No space left on device", "/d/x"), "/d/x: No space left on device", "make room"),
+        (
+            OSError(errno.ENOSPC, "No space left on device", "/d/x"),
+            "/d/x: No space left on device",
+            "free some disk space",
+        ),
         (PermissionError(errno.EACCES, "Permission denied", "/d/x"), "/d/x: Permission denied", "owns /d/x"),
         (PermissionError(errno.EPERM, "Operation not permitted"), "Operation not permitted", "owns it"),
         (OSError(errno.EROFS, "Read-only file system", "/d"), "/d: Read-only file system", "--data DIR"),
@@ -203,17 +207,17 @@ def test_nodes_that_other_machines_can_reach_are_warned_of(capsys: pytest.Captur
     open_node = settings.nodes[1].model_copy(update={"host": "0.0.0.0"})
     warn_of_risks(settings.model_copy(update={"nodes": (settings.nodes[0], open_node, settings.nodes[2])}), say)
     warning = capsys.readouterr().out
-    assert warning.startswith("warning: not only this machine reaches nodes n2 on 0.0.0.0: ")
+    assert warning.startswith("warning: other machines can reach nodes n2 on 0.0.0.0; ")
 
 
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
-        ("upgrade finish --without n1,nn3", "no node 'nn3' in this cluster; did you mean \"n3\"?"),
-        ("kill N1", "no process 'N1' in this cluster; did you mean \"n1\"?"),
-        ("health r11", "no process 'r11' in this cluster; did you mean \"r1\"?"),
-        ("fault az azb", "no AZ 'azb' in this cluster; did you mean \"az-b\"?"),
-        ("fault cut n1 R1", "no node 'R1' in this cluster; did you mean \"r1\"?"),
+        ("upgrade finish --without n1,nn3", "node 'nn3' not found in this cluster; did you mean \"n3\"?"),
+        ("kill N1", "process 'N1' not found in this cluster; did you mean \"n1\"?"),
+        ("health r11", "process 'r11' not found in this cluster; did you mean \"r1\"?"),
+        ("fault az azb", "AZ 'azb' not found in this cluster; did you mean \"az-b\"?"),
+        ("fault cut n1 R1", "node 'R1' not found in this cluster; did you mean \"r1\"?"),
     ],
 )
 def test_a_misspelt_name_is_refused_with_the_nearest_one(tmp_path: Path, words: str, expected: str) -> None:
@@ -227,7 +231,7 @@ def test_a_misspelt_region_is_not_taken_for_a_process(tmp_path: Path, words: str
     ClusterFolder(tmp_path).remember_regions(["us-east-1", "us-west-1"])
     ended = run_trizone(*words.split(), "--data", tmp_path)
     assert ended.code == 2
-    assert "no region 'us-west1' in this cluster; did you mean \"us-west-1\"?" in ended.err
+    assert "region 'us-west1' not found in this cluster; did you mean \"us-west-1\"?" in ended.err
 
 
 @pytest.mark.parametrize(

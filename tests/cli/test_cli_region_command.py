@@ -28,7 +28,7 @@ def test_a_time_is_in_milliseconds_unless_it_says_seconds() -> None:
 @pytest.mark.parametrize("text", ["", "1.5", "61s", "60001", "1m", "nan"])
 def test_a_wrong_time_is_refused_before_anybody_is_asked(text: str, tmp_path: Path) -> None:
     ended = run_trizone("region", "delay", EAST, WEST, text, "--data", tmp_path)
-    assert (ended.code, "is no time from 0 to 60s" in ended.err) == (2, True)
+    assert (ended.code, "expected 0 to 60s" in ended.err) == (2, True)
 
 
 def test_links_lags_and_a_lost_region(tmp_path: Path) -> None:
@@ -79,5 +79,5 @@ def test_links_lags_and_a_lost_region(tmp_path: Path) -> None:
         listed, changed = region("list"), region("delay", EAST, WEST, "0")
         assert (listed.code, "lost: " in listed.out, "unknown" in listed.out) == (1, True, True)
         assert f"warning: region {EAST} is lost" in run_trizone("status", "--data", regions[WEST].data).out
-        assert (changed.code, f"again when {EAST} is back" in changed.err) == (1, True)
+        assert (changed.code, f"retry when {EAST} is reachable" in changed.err) == (1, True)
         assert shown("links") == []

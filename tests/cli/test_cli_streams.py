@@ -122,11 +122,11 @@ def test_a_delay_holds_records_back(stream: Callable[..., Ended], db: trizone.Cl
     ("words", "code", "text"),
     [
         ("tail Plain", 1, "has no stream"),
-        ("tail Ordrs", 1, "no table 'Ordrs' in us-east-1; did you mean \"Orders\"?"),
-        ("tail Orders --region us-east-2", 1, "no table 'Orders' in us-east-2, but there is one in us-east-1"),
+        ("tail Ordrs", 1, "table 'Ordrs' not found in us-east-1; did you mean \"Orders\"?"),
+        ("tail Orders --region us-east-2", 1, "table 'Orders' not found in us-east-2, but it exists in us-east-1"),
         ("tail a?", 2, "error"),
         ("rollover Plain", 1, "has no enabled stream"),
-        ("rollover Absent", 1, "there is no table 'Absent'"),
+        ("rollover Absent", 1, "table 'Absent' not found"),
         ("rollover a?", 2, "error"),
         ("list --region a/b", 2, "region"),
         ("delay", 2, "--setting"),
@@ -169,7 +169,7 @@ def test_status_warns_of_a_history_that_is_nearly_full_and_full(cluster: LocalCl
     db.put_item("Live", {"pk": "large", "text": "x" * (share * 85 // 100)})
     assert "% of their limit on n" in status()
     wait_until(is_refused, timeout_s=30, what="a refusal")
-    assert "have filled their limit: writes to tables with a stream are refused" in status()
+    assert "have reached their limit; writes to tables with a stream are rejected" in status()
 
 
 @pytest.mark.fast

@@ -33,9 +33,15 @@ def test_a_stalled_transaction_says_what_it_waits_for() -> None:
         id=new_id(1 << 16, b"12345678"), partition=1, partitions=[1, 4], locked_ms=2500, items=3, first_items=[item]
     )
     text = shown(pb.TransactionsReply(led_partitions=[1], open=[held]))
-    for part in ("2500", "1, 4", 'Music artist="[Nina]"', "and 2 more", "stalled: no leader of partition 4 answers"):
+    for part in (
+        "2500",
+        "1, 4",
+        'Music artist="[Nina]"',
+        "and 2 more",
+        "stalled: no response from a leader of partition 4",
+    ):
         assert part in text
-    assert "ended lately" not in text
+    assert "recently ended" not in text
 
 
 def test_many_ends_are_cut_and_said_to_be() -> None:

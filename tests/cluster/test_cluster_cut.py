@@ -67,7 +67,7 @@ def test_a_cluster_whose_disks_all_forgot_serves_again_and_says_so(make_cluster:
     since_ms = [partition.missing_since_ms for partition in status.partitions if partition.id != 0]
     assert all(since_ms)
     assert max(since_ms) >= began * 1000
-    assert "may be missing: no disk has them" in cluster.command("status").stdout
+    assert "may be missing because no replica has them on disk" in cluster.command("status").stdout
 
     # What is written from now on is as safe as ever, and new tables get ids that no forgotten one had.
     put(client, 1000, 50)

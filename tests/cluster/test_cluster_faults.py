@@ -148,7 +148,7 @@ def test_a_wrong_token_breaks_nothing(cluster: LocalCluster, clients: dict[str, 
 
 def test_a_node_that_is_told_to_kill_itself(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
     record = cluster.record("n2")
-    assert "start it again with: " in cluster.command("fault", "kill", "n2").stdout
+    assert "restart it with: " in cluster.command("fault", "kill", "n2").stdout
     assert cluster.exit_status("n2", record) == -signal.SIGKILL
     cluster.supervisor.stop_one("n2")
     cluster.start_process("n2")
@@ -156,7 +156,7 @@ def test_a_node_that_is_told_to_kill_itself(cluster: LocalCluster, clients: dict
 
 def test_faults_by_command(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
     done = cluster.command("fault", "delay", "n1", "n2", "--ms", "20", "--jitter-ms", "5", "--for", "30")
-    assert "n1: to node n2: 20 ms later and up to 5 ms more (heals by itself in 30 s)" in done.stdout, done
+    assert "n1: to node n2: 20 ms later and up to 5 ms more (expires in 30 s)" in done.stdout, done
     assert "n2: to node n1: 20 ms later" in done.stdout
     assert cluster.command("fault", "slow-disk", "n3", "--ms", "10").returncode == 0
     faults = [
@@ -164,13 +164,13 @@ def test_faults_by_command(cluster: LocalCluster, clients: dict[str, FaultClient
     ]
     assert len(faults) == 3
     assert "every sync takes 10 ms longer" in cluster.command("fault", "list").stdout
-    assert cluster.command("fault", "clear").stdout == "healed: n1, n2, n3\n"
-    assert cluster.command("fault", "list").stdout == "no fault is in force\n"
+    assert cluster.command("fault", "clear").stdout == "cleared faults on: n1, n2, n3\n"
+    assert cluster.command("fault", "list").stdout == "no active faults\n"
     assert "n3: the process was stopped for 200 ms" in cluster.command("fault", "pause", "n3", "--for", "0.2").stdout
     for arguments, said in {
-        ("cut", "n1", "zz"): "there is no node 'zz'",
-        ("cut", "r1", "r2"): "do not talk to each other",
-        ("az", "az-x"): "there is no AZ 'az-x'",
+        ("cut", "n1", "zz"): "node 'zz' not found",
+        ("cut", "r1", "r2"): "there is no link between r1 and r2",
+        ("az", "az-x"): "AZ 'az-x' not found",
     }.items():
         refused = cluster.command("fault", *arguments)
         assert (refused.returncode, said in refused.stderr) == (2, True), refused

@@ -59,7 +59,7 @@ def assert_well(cluster: LocalCluster) -> None:
     write(cluster)
     status = cluster.command("status", "--json")
     assert (status.returncode, json.loads(status.stdout)["healthy"]) == (0, True)
-    assert cluster.command("health", "r1").stdout == "r1 serves\n"
+    assert cluster.command("health", "r1").stdout == "r1 is healthy\n"
 
 
 def assert_ill(cluster: LocalCluster, reason: str) -> None:
@@ -72,7 +72,7 @@ def assert_ill(cluster: LocalCluster, reason: str) -> None:
     assert "0 of 1 routers serve" in status.stdout
     assert "clients cannot write" in status.stdout
     health = cluster.command("health", "r1")
-    assert (health.returncode, f"r1 does not serve: {reason}" in health.stderr) == (1, True), health.stderr
+    assert (health.returncode, f"r1 is unhealthy: {reason}" in health.stderr) == (1, True), health.stderr
     with pytest.raises((ClientError, BotoCoreError)):
         write(cluster)
 
@@ -128,7 +128,7 @@ def test_all_routers_are_dead(cluster: LocalCluster, clients: dict[str, FaultCli
 def test_a_router_of_another_cluster_is_not_ours(cluster: LocalCluster) -> None:
     (answer,) = ask_routers(cluster.settings.routers, "another-cluster")
     assert not answer.takes_writes
-    assert answer.reason == f"router r1 of cluster {cluster.cluster_id} answers at its address"
+    assert answer.reason == f"its address is in use by router r1 of cluster {cluster.cluster_id}"
 
 
 def test_one_dead_node_of_three_stops_nobody(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:

@@ -398,7 +398,7 @@ def test_a_delay_makes_the_index_stale_and_the_table_not(cluster: LocalCluster, 
         wait_until(lambda: backlog(cluster) > 0, timeout_s=20, what="changes wait")
         assert rows(client, table, IndexName="by-color") == before
         table_of_lag = cluster.command("index", "lag").stdout
-        assert "changes on their way to global indexes" in table_of_lag
+        assert "pending global index changes" in table_of_lag
         wait_until(lambda: measured_lag_s(cluster) > 1, timeout_s=20, what="the metrics show a lag of more than 1 s")
     finally:
         ended = cluster.command("index", "delay", "0")

@@ -264,7 +264,7 @@ def test_a_node_whose_disk_is_lost_is_rebuilt_with_one_command(cluster: LocalClu
     assert "is being rebuilt" in done.stdout + done.stderr
     assert len(set(folder.parent.glob("n2.lost-*")) - asides) == (damage != "gone"), "what was left is evidence"
     refused = cluster.command("start", "n2", "--rebuild")
-    assert (refused.returncode, "its data is in use" in refused.stderr) == (1, True), refused
+    assert (refused.returncode, "while it is running" in refused.stderr) == (1, True), refused
     cluster.wait_whole()
     wait_until(
         lambda: all(replica.role != "rebuilding" for replica in cluster.replicas("n2").values()),

@@ -57,7 +57,10 @@ def test_plain_reads_are_stale_for_as_long_as_was_asked_and_strong_ones_never(
     shared_cluster: LocalCluster, client: Any
 ) -> None:
     ended = shared_cluster.command("replica", "delay", "3000")
-    assert (ended.returncode, ended.stdout) == (0, "plain reads see a write 3000 ms after it at the earliest\n")
+    assert (ended.returncode, ended.stdout) == (
+        0,
+        "eventually consistent reads lag behind writes by at least 3000 ms\n",
+    )
     try:
         for number in range(6):
             key = {"pk": {"S": f"late {number}"}}
@@ -77,7 +80,7 @@ def test_plain_reads_are_stale_for_as_long_as_was_asked_and_strong_ones_never(
 
 def test_writes_that_wait_are_in_the_index_when_they_are_answered(shared_cluster: LocalCluster, client: Any) -> None:
     ended = shared_cluster.command("index", "wait", "2500")
-    assert (ended.returncode, ended.stdout) == (0, "writes wait at most 2500 ms for their entries in global indexes\n")
+    assert (ended.returncode, ended.stdout) == (0, "writes wait at most 2500 ms for global index updates\n")
     try:
         for number in range(30):
             put(client, f"waited {number}")

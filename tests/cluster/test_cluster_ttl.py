@@ -177,7 +177,7 @@ def test_a_sweep_that_misses_a_node_says_so(cluster: LocalCluster, client: Any) 
     try:
         ended = cluster.command("ttl", "sweep")
         assert ended.returncode == 1
-        assert "no answer from n3 (unavailable)" in ended.stderr
+        assert "no response from n3 (unavailable)" in ended.stderr
     finally:
         cluster.start_process("n3")
     cluster.wait_whole()

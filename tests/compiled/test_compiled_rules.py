@@ -83,6 +83,6 @@ def test_without_a_compiler_one_line_says_what_is_missing(tmp_path: Path) -> Non
     ended = subprocess.run(command, cwd=tmp_path, env=os.environ | {"CC": "no-cc"}, capture_output=True, text=True)
     assert ended.returncode == EXIT_NO_COMPILER
     assert [line.split(" (")[0] for line in ended.stderr.splitlines()] == [
-        "cannot compile: there is no C compiler `no-cc`"
+        "cannot compile: C compiler `no-cc` not found"
     ]
     assert not (tmp_path / "extensions").exists()

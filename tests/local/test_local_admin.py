@@ -37,14 +37,14 @@ def operator() -> Iterator[Operator]:
 def test_a_sweep_names_the_nodes_that_did_not_answer(operator: Operator) -> None:
     with pytest.raises(CommandError) as caught:
         operator.sweep()
-    assert str(caught.value) == ("0 expired items deleted, but no answer from n1 (unavailable), n2 (unavailable)")
+    assert str(caught.value) == ("0 expired items deleted, but got no response from n1 (unavailable), n2 (unavailable)")
     assert caught.value.hint == "start the cluster: trizone up --data there"
 
 
 def test_a_delay_that_no_leader_took_is_an_error(operator: Operator) -> None:
     with pytest.raises(CommandError) as caught:
         operator.set_index_delay(5)
-    assert str(caught.value) == "the delay was not set: n1: unavailable, n2: unavailable"
+    assert str(caught.value) == "cannot set the delay: n1: unavailable, n2: unavailable"
     assert caught.value.hint == "start the cluster: trizone up --data there"
 
 
@@ -75,7 +75,7 @@ def test_a_leadership_that_goes_to_a_node_that_was_just_asked_is_found() -> None
 def test_a_catalog_that_stays_without_a_leader_is_an_error() -> None:
     with operator_of(lambda _: data_pb2.MoveReply(), 0.1) as operator, pytest.raises(CommandError) as caught:
         operator.move(1, ["n1"])
-    assert str(caught.value) == "partition 1 was not moved: n1 does not lead the catalog, n2 does not lead the catalog"
+    assert str(caught.value) == "cannot move partition 1: n1 is not the catalog leader, n2 is not the catalog leader"
 
 
 def test_a_refusal_during_an_upgrade_gets_no_unrelated_hint() -> None:

@@ -57,7 +57,7 @@ LOST = RouterHealth(True, "reaches no majority", "r1", "c-1")
         (
             {"/writes": (200, RouterHealth(True, "", "r1", "c-2").to_json())},
             False,
-            "router r1 of cluster c-2 answers at its address",
+            "its address is in use by router r1 of cluster c-2",
         ),
         ({"/majority": (200, b"healthy: dynamodb.us-east-1.amazonaws.com ")}, True, ""),
         ({"/majority": (503, b"unavailable: x\n")}, False, "HTTP 503: unavailable: x"),

@@ -236,7 +236,7 @@ def test_a_process_that_may_not_be_signalled_is_named(
         raise PermissionError(1, "Operation not permitted")
 
     monkeypatch.setattr(os, "kill", refuse)
-    with pytest.raises(CommandError, match=f"n1 .pid {child.pid}. may not be signalled") as caught:
+    with pytest.raises(CommandError, match=f"cannot signal n1 .pid {child.pid}.") as caught:
         send(record_of(child), signal.SIGTERM)
     monkeypatch.undo()
     assert "user who started" in caught.value.hint
@@ -317,7 +317,7 @@ def test_probes_give_the_reason_within_their_time(silent_port: int, closed_port:
 
     routers = ask_routers([router("r1", silent_port), router("r2", closed_port)], 0.3)
     assert [(answer.ready, answer.reason) for answer in routers] == [
-        (False, "no answer in time"),
+        (False, "timed out"),
         (False, "no connection"),
     ]
 

@@ -25,13 +25,13 @@ def refused(data: Path, *arguments: object) -> str:
     ("regions", "said"),
     [
         ("", "'' must be 1 to 32"),
-        ("a", "2 to 8 regions are needed, not 1"),
-        (",".join("abcdefghi"), "not 9"),
-        ("a,b,a", "a is named twice"),
+        ("a", "expected 2 to 8 regions, got 1"),
+        (",".join("abcdefghi"), "got 9"),
+        ("a,b,a", "a is listed twice"),
         ("a,../b", "'../b' must be"),
         ("a,*system", "'*system' must be"),
         ("a,-b", "must not begin with -"),
-        ("a,lock", "name of a file"),
+        ("a,lock", "reserved for a file"),
     ],
 )
 def test_wrong_regions_leave_nothing_behind(regions: str, said: str, tmp_path: Path) -> None:
@@ -41,16 +41,16 @@ def test_wrong_regions_leave_nothing_behind(regions: str, said: str, tmp_path: P
 
 def test_folder_and_file_of_one_cluster_are_not_for_several(tmp_path: Path) -> None:
     config = SHIPPED_CONFIG.parent / "deploy" / "regions" / "east.yaml"
-    assert "is for the one region" in refused(tmp_path, "up", "--regions", "a,b", "--config", config)
+    assert "configures the single region" in refused(tmp_path, "up", "--regions", "a,b", "--config", config)
     run_trizone("init", "--config", SHIPPED_CONFIG, "--data", tmp_path)
-    assert "holds one cluster" in refused(tmp_path, "up", "--regions", "a,b")
+    assert "contains a single cluster" in refused(tmp_path, "up", "--regions", "a,b")
 
 
 def test_a_folder_of_regions_says_how_to_name_one(tmp_path: Path) -> None:
     ClusterFolder(tmp_path).remember_regions(["a", "b"])
-    assert "leaves out b" in refused(tmp_path, "up", "--regions", "a,c")
-    assert "as in a/n1" in refused(tmp_path, "kill", "n1")
-    assert "as in b/n1" in refused(tmp_path, "start", "b", "--rebuild")
+    assert f"omits existing regions of {tmp_path}: b" in refused(tmp_path, "up", "--regions", "a,c")
+    assert "for example a/n1" in refused(tmp_path, "kill", "n1")
+    assert "for example b/n1" in refused(tmp_path, "start", "b", "--rebuild")
     assert f"start b --data {tmp_path}" in refused(tmp_path / "b", "up")
     for command in (("ttl", "sweep"), ("doctor",), ("init", "--config", SHIPPED_CONFIG)):
         assert f"--data {tmp_path / 'b'}" in refused(tmp_path, *command)

@@ -192,7 +192,10 @@ def test_a_router_may_be_added() -> None:
             {"previous": run(), "busy": [7102]}, "port 7102 of node n2 is in use", 1, id="busy node of a folder"
         ),
         pytest.param(
-            {"previous": run(), "http_port": 9000, "running": ["r1"]}, "already serves port 8000", 2, id="router runs"
+            {"previous": run(), "http_port": 9000, "running": ["r1"]},
+            "already listening on port 8000",
+            2,
+            id="router runs",
         ),
         pytest.param({"http_port": 65535}, "leaves no port for router r2", 2, id="no room to count up"),
         pytest.param({"previous": run(), "http_port": 7102}, "would both use port 7102", 2, id="a node's port"),

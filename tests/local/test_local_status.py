@@ -229,7 +229,7 @@ def test_a_dead_cluster_shows_where_replicas_should_be() -> None:
     status = collect(
         SETTINGS,
         "c-1",
-        [silent("n1"), silent("n2", "no answer in time"), silent("n3")],
+        [silent("n1"), silent("n2", "timed out"), silent("n3")],
         [RouterAnswer("r1", False, "no connection")],
         {"n2": 9},
     )
@@ -237,7 +237,7 @@ def test_a_dead_cluster_shows_where_replicas_should_be() -> None:
     assert all([replica.node for replica in row.replicas] == ["n1", "n2", "n3"] for row in status.partitions)
     assert [node.reason for node in status.nodes] == [
         "not running (no connection)",
-        "no answer in time",
+        "timed out",
         "not running (no connection)",
     ]
     assert "catalog without a leader" in summary(status)
@@ -291,7 +291,7 @@ def test_json_has_every_value_and_survives_a_round_trip() -> None:
 
 def test_tables_show_every_process_partition_and_replica() -> None:
     processes = rendered(process_table(whole()))
-    for text in ("node n1", "node n3", "router r1", "az-b", "127.0.0.1:7102", "http://127.0.0.1:8000", "serves", "77"):
+    for text in ("node n1", "node n3", "router r1", "az-b", "127.0.0.1:7102", "http://127.0.0.1:8000", "serving", "77"):
         assert text in processes
     lines = rendered(partition_table(whole())).splitlines()
     rows = [[cell.strip() for cell in line.split("│")[1:-1]] for line in lines if line.startswith("│")]
@@ -326,7 +326,7 @@ def test_leaders_alone_do_not_make_a_cluster_well(router: RouterAnswer, trouble:
 
 def test_what_has_no_leader_is_named() -> None:
     lost = collect(SETTINGS, "c-1", [LED[0], silent("n2"), silent("n3")], [RouterAnswer("r1", True, "x")], {})
-    assert trouble_lines(lost) == ["clients cannot write everything: no leader for partitions 1, 2"]
+    assert trouble_lines(lost) == ["clients cannot write to some partitions: no leader for partitions 1, 2"]
     dead = collect(SETTINGS, "c-1", [silent("n1"), silent("n2"), silent("n3")], [], {})
     assert trouble_lines(dead) == ["clients cannot write: no partition has a leader"]
 

@@ -91,10 +91,10 @@ def test_a_router_that_cannot_be_stopped_does_not_keep_nodes_from_being_stopped(
     def stop(self: Supervisor, records: list[ProcessRecord]) -> None:
         stopped.append([record.name for record in records])
         if records and records[0].name == "r1":
-            raise CommandError("still there after SIGKILL: r1")
+            raise CommandError("still running after SIGKILL: r1")
 
     monkeypatch.setattr(Supervisor, "_stop", stop)
     records = [ProcessRecord(name, 1 << 30, 0.0) for name in ("n1", "r1")]
-    with pytest.raises(CommandError, match="still there"):
+    with pytest.raises(CommandError, match="still running"):
         supervisor._stop_in_order(records)
     assert stopped == [["r1"], ["n1"]]

@@ -117,7 +117,7 @@ def test_it_serves_in_a_project_with_modules_that_are_called_like_ours(installed
             line = up.stdout.readline()
             assert line, said
             said += line
-        assert "no cluster.yaml here: built-in settings" in said
+        assert "cluster.yaml not found; using built-in settings" in said
         assert (
             f"{compiled.form_of_children()}: n1, n2, n3, r1" in run([installed / "trizone", "status"], project).stdout
         )

@@ -30,10 +30,10 @@ Successfully installed grpcio-1.75.0 pysyncobj-0.3.17 trizone-server-0.1.0
 def test_the_steps_of_pip_in_few_words() -> None:
     assert list(steps(PIP.splitlines())) == [
         "preparing",
-        "choosing versions: 1 packages, grpcio",
-        "choosing versions: 2 packages, pysyncobj",
+        "resolving versions: 1 packages, grpcio",
+        "resolving versions: 2 packages, pysyncobj",
         "fetching: 1 packages, pysyncobj (67 kB)",
-        "choosing versions: 2 packages, grpcio",
+        "resolving versions: 2 packages, grpcio",
         "fetching: 2 packages, grpcio (6.5 MB)",
         "installing 3 packages",
     ]
