@@ -1,3 +1,1 @@
-"""tools: see OVERVIEW.md."""
-
-from cli import interrupts as interrupts
+"""The `trizone` command and all of its subcommands. See OVERVIEW.md."""
