@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from bench_generators import Generator
@@ -27,10 +29,22 @@ def say_about(about: dict[str, Any]) -> None:
     say(", ".join(f"{name.replace('_', ' ')} {value}" for name, value in about.items()))
 
 
+def _processor() -> str:
+    """The CPU model. Virtual machines often give only a brand, so the family, model and clock rate are added."""
+    cpuinfo = Path("/proc/cpuinfo")
+    fields = dict(re.findall(r"^(.+?)\s*: (.*)$", cpuinfo.read_text(), re.MULTILINE)) if cpuinfo.exists() else {}
+    try:
+        details = f"family {fields['cpu family']}, model {fields['model']}, {float(fields['cpu MHz']) / 1000:.1f} GHz"
+        return f"{fields['model name']} ({details})"
+    except KeyError:
+        return platform.processor() or platform.machine()
+
+
 def machine(generator: Generator) -> dict[str, Any]:
     """What every program's numbers depend on."""
     return {
         "cores": os.cpu_count(),
+        "processor": _processor(),
         "python": platform.python_version(),
         "form": compiled.form_of_children(),
         "generator": generator.name,

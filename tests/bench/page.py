@@ -22,7 +22,7 @@ BEGIN, END = "<!-- written by `make bench-page` -->", "<!-- until here -->"
 BETWEEN = re.compile(rf"(?<={re.escape(BEGIN)}\n).*?(?={re.escape(END)})", re.DOTALL)
 # How the rows of README.md begin that repeat figures.
 RATES = "| PutItem, strong GetItem and eventual GetItem at 64 connections |"
-AGAINST = "| the same beside a three-node etcd, asked over gRPC |"
+AGAINST = "| Throughput relative to a three-node etcd cluster |"
 UNKNOWN = "–"
 
 
@@ -40,7 +40,7 @@ def _rates(report: Mapping[str, Any]) -> list[str]:
     if "etcd" in names:
         # The goals are about it, and its version is not pinned.
         titles[names.index("etcd")] += f" {report['peers']['etcd']['version']}"
-    text = [_row("Operations/s", *titles, "against etcd"), "|---" * (len(names) + 2) + "|"]
+    text = [_row("Operations/s", *titles, "Ratio to etcd"), "|---" * (len(names) + 2) + "|"]
     for operation in WITH_TRANSACTIONS:
         if (operation, OURS) not in rates:
             continue
@@ -51,7 +51,7 @@ def _rates(report: Mapping[str, Any]) -> list[str]:
 
 
 def _goals(report: Mapping[str, Any]) -> list[str]:
-    text = ["| Goal | Asked | Measured | |", "|---|---|---|---|"]
+    text = ["| Goal | Target | Measured | Verdict |", "|---|---|---|---|"]
     for goal in report["goals"]:
         limit = f"{'at least' if goal['at_least'] else 'under'} {goal['limit']:,g} {goal['unit']}"
         figure = goal["figure"]
@@ -64,10 +64,10 @@ def tables(report: Mapping[str, Any]) -> str:
     """What stands between the marks of docs/performance.md."""
     about = report["environment"]
     method = (
-        f"{about['cores']} cores, Python {about['python']}, {about['form']}, {about['file_system']};"
-        f" {about['connections']} connections,"
-        f" {about['items']:,} items of {about['value_bytes']} bytes, medians of {about['rounds']} rounds of"
-        f" {about['seconds']:g} s."
+        f"Machine: {about['cores']} cores of {about['processor']}, {about['file_system']},"
+        f" Python {about['python']}, {about['form']}.\n"
+        f"Workload: {about['connections']} connections, {about['items']:,} items of {about['value_bytes']} bytes."
+        f" Each figure is the median of {about['rounds']} rounds of {about['seconds']:g} s."
     )
     rounds = {one["peer"]: one["rounds"] for one in report["medians"] if one["rounds"] < about["rounds"]}
     cut_short = [f"{peer} failed after {count} of them." for peer, count in rounds.items()]
@@ -87,11 +87,12 @@ def repeated(page: str) -> list[str]:
     """The rows of README.md that repeat figures of docs/performance.md, from its text."""
     columns = _columns(page)
     *first, last = columns["Trizone"]
-    times = zip(columns["Operations/s"], columns["against etcd"], strict=True)
+    times = zip(columns["Operations/s"], columns["Ratio to etcd"], strict=True)
     shown = ", ".join(f"{operation} {figure}" for operation, figure in times if figure != UNKNOWN)
+    etcd = next(title for title in columns if title.startswith("etcd"))
     return [
-        f"{RATES} {', '.join(first)} and {last} a second ([how](docs/performance.md#figures)) |",
-        f"{AGAINST} {shown} times as many |",
+        f"{RATES} {', '.join(first)} and {last} per second ([method](docs/performance.md#figures)) |",
+        f"{AGAINST} {shown} times that of {etcd} |",
     ]
 
 

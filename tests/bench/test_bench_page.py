@@ -20,6 +20,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     report = {
         "environment": {
             "cores": 2,
+            "processor": "Some CPU at 3 GHz",
             "python": "3.11",
             "form": "compiled",
             "file_system": "ext4",
@@ -44,12 +45,13 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     }
     text = tables(report)
     assert f"| {OPERATIONS['put'].title} | 4,000 | 2,000 | 2.0 |" in text
-    assert "| Trizone | etcd 3.5.16 | against etcd |" in text
+    assert "| Trizone | etcd 3.5.16 | Ratio to etcd |" in text
     assert "moto" not in text
+    assert "2 cores of Some CPU at 3 GHz" in text
     assert "3 rounds of 5 s.\netcd failed after 2 of them.\n\n" in text
     assert "| BatchWriteItem of 25 | at least 40,000 items/s | 41,687 | reached |" in text
     page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
     assert [row.split(" | ")[1].partition(" (")[0] for row in repeated(page)] == [
-        "4,000, 4,000 and 4,000 a second",
-        "PutItem 2.0, strong GetItem 2.0 times as many |",
+        "4,000, 4,000 and 4,000 per second",
+        "PutItem 2.0, strong GetItem 2.0 times that of etcd 3.5.16 |",
     ]
