@@ -27,7 +27,6 @@ TABLE_NAME_CHARACTERS_MAX = 255
 # The data plane takes an ARN in the place of the name.
 TABLE_ARN_CHARACTERS_MAX = 1024
 KEY_SCHEMA_ELEMENTS_MAX = 2
-TABLES_MAX = 2500
 LIST_TABLES_PAGE_MAX = 100
 
 EXPRESSION_BYTES_MAX = 4096
@@ -72,8 +71,6 @@ PROJECTED_ATTRIBUTES_MAX = 100
 TAGS_PER_TABLE_MAX = 50
 RESOURCE_POLICY_BYTES_MAX = 20 * 1024
 
-# The front door stops reading a body that grows past this.
-REQUEST_BODY_BYTES_MAX = 16 * 1024 * 1024
 # Constraint violations reported in one answer; the service stops collecting at ten.
 VALIDATION_ERRORS_MAX = 10
 

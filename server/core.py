@@ -118,7 +118,6 @@ def build_core(
     )
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory = _request_budget(memory_bytes)
-
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
     writes, reads = transactions["write"], transactions["read"]
     # Ids need to differ, not to be secret: no system call for each.
@@ -145,9 +144,8 @@ def build_core(
             run_task=lambda name, call, request: task_runner.run(name, call, request),
         )
 
-    operations = Operations(
-        features.OPERATIONS, reader, services_of, Admission(memory, clock.monotonic, dispatcher.call_later)
-    )
+    admission = Admission(memory, clock.monotonic, dispatcher.call_later)
+    operations = Operations(features.OPERATIONS, reader, services_of, admission)
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
     cluster = Cluster(settings, cluster_id, operations, reader, stores, offload or Threads().run, rng, regions_of)
     port.attach(cluster)

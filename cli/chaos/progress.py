@@ -18,7 +18,6 @@ from histories.percentiles import percentile
 from local.tables import FittedTable
 
 LOOK_BACK_S = 2.0
-EVENTS_SHOWN = 8
 REFRESHES_PER_S = 4
 COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow"}
 

@@ -20,7 +20,6 @@ from router.operations.replicas.rules import name_taken
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import describe
 from services.global_tables.groups import (
-    call_in,
     change_same_table,
     edit_group,
     find_replica,
@@ -30,7 +29,7 @@ from services.global_tables.groups import (
 )
 from services.global_tables.membership import group_of, has_hand_over, hear, join_member
 from services.jobs.client import Json
-from services.jobs.cluster import Cluster, RegionCall, RegionHandler
+from services.jobs.cluster import Cluster, RegionCall, RegionHandler, confirmed_call
 from topology.members import find_departure, find_member, own_member
 from topology.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
@@ -162,7 +161,7 @@ def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable
     services, name, region = cluster.services, news.table_name, own_member(group).region
     settings, streams = orjson.loads(news.table.settings_json), [new_outbox(cluster, name, group)]
     if wanted := settings.get("StreamSpecification"):
-        streams.append(new_stream(services, call_in(region), name, wanted["StreamViewType"]))
+        streams.append(new_stream(services, confirmed_call(region), name, wanted["StreamViewType"]))
         settings |= stream_settings(streams[-1], wanted)
     command = pb.CreateTable(
         name=name,

@@ -10,25 +10,16 @@ from uuid import UUID
 
 from dynamo.errors import limit_exceeded, resource_not_found
 from router import limits
-from router.operations.call import Call
 from router.operations.change_table import Plan, TableChange, info_of, still_in_use
 from router.operations.replicas.shared_settings import share
 from router.operations.replicas.table_settings import values_of
 from router.operations.stream_specification import plan_stream
 from services.global_tables.membership import Edit, hear, next_membership, note_contact
-from services.jobs.client import AwaitedCall
-from services.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster, confirmed_call
 from services.jobs.table import Job
 from topology.members import REPLICATION, job_id_of, outbox_name, own_member
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb
-
-
-def call_in(region: str) -> Call:
-    """For the parts of operations that want one, behind a strong read of the catalog."""
-    call = AwaitedCall(b"", b"", region)
-    call.catalog_confirmed = True
-    return call
 
 
 def new_member_id(cluster: Cluster) -> int:
@@ -72,7 +63,7 @@ def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> T
     change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])
     if "StreamSpecification" not in table.settings and not group.is_strong:
         wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-        plan_stream(cluster.services, call_in(table.region), table, wanted, change)
+        plan_stream(cluster.services, confirmed_call(table.region), table, wanted, change)
     return change
 
 

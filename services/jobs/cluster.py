@@ -26,7 +26,8 @@ from topology.tables import TableInfo
 from wire import catalog_pb2, data_pb2
 
 
-def _new_call(region: str = SYSTEM_REGION) -> AwaitedCall:
+def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
+    """A call for running parts of an operation after the catalog has been read strongly."""
     call = AwaitedCall(b"", b"", region)
     call.catalog_confirmed = True
     return call
@@ -79,7 +80,7 @@ class Cluster:
 
     async def confirm(self) -> None:
         """Return when `copy` has all that the catalog had at the call."""
-        call = _new_call()
+        call = confirmed_call()
         self._reader.confirm(lambda error: call.succeed(b"") if error is None else call.fail(error))
         await call.answer
 
@@ -92,7 +93,7 @@ class Cluster:
 
     async def command(self, command: catalog_pb2.CatalogCommand) -> catalog_pb2.CatalogResult:
         """The verdict on a command that may be repeated."""
-        call = _new_call()
+        call = confirmed_call()
         submit_command(self.services, call, command, lambda one: call.succeed(one.SerializeToString()), idempotent=True)
         result = catalog_pb2.CatalogResult.FromString(await call.answer)
         await self.wait_for(lambda: self.copy.version >= result.version, self.services.table_activation_ms)
@@ -100,7 +101,7 @@ class Cluster:
 
     async def change_table(self, table: TableInfo, plan: Plan) -> None:
         """As router.operations.change_table."""
-        call = _new_call(table.region)
+        call = confirmed_call(table.region)
         change_table(self.services, call, table.name, plan, lambda _before, _after: b"")
         await call.answer
 
@@ -119,7 +120,7 @@ class Cluster:
         operation = _AwaitedOperation(kind, partition, table_id, key)
         operation.item, operation.issued_at, operation.prefers_leader = item, issued_at, prefers_leader
         operation.avoids_leader = not prefers_leader
-        operation.call = _new_call()
+        operation.call = confirmed_call()
         self.services.port.submit(operation)
         return operation.call.answer
 
@@ -130,7 +131,7 @@ class Cluster:
         return dict(zip(partitions, map(data_pb2.RecordingState.FromString, answers), strict=True))
 
 
-# An operation of router.backups: its answer.
+# An operation that a feature implements as a coroutine; returns the response.
 Handler = Callable[[Cluster, Call, Json], Awaitable[Json]]
-# A method that regions ask of each other (router.regions.methods): its answer.
+# A method that other regions call; returns the response.
 RegionHandler = Callable[[Cluster, RegionCall], Awaitable[bytes]]

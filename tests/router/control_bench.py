@@ -19,6 +19,7 @@ from router.operations.table_counts import TableCounts
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from runtime.clock import ManualClock
+from services.triggers.feature import TRIGGERS
 from topology.catalog import CatalogState, bootstrap_catalog
 from topology.settings import load_settings
 from wire import catalog_pb2 as pb
@@ -32,11 +33,15 @@ nodes:
 routers:
   - {id: r1, az: az-a, http_port: 8000, metrics_port: 7211}
 """
-RUN: dict[str, Callable[..., None]] = CONTROL_OPERATIONS | {
-    "CreateTable": create_table,
-    "DeleteTable": delete_table,
-    "DescribeTable": describe_table,
-}
+RUN: dict[str, Callable[..., None]] = (
+    CONTROL_OPERATIONS
+    | dict(TRIGGERS.operations)
+    | {
+        "CreateTable": create_table,
+        "DeleteTable": delete_table,
+        "DescribeTable": describe_table,
+    }
+)
 
 
 class Bench:

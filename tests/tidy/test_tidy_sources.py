@@ -40,7 +40,7 @@ BANNED_CALLS: dict[str, tuple[tuple[str, ...], str]] = {
     **dict.fromkeys(
         CLOCKS, (("runtime", "local/harness", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)")
     ),
-    "datetime.datetime.now": (("runtime",), "time is an argument (runtime.clock)"),
+    "datetime.datetime.now": (("runtime", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)"),
     "print": ((), "processes log (runtime.logs), commands write through their console"),
     "os.urandom": (("runtime",), "randomness is an argument"),
 }

@@ -1,0 +1,45 @@
+"""The list of features: what it registers, and what a router loads because of it."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections import Counter
+
+import pytest
+
+from router.operations.registry import CORE_OPERATIONS
+from server.features import FEATURES, OPERATIONS
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    "names_of",
+    [lambda one: [*one.tasks, *one.operations], lambda one: one.region_methods, lambda one: one.job_kinds()],
+    ids=["operations", "region methods", "job kinds"],
+)
+def test_no_name_belongs_to_two_features(names_of) -> None:
+    counts = Counter(name for feature in FEATURES for name in names_of(feature))
+    assert set(counts.values()) == {1}
+
+
+@pytest.mark.unit
+def test_every_level_belongs_to_an_operation_of_its_feature() -> None:
+    for feature in FEATURES:
+        assert feature.levels.keys() <= {*feature.tasks, *feature.operations}
+
+
+@pytest.mark.unit
+def test_features_do_not_displace_core_operations_or_their_metrics() -> None:
+    assert CORE_OPERATIONS.runs.items() <= OPERATIONS.runs.items()
+    assert OPERATIONS.metric_names[: len(CORE_OPERATIONS.metric_names)] == CORE_OPERATIONS.metric_names
+    with pytest.raises(ValueError, match="registered twice: GetItem"):
+        CORE_OPERATIONS.extended({"GetItem": CORE_OPERATIONS.runs["PutItem"]}, {})
+
+
+@pytest.mark.integration
+def test_a_router_loads_neither_jobs_nor_commands() -> None:
+    program = "import sys, server.router_main; print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert "services.exports.api" in loaded
+    assert not loaded & {"services.exports.job", "services.jobs.worker", "amazon.ion", "cli", "typer"}
