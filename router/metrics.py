@@ -43,23 +43,31 @@ class RouterCollector(Collector):
         yield from self._transactions()
         counts = self._counts
         gauges = (
-            ("in_flight", "Requests received and not yet answered", counts.in_flight),
+            ("in_flight", "Requests in flight", counts.in_flight),
             ("connections", "Open HTTP connections", counts.connections),
-            ("sdk_sessions", "Open streams of SDK clients", counts.sdk_sessions),
-            ("parked_operations", "Operations that wait for a leader or a back-off", self._gauges.parked()),
-            ("catalog_version", "Catalog version this router serves from", self._gauges.catalog_version()),
-            ("memory_used_bytes", "What large requests and unread answers hold", self._gauges.memory.used_bytes),
-            ("memory_limit_bytes", "What they may hold", self._gauges.memory.bytes_max),
+            ("sdk_sessions", "Open SDK client streams", counts.sdk_sessions),
+            ("parked_operations", "Operations waiting for a leader or a retry backoff", self._gauges.parked()),
+            ("catalog_version", "Catalog version in use by this router", self._gauges.catalog_version()),
+            ("memory_used_bytes", "Memory held by large requests and unread responses", self._gauges.memory.used_bytes),
+            (
+                "memory_limit_bytes",
+                "Memory limit for large requests and unread responses",
+                self._gauges.memory.bytes_max,
+            ),
         )
         for name, text, value in gauges:
             yield GaugeMetricFamily(f"trizone_router_{name}", text, value=value)
         totals = (
-            ("connections_refused", "Connections refused at connections_max", counts.connections_refused),
-            ("memory_push_backs", "Requests refused or held for want of memory", self._gauges.memory.pushed_back),
-            ("retries", "Operations sent again to a node", counts.retries),
-            ("write_repeats", "Writes in doubt, sent again with their request id", counts.repeats),
+            (
+                "connections_refused",
+                "Connections rejected because connections_max was reached",
+                counts.connections_refused,
+            ),
+            ("memory_push_backs", "Requests rejected or delayed by the memory limit", self._gauges.memory.pushed_back),
+            ("retries", "Operations resent to a node", counts.retries),
+            ("write_repeats", "Writes with an unknown outcome, retried with the same request ID", counts.repeats),
             ("catalog_reads", "Strong catalog reads for unknown table names", self._gauges.catalog_reads()),
-            ("late_results", "Results for operations that had been given up", counts.late_results),
+            ("late_results", "Results received after the operation was abandoned", counts.late_results),
         )
         for name, text, value in totals:
             yield CounterMetricFamily(f"trizone_router_{name}", text, value=value)
@@ -70,7 +78,9 @@ class RouterCollector(Collector):
             "trizone_router_requests", "Requests by operation and error code", labels=("operation", "error")
         )
         latency = HistogramMetricFamily(
-            "trizone_router_request_seconds", "From the whole request to its answer", labels=("operation",)
+            "trizone_router_request_seconds",
+            "Time from receiving the complete request to sending the response",
+            labels=("operation",),
         )
         failed: dict[int, int] = {}
         for (metric, code), number in list(counts.errors.items()):
@@ -85,7 +95,7 @@ class RouterCollector(Collector):
         yield requests
         yield latency
         refusals = CounterMetricFamily(
-            "trizone_router_http_refusals", "Requests that HTTP refused, by status", labels=("status",)
+            "trizone_router_http_refusals", "Requests rejected by the HTTP layer, by status", labels=("status",)
         )
         for status, number in list(counts.http_refusals.items()):
             refusals.add_metric((str(status),), number)
@@ -94,14 +104,16 @@ class RouterCollector(Collector):
     def _transactions(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
         labels = ("kind",)
         endings = CounterMetricFamily(
-            "trizone_router_transactions", "Transactions by kind and how they ended", labels=("kind", "ending")
+            "trizone_router_transactions", "Transactions by kind and outcome", labels=("kind", "ending")
         )
         conflicts = CounterMetricFamily(
-            "trizone_router_transaction_conflicts", "Those of them that met an item locked by another", labels=labels
+            "trizone_router_transaction_conflicts",
+            "Transactions that encountered an item locked by another transaction",
+            labels=labels,
         )
-        are_open = GaugeMetricFamily("trizone_router_transactions_open", "Transactions under way", labels=labels)
+        are_open = GaugeMetricFamily("trizone_router_transactions_open", "Transactions in progress", labels=labels)
         oldest = GaugeMetricFamily(
-            "trizone_router_transaction_oldest_open_ms", "For how long the oldest of them", labels=labels
+            "trizone_router_transaction_oldest_open_ms", "Age of the oldest open transaction", labels=labels
         )
         for kind, counts in self._gauges.transactions.items():
             for ending, number in list(counts.endings.items()):
@@ -114,13 +126,17 @@ class RouterCollector(Collector):
     def _streams(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily]:
         labels = ("node",)
         connected = GaugeMetricFamily(
-            "trizone_router_stream_connected", "1 while the node's stream is up", labels=labels
+            "trizone_router_stream_connected", "1 if the stream to the node is connected", labels=labels
         )
-        connects = CounterMetricFamily("trizone_router_stream_connects", "Streams made to the node", labels=labels)
+        connects = CounterMetricFamily("trizone_router_stream_connects", "Streams opened to the node", labels=labels)
         sent = CounterMetricFamily("trizone_router_frames_sent", "Frames written to the node", labels=labels)
         received = CounterMetricFamily("trizone_router_frames_received", "Frames read from the node", labels=labels)
-        sent_batch = HistogramMetricFamily("trizone_router_frame_operations", "Operations in a frame", labels=labels)
-        received_batch = HistogramMetricFamily("trizone_router_frame_results", "Results in a frame", labels=labels)
+        sent_batch = HistogramMetricFamily(
+            "trizone_router_frame_operations", "Operations per frame sent", labels=labels
+        )
+        received_batch = HistogramMetricFamily(
+            "trizone_router_frame_results", "Results per frame received", labels=labels
+        )
         for node_id, stream in list(self._counts.streams.items()):
             connected.add_metric((node_id,), stream.connected)
             connects.add_metric((node_id,), stream.connects)
@@ -129,7 +145,7 @@ class RouterCollector(Collector):
             sent_batch.add_metric((node_id,), stream.sent_batches.buckets(), stream.sent_batches.total)
             received_batch.add_metric((node_id,), stream.received_batches.buckets(), stream.received_batches.total)
         outstanding = GaugeMetricFamily(
-            "trizone_router_outstanding_operations", "Operations given to the node's stream", labels=labels
+            "trizone_router_outstanding_operations", "Outstanding operations on the stream to the node", labels=labels
         )
         for node_id, number in self._gauges.outstanding().items():
             outstanding.add_metric((node_id,), number)

@@ -43,11 +43,16 @@ def _fault_token(folder: Path, *, is_enabled: bool) -> str:
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the router; the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m router", description="The Trizone router: HTTP front door.")
-    parser.add_argument(
-        "--config", type=Path, required=True, help="the resolved cluster.yaml; cluster-id lies beside it"
+    parser = argparse.ArgumentParser(
+        prog="python -m router", description="Run a Trizone router, which serves the DynamoDB API."
     )
-    parser.add_argument("--id", required=True, help="which router of the file this process is")
+    parser.add_argument(
+        "--config",
+        type=Path,
+        required=True,
+        help="path of the resolved cluster.yaml; the cluster-id file must be in the same directory",
+    )
+    parser.add_argument("--id", required=True, help="ID of this router in cluster.yaml")
     # For `trizone upgrade`, not for people: connect, say so on this file descriptor, take the ports when they are free.
     parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments)

@@ -33,7 +33,7 @@ async def connected(copy: CatalogCopy, now_s: float) -> None:
 
     copy.watch(lambda tables: tables.version > 0, settle, now_s + _CATALOG_TIMEOUT_S)
     if not await known:
-        raise TimeoutError("no node has sent a catalog")
+        raise TimeoutError("no catalog was received from any node")
 
 
 def say_ready(descriptor: int) -> None:

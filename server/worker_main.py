@@ -67,7 +67,9 @@ async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router
 
 def main() -> int:
     """Run the worker; the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m services", description="The worker. Routers start it.")
+    parser = argparse.ArgumentParser(
+        prog="python -m services", description="Run a background job worker. Routers start this process automatically."
+    )
     parser.add_argument("folder", type=Path)
     parser.add_argument("router_id")
     options = parser.parse_args()

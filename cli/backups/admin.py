@@ -42,12 +42,12 @@ def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
     found = [one for one in backups if given in (one["name"], one["arn"], id_of(one))]
     if not found:
         nearest = did_you_mean(given, [one["name"] for one in backups])
-        raise CommandError(printable(f"there is no backup {given!r}{nearest}"), hint=hint, exit_code=EXIT_USAGE)
+        raise CommandError(printable(f"backup {given!r} not found{nearest}"), hint=hint, exit_code=EXIT_USAGE)
     if len(found) > 1:
         newest = sorted(found, key=id_of)[-CHOICES_SHOWN_MAX:]
         lines = [printable(f"  {id_of(one)}  {local_time(one['created_ms'])}  {table_of(one)}") for one in newest]
-        text = "\n".join([f"{len(found)} backups are called {given!r}", *lines])
-        raise CommandError(text, hint="give the id in place of the name", exit_code=EXIT_USAGE)
+        text = "\n".join([f"{len(found)} backups are named {given!r}", *lines])
+        raise CommandError(text, hint="specify the backup by its ID instead of its name", exit_code=EXIT_USAGE)
     return found[0]
 
 
@@ -69,7 +69,7 @@ class BackupOperator:
             return self._api.post(path, request, region)
         except Refused as error:
             fitting = (hint for words, hint in (hints or {}).items() if words in str(error))
-            hint = next(fitting, f"correct that; `{self.list_command}` shows what there is")
+            hint = next(fitting, f"fix the error and try again; `{self.list_command}` shows the current state")
             raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
         except Unanswered as error:
             self._api = None
@@ -88,7 +88,7 @@ class BackupOperator:
         check_table_name(table)
         if not table.startswith("arn:") and table not in self.table_names(region):
             list_tables = partial(self.post, "dynamodb/ListTables", region=region)
-            raise no_such_table(table, region, list_tables, hint or "check the table's name and --region")
+            raise no_such_table(table, region, list_tables, hint or "check the table name and --region")
 
     def report(self) -> Json:
         """Backups, recoveries, jobs and schedules of all regions."""

@@ -33,7 +33,7 @@ from services.backups.timetable import KEEP_MAX, dated_name
 
 ROW_KINDS = ("backups", "recoveries", "jobs", "schedules")
 
-app = typer.Typer(help="Back tables up, and bring them back as of any second. Alone: list.")
+app = typer.Typer(help="Back up and restore tables. Without a subcommand, list the backups.")
 
 
 class Switch(StrEnum):
@@ -45,7 +45,7 @@ class Switch(StrEnum):
 
 @app.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """List, or hand the options on to the sub-command."""
+    """List the backups, or pass the options on to the subcommand."""
     if context.invoked_subcommand is None:
         list_backups(data=data, as_json=as_json)
     else:
@@ -55,13 +55,13 @@ def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: Js
 @app.command()
 def create(
     table: TableArgument,
-    name: Annotated[str, typer.Option(help="The backup's name; else the table's with the time.")] = "",
+    name: Annotated[str, typer.Option(help="Backup name (default: the table name and a timestamp).")] = "",
     no_wait: NoWaitOption = False,
     region: RegionOption = DEFAULT_REGION,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Back a table up at one exact moment, while everybody writes.
+    """Create a consistent backup of a table without blocking writes.
 
     Example: trizone backup create Orders --name before-sale
     """
@@ -84,13 +84,13 @@ def create(
 
 @app.command("list")
 def list_backups(
-    table: Annotated[str, typer.Argument(help="Only what is of this table.")] = "",
+    table: Annotated[str, typer.Argument(help="Table to filter by (default: all tables).")] = "",
     from_url: FromOption = None,
     config: ConfigOption = None,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Show backups, recovery windows, schedules and jobs. Exit code 1 when something is damaged or missing.
+    """List backups, recovery windows, schedules and jobs. Exit with code 1 if data is damaged or missing.
 
     Example: trizone backup list
     Example: trizone backup list --from /mnt/archive
@@ -117,7 +117,7 @@ def list_backups(
     elif table and known:
         say(printable(f"no backups of {table}{did_you_mean(table, known)}"))
     else:
-        say(f"no backups; make one with `{TRIZONE} backup create TABLE{folder.option}`")
+        say(f"no backups; create one with `{TRIZONE} backup create TABLE{folder.option}`")
     if (
         is_harmed
         or any(one["damage"] for one in report["backups"])
@@ -131,32 +131,32 @@ app.command()(restore)
 
 @app.command()
 def delete(
-    backup: Annotated[str, typer.Argument(help="Its name, id or ARN.")],
+    backup: Annotated[str, typer.Argument(help="Backup name, ID or ARN.")],
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Delete a backup for good.
+    """Delete a backup permanently.
 
     Example: trizone backup delete before-sale
     """
     operator = BackupOperator(ClusterFolder(data))
     found = find_backup(operator.fresh_report()["backups"], backup, operator.list_command)
     operator.call("DeleteBackup", region_of(found), BackupArn=found["arn"])
-    tell(found | {"status": "DELETED"}, f"backup {found['name']} of {table_of(found)} is deleted", as_json)
+    tell(found | {"status": "DELETED"}, f"deleted backup {found['name']} of {table_of(found)}", as_json)
 
 
 @app.command()
 def schedule(
     table: TableArgument,
-    cron: Annotated[str, typer.Argument(help="'MINUTE HOUR DAY MONTH WEEKDAY' in quotes, or off.")],
-    keep: Annotated[int | None, typer.Option(min=1, max=KEEP_MAX, help="So many of its backups stay.")] = None,
-    name: Annotated[str, typer.Option(help="Tells the schedules of one table apart.")] = "scheduled",
-    timezone: Annotated[str, typer.Option(help="That of CRON, such as Europe/Berlin.")] = "UTC",
+    cron: Annotated[str, typer.Argument(help="Quoted cron expression ('MINUTE HOUR DAY MONTH WEEKDAY'), or off.")],
+    keep: Annotated[int | None, typer.Option(min=1, max=KEEP_MAX, help="Number of backups to keep.")] = None,
+    name: Annotated[str, typer.Option(help="Schedule name, unique within the table.")] = "scheduled",
+    timezone: Annotated[str, typer.Option(help="Time zone of CRON, such as Europe/Berlin.")] = "UTC",
     region: RegionOption = DEFAULT_REGION,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Back a table up again and again, and delete the oldest of these backups.
+    """Back up a table on a schedule, and delete the schedule's oldest backups.
 
     Example: trizone backup schedule Orders "0 3 * * *" --keep 7
     Example: trizone backup schedule Orders off
@@ -164,30 +164,34 @@ def schedule(
     is_off = cron == Switch.OFF
     # No default: one that is lower than the number before would delete backups.
     if keep is None and not is_off:
-        raise CommandError("how many backups shall stay?", hint="add --keep, such as --keep 7", exit_code=EXIT_USAGE)
+        raise CommandError(
+            "missing option --keep", hint="specify how many backups to keep, such as --keep 7", exit_code=EXIT_USAGE
+        )
     wanted: Json = {"cron": None} if is_off else {"cron": cron, "keep": keep, "timezone": timezone}
     operator = BackupOperator(ClusterFolder(data))
     check_name("table", table)
     # A schedule outlives its table, and can be removed without it.
     if not (is_off and rows_of_table(operator.report()["schedules"], region, table)):
         operator.require_table(table, region)
-    hints = {} if is_off else {"": f"correct that; see `{TRIZONE} backup schedule --help`"}
+    hints = {} if is_off else {"": f"fix the error and try again; see `{TRIZONE} backup schedule --help`"}
     row = operator.post("schedules", {"table": table, "name": name} | wanted, region, hints=hints)
-    state = "removed; its backups stay" if is_off else f"due next at {local_time(row['next_ms'])}, and keeps {keep}"
-    tell(row, f"schedule {name!r} of {table} is {state}", as_json)
+    state = (
+        "removed; its backups are kept" if is_off else f"set; next run at {local_time(row['next_ms'])}, keeping {keep}"
+    )
+    tell(row, f"schedule {name!r} of {table} {state}", as_json)
 
 
 @app.command()
 def recovery(
     table: TableArgument,
-    switch: Annotated[Switch, typer.Argument(metavar="on|off", help="off deletes the recovery history.")],
-    days: Annotated[int | None, typer.Option(min=1, max=35, help="How far back; else 35.")] = None,
+    switch: Annotated[Switch, typer.Argument(metavar="on|off", help="New state. `off` deletes the recovery history.")],
+    days: Annotated[int | None, typer.Option(min=1, max=35, help="Retention in days (default 35).")] = None,
     no_wait: NoWaitOption = False,
     region: RegionOption = DEFAULT_REGION,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Record a table's changes, so that `restore --at` brings any second back.
+    """Turn point-in-time recovery on or off for a table. `restore --at` requires it.
 
     Example: trizone backup recovery Orders on --days 7
     """
@@ -206,6 +210,6 @@ def recovery(
     )
     tell(
         row | {"is_on": True},
-        f"recovery of {table} is on with a {row['days']}-day window, from {window(row)[0]} on",
+        f"recovery of {table} is on with a {row['days']}-day window, starting at {window(row)[0]}",
         as_json,
     )

@@ -84,7 +84,7 @@ def _backup(one: Json) -> Sequence[str]:
 
 
 def _recovery(one: Json) -> Sequence[str]:
-    state = "times missing" if one["missing"] else "on" if one["done"] >= 1 else f"copying {_percent(one)}"
+    state = "has gaps" if one["missing"] else "on" if one["done"] >= 1 else f"copying {_percent(one)}"
     return _place(one), state, *window(one), str(one["days"]), decimal(one["stored_bytes"])
 
 

@@ -12,11 +12,13 @@ from cli.backup_lines import printable
 from cli.console import say
 from local.console_api import Json
 
-TableArgument = Annotated[str, typer.Argument(help="The table.")]
-RegionOption = Annotated[str, typer.Option(help="The table's region.")]
-NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the work has begun.")]
-FromOption = Annotated[str | None, typer.Option("--from", help="Another archive: a folder or s3://bucket/prefix.")]
-ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml whose section `s3` reaches that of --from.")]
+TableArgument = Annotated[str, typer.Argument(help="Table name.")]
+RegionOption = Annotated[str, typer.Option(help="Region of the table.")]
+NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return without waiting for the job to finish.")]
+FromOption = Annotated[
+    str | None, typer.Option("--from", help="Archive to read from: a directory or s3://bucket/prefix.")
+]
+ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml with the `s3` settings to use for --from.")]
 
 
 def tell(row: Json, line: str, as_json: bool) -> None:

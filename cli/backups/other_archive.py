@@ -23,7 +23,7 @@ from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_
 from runtime.clock import SystemClock
 from topology.archive_settings import S3Settings
 
-_FROM_HINT = "give --from the folder or the s3://bucket/prefix that holds `manifests`, such as data/archive"
+_FROM_HINT = "set --from to the directory or s3://bucket/prefix that contains `manifests`, such as data/archive"
 
 
 @contextmanager
@@ -33,7 +33,7 @@ def _explained() -> Iterator[None]:
     except (BadName, BucketMissing) as error:
         raise CommandError(printable(str(error)), hint=_FROM_HINT, exit_code=EXIT_USAGE) from error
     except StoreUnavailable as error:
-        hint = "mend that, then try again; --config FILE names other settings for an s3:// after --from"
+        hint = "fix the error and try again; to use other S3 settings for --from, add --config FILE"
         raise CommandError(printable(str(error)), hint=hint) from error
     except Damaged as error:
         raise CommandError(printable(str(error)), hint="restore another backup, or another copy of this one") from error
@@ -68,16 +68,16 @@ class OtherArchive:
                     self.unreadable.append(str(error))
                     note(f"warning: {error}")
         if not self.backups and not self.unreadable:
-            raise CommandError(f"there are no backups in {self._store}", hint=_FROM_HINT, exit_code=EXIT_USAGE)
+            raise CommandError(f"no backups found in {self._store}", hint=_FROM_HINT, exit_code=EXIT_USAGE)
 
     def find(self, given: str) -> Json:
         """The one backup with this name, id or ARN."""
-        return find_backup(self.backups, given, "`backup list` with the same --from shows what is there")
+        return find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
 
     def bring(self, backup: Json, operator: BackupOperator) -> None:
         """Return when the cluster has the backup."""
         if 0 < backup["expires_ms"] <= SystemClock.wall_ms():
-            raise CommandError(f"that backup expired at {local_time(backup['expires_ms'])}", hint="restore another one")
+            raise CommandError(f"the backup expired at {local_time(backup['expires_ms'])}", hint="choose another one")
         if any(one["arn"] == backup["arn"] and not one["damage"] for one in operator.fresh_report()["backups"]):
             return
         own = stores_of(operator.settings, operator.folder.path).archive
@@ -85,8 +85,11 @@ class OtherArchive:
             with _explained(), bar(f"copying {backup['name']}") as move:
                 copy_backup(read_manifest(self._store, id_of(backup)), self._store, own, move)
         except KeyboardInterrupt:
-            note("the copying is stopped, and the restore has not begun")
+            note("copy interrupted; the restore was not started")
             raise
-        note(printable(f"backup {backup['name']} is copied to {own}"))
-        hint = "run this where a router sees the same archive; if the backup was just deleted here, wait some minutes"
+        note(printable(f"copied backup {backup['name']} to {own}"))
+        hint = (
+            "run this command on a machine that shares the archive with a router; "
+            "if the backup was just deleted from this cluster, wait a few minutes"
+        )
         operator.post("dynamodb/DescribeBackup", {"BackupArn": backup["arn"]}, region_of(backup), hints={"": hint})

@@ -25,7 +25,7 @@ SILENCE_S_MAX = 30.0
 ABSENCE_S_MAX = 15.0
 # Every job looks queued until a worker has started.
 QUEUED_S_MIN = 5.0
-_QUEUED = "it is queued until a worker is free"
+_QUEUED = "the job is queued until a worker is free"
 
 
 @contextmanager
@@ -41,11 +41,11 @@ def follow(
     operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_over: Callable[[Json], bool]
 ) -> Json:
     """Show the row that `rows_of` finds in the cluster's report until it is over; that row. Raises CommandError."""
-    goes_on = f"the {title} goes on in the cluster: `{operator.list_command}` shows how far it is"
+    goes_on = f"the {title} continues in the cluster; `{operator.list_command}` shows its progress"
     began_s = SystemClock.monotonic()
     problem, seen_s = "", began_s
     try:
-        note(f"{title} begun")
+        note(f"{title} started")
         with bar(title) as move:
             for rows in map(rows_of, _reports(operator, goes_on)):
                 if not rows:
@@ -59,11 +59,11 @@ def follow(
                 is_queued = row.get("is_queued") and seen_s - began_s > QUEUED_S_MIN
                 if (reason := row["problem"] or (_QUEUED if is_queued else "")) and reason != problem:
                     problem = reason
-                    note(f"waits: {printable(problem)}")
+                    note(f"waiting: {printable(problem)}")
     except KeyboardInterrupt:
         note(goes_on)
         raise
-    raise CommandError(f"the {title} was ended or deleted meanwhile", hint=operator.list_command)
+    raise CommandError(f"the {title} was stopped or deleted before it finished", hint=operator.list_command)
 
 
 def _reports(operator: BackupOperator, goes_on: str) -> Iterator[Json]:
@@ -74,7 +74,7 @@ def _reports(operator: BackupOperator, goes_on: str) -> Iterator[Json]:
             heard_s = SystemClock.monotonic()
         except CommandError as error:
             if SystemClock.monotonic() - heard_s > SILENCE_S_MAX:
-                raise CommandError(str(error), hint=f"{error.hint}; once it serves, {goes_on}") from error
+                raise CommandError(str(error), hint=f"{error.hint}; once it is available, {goes_on}") from error
         # Progress is told to nobody: it has to be asked for.
         Event().wait(pause_s)
         pause_s = min(LOOK_S_MAX, 1.2 * pause_s)

@@ -38,24 +38,28 @@ class _Source(NamedTuple):
 
 
 def restore(
-    source: Annotated[str, typer.Argument(help="A backup's name, id or ARN; with --at a table.")],
-    new_table: Annotated[str, typer.Argument(help="The name of the table that is made.")],
-    at: Annotated[str | None, typer.Option(help="14:03:27 (local), an ISO 8601 time, or latest.")] = None,
+    source: Annotated[str, typer.Argument(help="Backup name, ID or ARN, or a table name with --at.")],
+    new_table: Annotated[str, typer.Argument(help="Name of the table to create.")],
+    at: Annotated[
+        str | None, typer.Option(help="Time to restore to: 14:03:27 (local time), an ISO 8601 time, or latest.")
+    ] = None,
     from_url: FromOption = None,
     config: ConfigOption = None,
     no_wait: NoWaitOption = False,
-    region: Annotated[str, typer.Option(help=f"Of the tables; else the backup's, or {DEFAULT_REGION}.")] = "",
+    region: Annotated[
+        str, typer.Option(help=f"Region of the tables (default: the backup's region, or {DEFAULT_REGION}).")
+    ] = "",
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Make a new table from a backup, or from a table as it was at some second.
+    """Create a new table from a backup, or from a table at a point in time.
 
     Example: trizone backup restore before-sale Orders2
     Example: trizone backup restore Orders Orders2 --at 14:03:27
     Example: trizone backup restore before-sale Orders --from /mnt/archive
     """
     if at is not None and from_url is not None:
-        raise CommandError("--from restores backups only", hint="leave out --at or --from", exit_code=EXIT_USAGE)
+        raise CommandError("--at cannot be used with --from", hint="omit --at or --from", exit_code=EXIT_USAGE)
     check_name("table", new_table)
     operator = BackupOperator(ClusterFolder(data))
     if at is not None:
@@ -84,21 +88,21 @@ def _second(operator: BackupOperator, table: str, at: str, region: str) -> _Sour
     try:
         time_ms = parse_time(at, SystemClock.wall_ms())
     except ValueError as error:
-        hint = "write it like 14:03:27, '2026-03-01 14:03:27', 2026-03-01T13:03:27Z or latest"
+        hint = "use a time such as 14:03:27, '2026-03-01 14:03:27', 2026-03-01T13:03:27Z or latest"
         raise CommandError(f"--at: {error}", hint=hint, exit_code=EXIT_USAGE) from error
     when = local_time(time_ms) if time_ms is not None else "the latest time"
     report = operator.report()
     is_backup = any(table in (one["name"], one["arn"], id_of(one)) for one in report["backups"])
     if is_backup and table not in operator.table_names(region):
-        raise CommandError(printable(f"{table} is a backup, not a table"), hint="leave out --at", exit_code=EXIT_USAGE)
+        raise CommandError(printable(f"{table} is a backup, not a table"), hint="omit --at", exit_code=EXIT_USAGE)
     has_backups = bool(rows_of_table(report["backups"], region, table))
-    deleted = f"a deleted table is restored from a backup, without --at: `{operator.list_command}` shows those it has"
+    deleted = f"to restore a deleted table, name one of its backups and omit --at; see `{operator.list_command}`"
     operator.require_table(table, region, deleted if has_backups else "")
     enable = f"{TRIZONE} backup recovery TABLE on{operator.folder.option}"
-    hints = {"is not enabled": f"--at needs recovery; to be able to restore later times: `{enable}`"}
+    hints = {"is not enabled": f"--at requires point-in-time recovery; enable it for future restores with `{enable}`"}
     for recovery in rows_of_table(report["recoveries"], region, table):
         restorable = " to ".join(window(recovery))
-        hints["RestoreDateTime"] = f"correct that; {when} was asked for, and {table} has {restorable} (local time)"
+        hints["RestoreDateTime"] = f"you requested {when}, but {table} can be restored from {restorable} (local time)"
     request = {"UseLatestRestorableTime": True} if time_ms is None else {"RestoreDateTime": time_ms / 1000}
     return _Source(
         f"{table} as of {when}", region, "RestoreTableToPointInTime", {"SourceTableName": table, **request}, hints

@@ -20,9 +20,9 @@ def parse_time(given: str, now_ms: int) -> int | None:
         moment = _last_such(text, now_ms) if re.match(r"\d\d?:", text) else datetime.fromisoformat(text)
         first_s, second_s = (moment.replace(fold=fold).timestamp() for fold in (0, 1))
     except (ValueError, OverflowError) as error:
-        raise ValueError(f"{given!r} is no time") from error
+        raise ValueError(f"invalid time {given!r}") from error
     if first_s != second_s:
-        raise ValueError(f"the clocks were changed around {given}: add the offset from UTC, such as +02:00")
+        raise ValueError(f"{given} is ambiguous because of a clock change; add the UTC offset, such as +02:00")
     return round(first_s * 1000)
 
 

@@ -36,7 +36,7 @@ class Rejected(CommandError):
     """The cluster rejected a request with a DynamoDB error."""
 
     def __init__(self, code: str, message: str) -> None:
-        super().__init__(printable(message), hint="correct that, then run the command again", exit_code=EXIT_USAGE)
+        super().__init__(printable(message), hint="fix the error and try again", exit_code=EXIT_USAGE)
         self.code = code
 
 
@@ -57,13 +57,13 @@ class TableClient:
         self.table = table
         self.region = region or settings.regions.own or DEFAULT_REGION
         if not self.region.isascii() or not self.region.replace("-", "").isalnum():
-            raise CommandError(f"{region!r} is not a region", hint="name one like us-east-1", exit_code=EXIT_USAGE)
+            raise CommandError(f"invalid region {region!r}", hint="use a name such as us-east-1", exit_code=EXIT_USAGE)
         self._commands = folder.commands
         ready = [
             settings.router(one.router_id) for one in ask_routers(settings.routers, folder.cluster_id()) if one.ready
         ]
         if not ready:
-            raise CommandError("no router of the cluster is ready", hint=self._commands.status)
+            raise CommandError("none of the cluster's routers is ready", hint=self._commands.status)
         self._routers = [
             urllib3.HTTPConnectionPool(
                 reachable_host(one.http_host), one.http_port, RESPONSE_S_MAX, CONNECTIONS_MAX, retries=False
@@ -130,7 +130,7 @@ class TableClient:
         """Create the table with these key attributes and their types, and wait until it takes writes."""
         self.call("CreateTable", TableName=self.table, BillingMode="PAY_PER_REQUEST", **key_members(keys))
         if not any((self.describe() or {}).get("TableStatus") == "ACTIVE" for _ in self._attempts()):
-            raise CommandError(f"the new table {self.table} does not become ACTIVE", hint=self._commands.status)
+            raise CommandError(f"the new table {self.table} did not become ACTIVE in time", hint=self._commands.status)
 
     def put_all(self, records: Sequence[bytes]) -> None:
         """Write up to 25 items (dynamo.records) with different keys."""
@@ -138,7 +138,7 @@ class TableClient:
         for _ in self._attempts():
             if not (left := self.call("BatchWriteItem", RequestItems=left).get("UnprocessedItems", {})):
                 return
-        raise CommandError(f"{self.table} does not accept writes", hint=self._commands.status)
+        raise CommandError(f"{self.table} is not accepting writes", hint=self._commands.status)
 
     def scan(self) -> Iterator[list[Json]]:
         """All items, page by page, with strongly consistent reads."""

@@ -47,13 +47,13 @@ _STEP_BYTES: Final = 1 << 20
 
 
 def export_table(
-    table: Annotated[str, typer.Argument(help="The table to read.")],
+    table: Annotated[str, typer.Argument(help="Table to export.")],
     file: Annotated[
         Path, typer.Argument(help="A .csv, .json or .ion file, optionally .gz or .zst; - is standard output.")
     ],
     file_format: FormatOption = None,
-    encoding: Annotated[str, typer.Option(help="The file's encoding. Excel recognizes utf-8-sig.")] = "utf-8",
-    delimiter: Annotated[str, typer.Option(help="The CSV delimiter. Default: a comma, or a tab in a .tsv file.")] = "",
+    encoding: Annotated[str, typer.Option(help="File encoding. Excel recognizes utf-8-sig.")] = "utf-8",
+    delimiter: Annotated[str, typer.Option(help="CSV delimiter (default: a comma, or a tab in a .tsv file).")] = "",
     raw: Annotated[bool, typer.Option("--raw", help="Do not put ' before CSV text that looks like a formula.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the file if it exists.")] = False,
     region: RegionOption = "",
@@ -69,17 +69,19 @@ def export_table(
     is_stdout = str(file) == "-"
     kind = file_format or (Format.JSON if is_stdout else format_of(file))
     if kind is None:
-        text, hint = f"the format of {file} is not known", "end its name in .csv, .json or .ion, or add --format"
+        text, hint = f"cannot determine the format of {file}", "use a .csv, .json or .ion file name, or add --format"
         raise CommandError(printable(text), hint=hint, exit_code=EXIT_USAGE)
     if is_stdout and as_json:
         raise CommandError(
-            "--json needs standard output", hint="name a file, or leave out --json", exit_code=EXIT_USAGE
+            "--json cannot be used when exporting to standard output",
+            hint="specify a file, or omit --json",
+            exit_code=EXIT_USAGE,
         )
     encoding = checked_encoding(encoding) or "utf-8"
     delimiter = checked_delimiter(delimiter) or ("\t" if ending_of(file) == ".tsv" else ",")
     with closing(TableClient(ClusterFolder(data), table, region)) as client:
         if (description := client.describe()) is None:
-            raise client.missing("check the table's name and --region")
+            raise client.missing("check the table name and --region")
         keys = [one["AttributeName"] for one in description["KeySchema"]]
         with _output(file, force=force) as output, closing(_scanned(client, description["ItemCount"])) as items:
             sink = _Sink(output, encoding, keys)
@@ -145,7 +147,7 @@ def _write_csv(items: Iterable[Item], sink: _Sink, keys: list[str], rows_of: Cal
                 sink.write_all(map(orjson.loads, lines), rows.row)
                 show(sink.items, total)
     if rows.escaped:
-        note(f"fields that got a leading ' so that spreadsheets show them as text: {rows.escaped:,}; --raw omits it")
+        note(f"fields prefixed with ' so that spreadsheets show them as text: {rows.escaped:,}; --raw disables this")
     if rows.flattened:
         note(f"lists, maps, sets, booleans and nulls that lost their type: {rows.flattened:,}; JSON keeps all types")
 
@@ -157,7 +159,7 @@ def _output(file: Path, *, force: bool) -> Iterator[IO[bytes]]:
         sys.stdout.buffer.flush()
         return
     if file.is_file() and not force:
-        raise CommandError(printable(f"{file} exists"), hint="add --force to replace it", exit_code=EXIT_USAGE)
+        raise CommandError(printable(f"{file} already exists"), hint="add --force to replace it", exit_code=EXIT_USAGE)
     try:
         with ExitStack() as stack:
             # A pipe or a device must not be replaced.
@@ -168,7 +170,7 @@ def _output(file: Path, *, force: bool) -> Iterator[IO[bytes]]:
                 output = cast("IO[bytes]", stack.enter_context(zstd.ZstdFile(output, "wb")))
             yield output
     except OSError as error:
-        raise CommandError(printable(f"cannot write {file}: {error.strerror}"), hint="name another file") from error
+        raise CommandError(printable(f"cannot write {file}: {error.strerror}"), hint="choose another file") from error
 
 
 @contextmanager

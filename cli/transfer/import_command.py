@@ -54,21 +54,23 @@ class _Counts:
 
 
 def import_files(
-    table: Annotated[str, typer.Argument(help="The table to write to.")],
-    files: Annotated[list[Path], typer.Argument(metavar="FILE", help="Files or folders; - is standard input.")],
+    table: Annotated[str, typer.Argument(help="Table to import into.")],
+    files: Annotated[list[Path], typer.Argument(metavar="FILE", help="Files or directories; - is standard input.")],
     key: Annotated[
         list[str] | None,
         typer.Option(metavar="NAME[:S|N|B]", help="Create the table with this partition key. Repeat for a sort key."),
     ] = None,
     file_format: FormatOption = None,
-    encoding: Annotated[str, typer.Option(help="The encoding of files that are not Unicode, such as cp1252.")] = "",
-    delimiter: Annotated[str, typer.Option(help="The CSV delimiter. Default: detected from the header.")] = "",
+    encoding: Annotated[str, typer.Option(help="Encoding of files that are not Unicode, such as cp1252.")] = "",
+    delimiter: Annotated[str, typer.Option(help="CSV delimiter (default: detected from the header).")] = "",
     header: Annotated[str, typer.Option(metavar="NAME,...", help="Column names for CSV files without a header.")] = "",
     column: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME:S|N|B", help="The type of a CSV column that is not a key. Default: S. Repeatable."),
+        typer.Option(metavar="NAME:S|N|B", help="Type of a non-key CSV column (default S). Repeatable."),
     ] = None,
-    skip_invalid: Annotated[bool, typer.Option("--skip-invalid", help="Import the valid records anyway.")] = False,
+    skip_invalid: Annotated[
+        bool, typer.Option("--skip-invalid", help="Skip invalid records and import the rest.")
+    ] = False,
     region: RegionOption = "",
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
@@ -86,7 +88,7 @@ def import_files(
     with closing(TableClient(ClusterFolder(data), table, region)) as client, TemporaryDirectory() as scratch:
         description = client.describe()
         if description is None and not keys:
-            raise client.missing("to create it, name its key: --key NAME, or --key NAME:N for a number")
+            raise client.missing("to create it, specify its key with --key NAME, or --key NAME:N for a number")
         reader = _reader(description, keys, csv)._replace(encoding=named)
         inputs = find_inputs(files, file_format, Path(scratch))
         _check(inputs, reader, counts)
@@ -107,8 +109,8 @@ def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, 
         name, colon, kind = one.rpartition(":")
         name, kind = (name, kind.upper()) if colon else (one, default or "")
         if not name or kind not in _TYPES or name in types:
-            hint = "give each attribute once, as NAME:S (string), NAME:N (number) or NAME:B (base64 binary)"
-            raise CommandError(f"{option}: {one!r} is not valid", hint=hint, exit_code=EXIT_USAGE)
+            hint = "specify each attribute once, as NAME:S (string), NAME:N (number) or NAME:B (base64 binary)"
+            raise CommandError(f"{option}: invalid value {one!r}", hint=hint, exit_code=EXIT_USAGE)
         types[name] = kind
     return types
 
@@ -116,21 +118,21 @@ def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, 
 def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> Reader:
     """For the described table, or for a new one with these keys."""
     if len(keys) > 2:
-        hint = "give the partition key, and then the sort key if there is one"
-        raise CommandError("--key is given more than twice", hint=hint, exit_code=EXIT_USAGE)
+        hint = "specify the partition key, and then the sort key if there is one"
+        raise CommandError("--key was given more than twice", hint=hint, exit_code=EXIT_USAGE)
     description = description or key_members(keys)
     types = {one["AttributeName"]: one["AttributeType"] for one in description["AttributeDefinitions"]}
     rules = _rules(description, types)
     actual = [(name, types[name]) for name in rules.schema.names]
     if keys and list(keys.items()) != actual:
-        text = f"{description['TableName']} exists with the key {', '.join(map(':'.join, actual))}"
-        raise CommandError(printable(text), hint="leave out --key, or name a new table", exit_code=EXIT_USAGE)
+        text = f"{description['TableName']} already exists with the key {', '.join(map(':'.join, actual))}"
+        raise CommandError(printable(text), hint="omit --key, or import into a new table", exit_code=EXIT_USAGE)
     if other := [name for name, kind in csv.types.items() if types.get(name, kind) != kind]:
         text = f"--column: {other[0]!r} is a key attribute of type {types[other[0]]}"
-        raise CommandError(text, hint="leave out that --column", exit_code=EXIT_USAGE)
+        raise CommandError(text, hint="omit that --column", exit_code=EXIT_USAGE)
     if csv.names and (lacking := [name for name in rules.schema.names if name not in csv.names]):
-        text = f"--header lacks the key attribute {lacking[0]!r}"
-        raise CommandError(text, hint="name every column, separated by commas", exit_code=EXIT_USAGE)
+        text = f"--header is missing the key attribute {lacking[0]!r}"
+        raise CommandError(text, hint="list every column, separated by commas", exit_code=EXIT_USAGE)
     options = csv._replace(keys=rules.schema.names, types={**csv.types, **types}, required=tuple(csv.types))
     return Reader("", rules, options)
 
@@ -182,8 +184,8 @@ def _check(inputs: Sequence[InputFile], reader: Reader, counts: _Counts) -> None
         note(f"and {counts.invalid - len(counts.errors):,} more")
     if unreadable:
         # Also with --skip-invalid: nobody knows how many records the rest of it has.
-        text = f"nothing was imported; {unreadable} cannot be read to its end"
-        raise CommandError(text, hint="correct that file, or leave it out")
+        text = f"nothing was imported; {unreadable} could not be read completely"
+        raise CommandError(text, hint="fix that file, or omit it")
 
 
 def _write(inputs: Sequence[InputFile], reader: Reader, client: TableClient, counts: _Counts) -> None:

@@ -89,7 +89,7 @@ def _files_in(folder: Path) -> list[Path]:
     names = [one.name.removeprefix(prefix) for one in list_input(FolderStore(base), prefix)[0]]
     if not names:
         raise CommandError(
-            printable(f"{folder} has no files"), hint="name a file or another folder", exit_code=EXIT_USAGE
+            printable(f"{folder} contains no files"), hint="specify a file or another directory", exit_code=EXIT_USAGE
         )
     return [folder / name for name in names]
 

@@ -32,10 +32,10 @@ _ENDINGS: Final = {
 FormatOption = Annotated[
     Format | None,
     typer.Option(
-        "--format", case_sensitive=False, help="The file format (json is DynamoDB JSON). Default: by file name."
+        "--format", case_sensitive=False, help="File format; json is DynamoDB JSON (default: from the file name)."
     ),
 ]
-RegionOption = Annotated[str, typer.Option(help="The table's region. Default: the cluster's own, or us-east-1.")]
+RegionOption = Annotated[str, typer.Option(help="Region of the table (default: the cluster's region, or us-east-1).")]
 
 
 def ending_of(path: Path) -> str:
@@ -51,14 +51,14 @@ def format_of(path: Path) -> Format | None:
 def checked_encoding(given: str) -> str:
     """The value of --encoding. Raises CommandError."""
     if given and not codec_name(given):
-        hint = 'name one such as cp1252 (Excel\'s "ANSI" in Western Europe and the Americas), shift_jis or utf-16'
-        raise CommandError(f"--encoding: there is no encoding {given!r}", hint=hint, exit_code=EXIT_USAGE)
+        hint = 'use a name such as cp1252 (Excel\'s "ANSI" in Western Europe and the Americas), shift_jis or utf-16'
+        raise CommandError(f"--encoding: unknown encoding {given!r}", hint=hint, exit_code=EXIT_USAGE)
     return given and codec_name(given)
 
 
 def checked_delimiter(given: str) -> str:
     """The value of --delimiter. Raises CommandError."""
     if given not in _DELIMITERS:
-        hint = "give one of , ; : | and a space in quotes, or the word tab"
+        hint = "use ',', ';', ':', '|', ' ' or the word tab"
         raise CommandError(f"--delimiter: {given!r} is not supported", hint=hint, exit_code=EXIT_USAGE)
     return _DELIMITERS[given]

@@ -49,7 +49,7 @@ class TriggerOperator:
         # Asked with the cluster's id: another cluster may have taken the port.
         ready = [one.router_id for one in ask_routers(self.settings.routers, folder.cluster_id()) if one.ready]
         if not ready:
-            raise CommandError("no router answers", hint=folder.commands.status)
+            raise CommandError("no router is responding", hint=folder.commands.status)
         router = self._router = self.settings.router(ready[0])
         self._endpoint = f"http://{join_address(reachable_host(router.http_host), router.http_port)}"
 
@@ -64,12 +64,14 @@ class TriggerOperator:
             response = request.send(method, orjson.dumps(body) if body else b"", headers)
             answer: Json = orjson.loads(response.body)
         except (OSError, ValueError) as error:
-            raise CommandError(f"the router does not answer: {error}", hint=self.folder.commands.status) from error
+            raise CommandError(f"the router is not responding: {error}", hint=self.folder.commands.status) from error
         text = str(answer.get("message") or answer.get("Message"))
         if response.status >= 500:
             raise CommandError(text, hint=self.folder.commands.status)
         if response.status >= 400:
-            hint = "check the table's name and --region" if operation else f"correct that; {self._list_hint}"
+            hint = (
+                "check the table name and --region" if operation else f"fix the error and try again; {self._list_hint}"
+            )
             raise CommandError(text, hint=hint, exit_code=EXIT_USAGE)
         return answer
 
@@ -100,7 +102,7 @@ class TriggerOperator:
         found = [row for row in rows if given in (row["id"], row["function"], row["table"])]
         found = found or [row for row in rows if len(given) >= 4 and row["id"].startswith(given)]
         if len(found) != 1:
-            text = f"{len(found)} triggers fit {given!r}: give the id" if found else f"there is no trigger {given!r}"
+            text = f"{len(found)} triggers match {given!r}; specify the ID" if found else f"trigger {given!r} not found"
             text += "" if found else did_you_mean(given, [row[key] for row in rows for key in ("function", "table")])
             raise CommandError(text, hint=self._list_hint, exit_code=EXIT_USAGE)
         return found[0]
@@ -147,8 +149,8 @@ class TriggerOperator:
             path.parent.mkdir(exist_ok=True)
             write_whole(path, named.model_dump_json() + "\n", mode=_mode(named))
         except OSError as error:
-            hint = f"put it under `{path.parent.name}:` in cluster.yaml, and give its name here"
-            raise CommandError(f"{path} cannot be written: {error.strerror}", hint=hint) from error
+            hint = f"define it under `{path.parent.name}:` in cluster.yaml, and pass its name to this command"
+            raise CommandError(f"cannot write {path}: {error.strerror}", hint=hint) from error
 
     def unregister_unused(self, spec: Json) -> None:
         """Forget the names of a removed mapping unless another has them: clients could still have that code run."""

@@ -33,15 +33,15 @@ from topology.function_settings import FunctionSettings, is_url
 
 TRACEBACK_LINES_MAX = 40
 
-app = typer.Typer(help="Run a function for every change of a table. Alone: list the triggers.")
+app = typer.Typer(help="Run a function on every change to a table. Without a subcommand, list the triggers.")
 TriggerArgument = Annotated[
-    str, typer.Argument(metavar="TRIGGER", help="Its function, its table, or the beginning of its id.")
+    str, typer.Argument(metavar="TRIGGER", help="Function name, table name or ID prefix of the trigger.")
 ]
 
 
 @app.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """List, or hand the options on to the sub-command."""
+    """List the triggers, or pass the options on to the subcommand."""
     if context.invoked_subcommand is None:
         list_triggers(data, as_json)
     else:
@@ -50,32 +50,52 @@ def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: Js
 
 @app.command()
 def add(
-    table: Annotated[str, typer.Argument(help="The table. It gets a stream if it has none.")],
+    table: Annotated[str, typer.Argument(help="Table name. A stream is enabled if the table has none.")],
     function: Annotated[
-        str, typer.Argument(help="file.py:handler, module.handler, a URL, or a name under `functions:`.")
+        str,
+        typer.Argument(help="file.py:handler, module.handler, a URL, or a name under `functions:` in cluster.yaml."),
     ],
-    name: Annotated[str, typer.Option(help="The function's name; else it is made from the file or URL.")] = "",
-    from_start: Annotated[bool, typer.Option("--from-start", help="Begin at the oldest record, not now.")] = False,
-    batch_size: Annotated[int, typer.Option(min=1, max=10_000, help="Records in one call, at most.")] = 100,
+    name: Annotated[str, typer.Option(help="Function name (default: derived from the file or URL).")] = "",
+    from_start: Annotated[
+        bool, typer.Option("--from-start", help="Start at the oldest record instead of the latest.")
+    ] = False,
+    batch_size: Annotated[int, typer.Option(min=1, max=10_000, help="Maximum records per invocation.")] = 100,
     window: Annotated[int, typer.Option(min=0, max=300, help="Seconds to wait for a batch to fill.")] = 0,
-    lanes: Annotated[int, typer.Option(min=1, max=10, help="Batches of one shard at a time.")] = 1,
-    retries: Annotated[int | None, typer.Option(min=0, max=10_000, help="Give a batch up after so many.")] = None,
-    max_age: Annotated[int | None, typer.Option(min=60, max=604_800, help="Give up older records, seconds.")] = None,
-    bisect: Annotated[bool, typer.Option("--bisect", help="Halve a batch that fails.")] = False,
-    partial: Annotated[bool, typer.Option("--partial", help="The function returns batchItemFailures.")] = False,
-    filters: Annotated[list[str] | None, typer.Option("--filter", help="An event pattern; up to five.")] = None,
-    on_failure: Annotated[str, typer.Option(help="A folder, URL or configured name for what is given up.")] = "",
-    timeout: Annotated[int | None, typer.Option(min=1, max=900, help="Seconds for one call; else 30.")] = None,
-    tumbling: Annotated[int, typer.Option("--tumbling-window", min=0, max=900, help="Its length in seconds.")] = 0,
-    root: Annotated[str, typer.Option(help="The folder that imports start from. Default: the current one.")] = "",
-    python: Annotated[str, typer.Option(help="The interpreter or virtual environment that runs the function.")] = "",
-    env: Annotated[list[str] | None, typer.Option(help="NAME=VALUE, or NAME to pass on this shell's value.")] = None,
-    no_check: Annotated[bool, typer.Option("--no-check", help="Do not import the function first.")] = False,
-    region: Annotated[str, typer.Option(help="The table's region.")] = DEFAULT_REGION,
+    lanes: Annotated[int, typer.Option(min=1, max=10, help="Concurrent batches per shard.")] = 1,
+    retries: Annotated[
+        int | None, typer.Option(min=0, max=10_000, help="Retries before a batch is discarded (default: unlimited).")
+    ] = None,
+    max_age: Annotated[
+        int | None,
+        typer.Option(min=60, max=604_800, help="Age in seconds at which records are discarded (default: unlimited)."),
+    ] = None,
+    bisect: Annotated[bool, typer.Option("--bisect", help="Split a failed batch in half and retry.")] = False,
+    partial: Annotated[
+        bool, typer.Option("--partial", help="Accept partial batch responses (batchItemFailures).")
+    ] = False,
+    filters: Annotated[
+        list[str] | None, typer.Option("--filter", help="Event filter pattern. Repeatable up to five times.")
+    ] = None,
+    on_failure: Annotated[
+        str, typer.Option(help="Destination for discarded batches: a directory, URL or configured name.")
+    ] = "",
+    timeout: Annotated[
+        int | None, typer.Option(min=1, max=900, help="Invocation timeout in seconds (default 30).")
+    ] = None,
+    tumbling: Annotated[
+        int, typer.Option("--tumbling-window", min=0, max=900, help="Tumbling window length in seconds.")
+    ] = 0,
+    root: Annotated[str, typer.Option(help="Root directory for imports (default: the current directory).")] = "",
+    python: Annotated[str, typer.Option(help="Interpreter or virtual environment that runs the function.")] = "",
+    env: Annotated[
+        list[str] | None, typer.Option(help="Environment variable as NAME=VALUE, or NAME to use this shell's value.")
+    ] = None,
+    no_check: Annotated[bool, typer.Option("--no-check", help="Skip the test import of the function.")] = False,
+    region: Annotated[str, typer.Option(help="Region of the table.")] = DEFAULT_REGION,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
-    """Call a function with the changes of a table from now on.
+    """Add a trigger that invokes a function with a table's changes.
 
     Example: trizone trigger add Orders totals.py:handler
     Example: trizone trigger add Orders app.totals.handler --python .venv
@@ -83,7 +103,7 @@ def add(
     """
     operator = TriggerOperator(ClusterFolder(data))
     if tumbling and lanes > 1:
-        raise wrong("a tumbling window needs a single lane", "leave out --lanes or --tumbling-window")
+        raise wrong("a tumbling window requires a single lane", "omit --lanes or --tumbling-window")
     defined = new_function(operator, function, FunctionOptions(name, timeout, root, python, tuple(env or ())))
     destination = new_destination(operator, on_failure)
     request: Json = {
@@ -106,13 +126,13 @@ def add(
         _check_import(operator, defined or operator.names.function(function), region)
     request["EventSourceArn"], is_new = operator.stream_of(table, region)
     if is_new:
-        note(f"{table} has a stream now, with new and old images")
+        note(f"enabled a stream on {table} with new and old images")
     _tell(operator.add(request, region, [one for one in (defined, destination) if one]), "added", as_json)
 
 
 @app.command("list")
 def list_triggers(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show all triggers and Kinesis destinations with lag, errors and the last message.
+    """List triggers and Kinesis destinations with their lag, errors and last message.
 
     Example: trizone trigger list
     """
@@ -157,7 +177,9 @@ def show_trigger(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as
 def logs(
     trigger: TriggerArgument,
     data: DataOption = DEFAULT_FOLDER,
-    lines: Annotated[int, typer.Option("--lines", "-n", min=0, max=100_000, help="How many of the last lines.")] = 50,
+    lines: Annotated[
+        int, typer.Option("--lines", "-n", min=0, max=100_000, help="Number of recent lines to show.")
+    ] = 50,
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing until Ctrl-C.")] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -171,7 +193,7 @@ def logs(
     paths = [folder.log_path(router.id) for router in operator.settings.routers]
     if not any(path.exists() for path in paths):
         hint = f"in containers, search the routers' output for {trigger_id}"
-        raise CommandError(f"there is no router log in {folder.path}", hint=hint)
+        raise CommandError(f"no router log found in {folder.path}", hint=hint)
     if operator.settings.logging.level not in ("debug", "info"):
         note("the function's output is logged only while logging.level is info or debug")
     log = TriggerLog(paths, trigger_id)
@@ -184,7 +206,7 @@ def logs(
 
 @app.command()
 def enable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Let a trigger go on where it was disabled.
+    """Resume a disabled trigger from where it stopped.
 
     Example: trizone trigger enable totals
     """
@@ -193,7 +215,7 @@ def enable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json:
 
 @app.command()
 def disable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Pause a trigger after the calls that are under way. It keeps its place.
+    """Pause a trigger after its in-flight invocations finish. It keeps its position in the stream.
 
     Example: trizone trigger disable totals
     """
@@ -230,7 +252,7 @@ def _filter(pattern: str) -> Json:
     try:
         compile_pattern(pattern)
     except ValueError as error:
-        raise wrong(f"--filter: {error}", """write it like '{"eventName": ["INSERT"]}'""") from error
+        raise wrong(f"--filter: {error}", """use a pattern such as '{"eventName": ["INSERT"]}'""") from error
     return {"Pattern": pattern}
 
 
@@ -244,7 +266,7 @@ def _check_import(operator: TriggerOperator, function: FunctionSettings, region:
         note(printable(line))
     hint = "fix the function, or add it anyway with --no-check"
     if "ModuleNotFoundError" in failure.reason or "ImportError" in failure.reason:
-        hint = "name the project's folder with --root, or an interpreter that has its packages with --python"
+        hint = "set --root to the project directory, or --python to an interpreter that has the required packages"
     raise wrong(printable(failure.reason), hint)
 
 

@@ -24,7 +24,7 @@ from services.triggers.names import Named
 from topology.function_settings import DestinationSettings, FunctionSettings, handler_in, is_url
 from topology.settings import reason_of
 
-_NOTATIONS: Final = "give file.py:handler, module.handler or a URL"
+_NOTATIONS: Final = "specify file.py:handler, module.handler or a URL"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,8 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
                 raise wrong(str(error), _NOTATIONS) from error
         else:
             if options != FunctionOptions():
-                hint = "leave out --name, --timeout, --root, --python and --env"
-                raise wrong(f"{given} is a function that has its settings already", hint)
+                hint = "omit --name, --timeout, --root, --python and --env"
+                raise wrong(f"function {given} is already configured", hint)
             return None
     fields, natural_name = _located(given, options.root)
     name = options.name or re.sub(r"[^A-Za-z0-9_]+", "-", natural_name).strip("-")[:64] or "function"
@@ -70,7 +70,7 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
             is_same_file = not options.root and Path(handler_in(wanted.target)[0]).is_absolute()
             if is_same_file and known == wanted.model_copy(update={"root": known.root}):
                 return known
-            raise wrong(f"there is a function {name} with other settings", "give this one another name with --name")
+            raise wrong(f"function {name} already exists with different settings", "choose another name with --name")
     return wanted
 
 
@@ -96,22 +96,22 @@ def _checked(kind: type[Named], **fields: Any) -> Named:
 def _located(given: str, root: str) -> tuple[dict[str, Any], str]:
     """The target and root as absolute paths, and a name that suits the function."""
     if root and not Path(root).is_dir():
-        raise wrong(f"--root: there is no folder {root}", "give the folder that the function's imports start from")
+        raise wrong(f"--root: directory {root} not found", "specify the root directory for the function's imports")
     root = root and os.path.abspath(root)
     if is_url(given):
         named = re.search(r"/functions/([^/]+)/invocations", given)
         return {"target": given, "root": root}, named[1] if named else urlsplit(given).netloc
     if "://" in given:
-        raise wrong(f"{given!r} is no valid URL", "write it like http://127.0.0.1:9000")
+        raise wrong(f"invalid URL {given!r}", "use a URL such as http://127.0.0.1:9000")
     source, handler = handler_in(f"{given}:handler" if given.endswith(".py") else given)
     if not source:
-        hint = _NOTATIONS + ("; for a module in another folder, add --root" if given.startswith(("/", ".")) else "")
+        hint = _NOTATIONS + ("; for a module in another directory, add --root" if given.startswith(("/", ".")) else "")
         raise wrong(f"{given!r} does not name a handler", hint)
     here = Path.cwd()
     if given.endswith((".py", f".py:{handler}")):
         path = Path(source).absolute()
         if not path.is_file():
-            raise wrong(f"there is no file {path}", _NOTATIONS)
+            raise wrong(f"file {path} not found", _NOTATIONS)
         is_below = not Path(source).is_absolute() and here in path.parent.parents and ".." not in path.parts
         if not root and is_below and not (here / "__init__.py").exists():
             root = str(here)
@@ -126,7 +126,7 @@ def _interpreter(given: str) -> str:
         return ""
     found = shutil.which(Path(given, "bin", "python") if Path(given).is_dir() else given)
     if found is None:
-        raise wrong(f"--python: there is no interpreter {given}", "give a Python program or a virtual environment")
+        raise wrong(f"--python: interpreter {given} not found", "specify a Python executable or a virtual environment")
     # Symbolic links are kept: that is how an interpreter finds its virtual environment.
     return os.path.abspath(found)
 
@@ -136,6 +136,8 @@ def _variables(given: tuple[str, ...]) -> dict[str, str]:
     for entry in given:
         name, has_value, value = entry.partition("=")
         if not has_value and name not in os.environ:
-            raise wrong(f"--env: {name!r} has no value and is not set in this shell", "write it like --env STAGE=dev")
+            raise wrong(
+                f"--env: {name!r} has no value and is not set in this shell", "specify a value, such as --env STAGE=dev"
+            )
         variables[name] = value if has_value else os.environ[name]
     return variables

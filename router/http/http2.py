@@ -27,7 +27,7 @@ class Refusal(asyncio.Protocol):
         """`replaced` still counts the connection, and is told of its end."""
         self._replaced = replaced
         self._transport = transport
-        where = f"the SDK connects to {sdk_address}" if sdk_address else "this router has none for the SDK"
+        where = f"the SDK connects to {sdk_address}" if sdk_address else "this router has no SDK port"
         self._message = f"this port is for HTTP/1.1 (boto3, aws-cli); {where}"
         self._received_bytes = 0
         self._is_answered = False

@@ -32,7 +32,7 @@ METHOD_NOT_ALLOWED = (
 
 def wrong_port(endpoint: str) -> bytes:
     """The whole answer to a client of DynamoDB at the SDK's port: an error that it does not retry."""
-    text = f"This is the gRPC port of the Trizone SDK. Clients of DynamoDB use the endpoint {endpoint}"
+    text = f"This is the gRPC port of the Trizone SDK. DynamoDB clients must use the endpoint {endpoint}"
     body = error_body(DynamoError("ValidationException", text))
     head = b"HTTP/1.1 400 Bad Request\r\nContent-Type: %b\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
     return head % (JSON_TYPE, len(body)) + body

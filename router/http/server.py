@@ -302,7 +302,7 @@ class HttpServer:
     def _health(self, exchange: Exchange, *, needs_majority: bool) -> tuple[int, bytes]:
         """200 with `healthy: host ` when the router can serve, else 503."""
         if not self._ready() or self._draining:
-            return 503, b"unavailable: no catalog or no node yet\n"
+            return 503, b"unavailable: no catalog or no reachable node yet\n"
         if needs_majority and not self._reaches_majority():
             return 503, b"unavailable: most availability zones cannot be reached\n"
         return 200, f"healthy: dynamodb.{exchange.region}.amazonaws.com ".encode()
@@ -316,7 +316,7 @@ class HttpServer:
         if self._draining:
             told("is stopping")
         elif not self._ready():
-            told("has no catalog yet, or reaches no node")
+            told("has no catalog yet, or cannot reach any node")
         else:
             self._write_check(told)
 

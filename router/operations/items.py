@@ -44,7 +44,9 @@ def failure_error(failure: Failure) -> DynamoError:
     if failure is Failure.UNKNOWN:
         return internal_server_error()
     if failure is Failure.OVERLOADED:
-        return service_unavailable("More is asked for than can be done now. Nothing happened: slow down and ask again")
+        return service_unavailable(
+            "The cluster is overloaded. The request had no effect; reduce the request rate and retry"
+        )
     return service_unavailable()
 
 

@@ -149,7 +149,7 @@ def check_size(target: bytes, body: bytes) -> None:
     """Refuse what has more values than any legal request. Raises ValidationException."""
     operation = target.rpartition(b".")[2]
     if operation not in _PARTS:
-        raise validation("The request has more values than this operation takes")
+        raise validation("The request has more values than this operation accepts")
     marks_max, divider = _PARTS[operation]
     begin = 0
     while begin < len(body):

@@ -26,8 +26,8 @@ def new_stream(services: Services, call: Call, table_name: str, view_type: str, 
         raise denied(call, validation(needs_finished_upgrade("Streams")))
     if len(streams) >= limits.STREAMS_MAX:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, disabled ones included "
-            "until their retention is over"
+            f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "
+            "streams whose retention period has not expired"
         )
     # The time is its name: never that of an earlier one, whatever the clocks of other routers said.
     taken = [stream.created_at_ms + 1 for stream in streams.values() if stream.table_name == table_name]

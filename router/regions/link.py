@@ -86,7 +86,7 @@ class Regions:
         """
         _check_names(source, target)
         if len(body) > BODY_BYTES_MAX:
-            raise validation(f"A call to another region may have {BODY_BYTES_MAX} bytes")
+            raise validation(f"A call to another region must not exceed {BODY_BYTES_MAX} bytes")
         request = pb.RegionRequest(
             source=source,
             target=target,
@@ -114,12 +114,12 @@ class Regions:
         """The answer for another process, whose token has been accepted."""
         source, target = request.source, request.target
         if not (REGION_NAME.fullmatch(source) and REGION_NAME.fullmatch(target)):
-            return pb.RegionAnswer(refused=f"the name of a region has {REGION_NAME_RULE}")
+            return pb.RegionAnswer(refused=f"invalid region name; expected {REGION_NAME_RULE}")
         if not self.is_local(target):
-            return pb.RegionAnswer(passed=f"it is a router of {self._own}")
+            return pb.RegionAnswer(passed=f"the router belongs to region {self._own}")
         if request.is_from_elsewhere and self.is_local(source):
             # What it has for the source would never leave this cluster.
-            return pb.RegionAnswer(passed=f"its settings do not name {source} under regions.others")
+            return pb.RegionAnswer(passed=f"the router's settings do not list {source} under regions.others")
         if not self._reaches_nodes():
             return pb.RegionAnswer(passed="it does not reach its nodes")
         return await self._serve_here(request)
@@ -133,8 +133,8 @@ class Regions:
                 raise RegionUnreachable(f"the nodes of {here} do not answer") from error
         if self._copy.level < REGIONS_LEVEL:
             raise RegionUnreachable(
-                f"the cluster of {here} is at level {self._copy.level}, and global tables need {REGIONS_LEVEL}:"
-                " finish its upgrade (trizone upgrade finish)"
+                f"the cluster of {here} is at cluster level {self._copy.level}, but global tables require"
+                f" level {REGIONS_LEVEL}; finish its upgrade (trizone upgrade finish)"
             )
         link = link_between(self._copy.region_links, request.source, request.target)
         if link.is_paused and not request.method.startswith(_STATUS_PREFIX):
@@ -168,7 +168,7 @@ class Regions:
 
     async def _serve_here(self, request: pb.RegionRequest) -> pb.RegionAnswer:
         if request.method not in self._methods:
-            return pb.RegionAnswer(refused=f"its version of Trizone has no method {request.method[:64]!r}")
+            return pb.RegionAnswer(refused=f"its Trizone version does not support the method {request.method[:64]!r}")
         call = RegionCall(request.source, request.target, request.body)
         try:
             with self._served.holding(call.source, len(call.body)):
@@ -193,7 +193,7 @@ class Regions:
 def _check_names(*regions: str) -> None:
     for region in regions:
         if not REGION_NAME.fullmatch(region):
-            raise validation(f"{region[:64]!r} is not a region: a name has {REGION_NAME_RULE}")
+            raise validation(f"Invalid region {region[:64]!r}; expected {REGION_NAME_RULE}")
 
 
 def _answer_of(error: DynamoError) -> pb.RegionAnswer:

@@ -88,14 +88,14 @@ class _Line:
                 self._problem = ""
                 await self._exchange(pipe)
         except TimeoutError:
-            return "it does not answer"
+            return "the router is not responding"
         except DecodeError:
-            return "its answer cannot be read"
+            return "the router's response cannot be decoded"
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                return "this is not the grpc_port of a router that knows global tables"
+                return "this is not the grpc_port of a router that supports global tables"
             return error.details() or error.code().name
-        return "it has stopped"
+        return "the router has stopped"
 
     async def _exchange(self, pipe: PipeCall) -> None:
         writer = asyncio.create_task(self._write(pipe), name=f"requests:{self._address}")

@@ -169,12 +169,12 @@ class NodeLink:
         await call.write(first)
         frame = await self._read(call)
         if not frame.HasField("hello"):
-            raise WrongPeer("its first frame is no greeting")
+            raise WrongPeer("the peer's first frame is not a handshake")
         hello = frame.hello
         if hello.cluster_id != self._hello.cluster_id:
-            raise WrongPeer(f"it belongs to cluster {hello.cluster_id}, this router to {self._hello.cluster_id}")
+            raise WrongPeer(f"the peer belongs to cluster {hello.cluster_id}; expected {self._hello.cluster_id}")
         if hello.node_id != self.node_id:
-            raise WrongPeer(f"it is node {hello.node_id}")
+            raise WrongPeer(f"the peer is node {hello.node_id}")
         if too_old := refusal(hello.level, self._cluster_level()):
             raise WrongPeer(too_old)
         self._first_frame = frame
@@ -182,9 +182,9 @@ class NodeLink:
     async def _read(self, call: _Call) -> pb.NodeFrame:
         received = await call.read()
         if not isinstance(received, pb.NodeFrame):  # grpc.aio.EOF
-            # Raises AioRpcError with the status unless the node ended the stream in order.
+            # Raises AioRpcError with the status unless the node closed the stream in order.
             code = await call.code()
-            raise EOFError(f"the node ended the stream ({code.name})")
+            raise EOFError(f"the node closed the stream ({code.name})")
         return received
 
     def _up(self) -> None:

@@ -97,5 +97,5 @@ def reason_of(lost: Collection[int], asked: Collection[int]) -> str:
     if not lost:
         return ""
     if len(lost) == len(asked):
-        return "reaches no majority"
-    return f"reaches no majority of {named(lost)}"
+        return "cannot reach a majority"
+    return f"cannot reach a majority for {named(lost)}"

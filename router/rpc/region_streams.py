@@ -27,9 +27,15 @@ Serve = Callable[[pb.RegionRequest], Awaitable[pb.RegionAnswer]]
 
 def _refusal(own: pb.RegionHello, caller: pb.RegionHello) -> str:
     if own.token:
-        return "" if hmac.compare_digest(own.token.encode(), caller.token.encode()) else "it has another regions.token"
+        return (
+            ""
+            if hmac.compare_digest(own.token.encode(), caller.token.encode())
+            else "the router has a different regions.token"
+        )
     return (
-        "" if caller.cluster_id == own.cluster_id else "it has no regions.token, and takes no calls of other clusters"
+        ""
+        if caller.cluster_id == own.cluster_id
+        else "the router has no regions.token, so it rejects calls from other clusters"
     )
 
 
@@ -57,7 +63,7 @@ class RegionStreams:
     async def _take(self, requests: AsyncIterator[pb.RegionRequest], context: PipeContext) -> None:
         """Serve one stream until it ends."""
         if self._is_leaving or len(self._streams) >= STREAMS_MAX:
-            raise CallAborted(grpc.StatusCode.UNAVAILABLE, "it takes no more connections")
+            raise CallAborted(grpc.StatusCode.UNAVAILABLE, "the router is not accepting more connections")
         stream = _Stream(self._serve)
         self._streams.add(stream)
         try:
@@ -105,10 +111,10 @@ class _Stream:
         self.leave()
 
     async def _answer(self, request: pb.RegionRequest) -> None:
-        answer = pb.RegionAnswer(passed="it is stopping") if self._is_leaving else await self._serve(request)
+        answer = pb.RegionAnswer(passed="the router is stopping") if self._is_leaving else await self._serve(request)
         size_bytes = answer.ByteSize()
         if size_bytes > min(MESSAGE_BYTES_MAX, BYTES_MAX - self._answer_bytes):
-            answer, size_bytes = pb.RegionAnswer(lost="it has no room for the answer"), 0
+            answer, size_bytes = pb.RegionAnswer(lost="the router has no buffer space for the response"), 0
         answer.id = request.id
         self._answers.append((answer, size_bytes))
         self._answer_bytes += size_bytes

@@ -105,14 +105,14 @@ class RpcServer:
         """Serve one client until its stream ends."""
         if self._is_leaving or self._streams >= self._sessions_max:
             self._counts.connections_refused += 1
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "this router takes no more sessions")
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "this router is not accepting more sessions")
         self._streams += 1
         try:
             try:
                 async with asyncio.timeout(limits.HEADER_READ_MS_MAX / 1000):
                     first = await anext(aiter(frames), None)
             except TimeoutError:
-                await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "the first frame did not come in time")
+                await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "the first frame did not arrive in time")
             if first is not None:
                 if first.hello.region == SYSTEM_REGION:
                     await context.abort(grpc.StatusCode.FAILED_PRECONDITION, f"{SYSTEM_REGION} is not a region")

@@ -129,7 +129,7 @@ class Session:
         calls = frame.calls
         if len(calls) > limits.SESSION_CALLS_IN_FLIGHT_MAX:
             # Even refusing each of them would hold up every other client.
-            raise FrameRefused(f"a frame has {limits.SESSION_CALLS_IN_FLIGHT_MAX} calls at most, this one {len(calls)}")
+            raise FrameRefused(f"the frame has {len(calls)} calls; the limit is {limits.SESSION_CALLS_IN_FLIGHT_MAX}")
         self.in_flight += len(calls)
         self._counts.in_flight += len(calls)
         dispatch = self._operations.dispatch
@@ -145,7 +145,11 @@ class Session:
             if given.HasField("write"):
                 write = given.write
                 if name not in NAMED_WRITES or len(write.request_id) != REQUEST_ID_BYTES:
-                    call.fail(validation("Only PutItem, UpdateItem and DeleteItem have a request id, of 16 bytes"))
+                    call.fail(
+                        validation(
+                            "A request ID must be 16 bytes and is valid only for PutItem, UpdateItem and DeleteItem"
+                        )
+                    )
                     continue
                 if write.issued_at > latest_issue:
                     call.fail(service_unavailable())
@@ -245,5 +249,5 @@ class Session:
 
 
 def _answer_too_large(size: int) -> DynamoError:
-    message = f"The answer has {size} bytes; the SDK takes {limits.ANSWER_BYTES_MAX}: ask for fewer items at once"
+    message = f"The response is {size} bytes, over the SDK limit of {limits.ANSWER_BYTES_MAX}; request fewer items"
     return DynamoError("AnswerTooLargeException", message)

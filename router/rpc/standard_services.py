@@ -55,12 +55,14 @@ class Health:
     async def _check(self, request: Any, _context: object) -> Any:
         if request.service not in self._checks:
             known = ", ".join(map(repr, self._checks))
-            raise CallAborted(grpc.StatusCode.NOT_FOUND, f"unknown service; the known ones are {known}")
+            raise CallAborted(grpc.StatusCode.NOT_FOUND, f"unknown service; expected one of {known}")
         return HealthCheckResponse(status=self._status(request.service))
 
     async def _watch(self, request: Any, context: Any) -> None:
         if self._watches >= WATCHES_MAX:
-            raise CallAborted(grpc.StatusCode.RESOURCE_EXHAUSTED, f"a router serves {WATCHES_MAX} health watches")
+            raise CallAborted(
+                grpc.StatusCode.RESOURCE_EXHAUSTED, f"a router allows at most {WATCHES_MAX} health watches"
+            )
         self._watches += 1
         try:
             reported = None

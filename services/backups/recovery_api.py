@@ -75,7 +75,7 @@ class Window:
             return f"the time must be between {_shown(self.earliest_ms)} and {_shown(self.latest_ms)}"
         if self.chain.bases and self.chain.covering(end_of_ms(first_ms), end_of_ms(time_ms)) is None:
             spans = ", ".join(f"from {_shown(first)} to {_shown(last)}" for first, last in self.missing)
-            return f"objects of the archive are lost or damaged, and changes are missing {spans}".rstrip()
+            return f"archive objects are lost or damaged, so changes are missing {spans}".rstrip()
         return ""
 
     def source(self, time_ms: int, since_ms: int | None = None) -> Json:

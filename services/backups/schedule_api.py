@@ -60,7 +60,7 @@ async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
     else:
         job = await cluster.jobs.revise(job, job.spec | spec, is_active=True)
     if job is None or job.spec | spec != job.spec:
-        raise resource_in_use("Somebody else has changed this schedule meanwhile")
+        raise resource_in_use("The schedule was modified by another request")
     return _row(job, cluster.clock.wall_ms())
 
 
@@ -79,7 +79,7 @@ async def _spec(cluster: Cluster, region: str, wanted: _Wanted, cron: str) -> Js
 
 def _check_room(others: list[Job]) -> None:
     if len(others) >= SCHEDULES_MAX:
-        raise limit_exceeded(f"A cluster has at most {SCHEDULES_MAX} schedules")
+        raise limit_exceeded(f"A cluster can have at most {SCHEDULES_MAX} schedules")
 
 
 def _row(job: Job, now_ms: int) -> Json:

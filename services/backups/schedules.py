@@ -56,7 +56,7 @@ async def _step(cluster: Cluster, lease: Lease, timetable: Timetable) -> bool:
     await cluster.confirm()
     table = cluster.copy.tables.find(spec["region"], spec["table"])
     if table is None:
-        raise resource_not_found(f"there is no table {spec['table']}")
+        raise resource_not_found(f"table {spec['table']} not found")
     # With the table's id: backups of an empty successor must not replace those of a table that was deleted.
     mark = blake2b(f"{spec['mark']} {table.table_id}".encode(), digest_size=4).hexdigest()
     own = [

@@ -25,14 +25,14 @@ class Timetable:
             # Small images have no files of time zones.
             self._zone: tzinfo = UTC if timezone == "UTC" else ZoneInfo(timezone)
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-            raise ValueError(f"{timezone!r} is no time zone that is known here, such as Europe/Berlin") from error
+            raise ValueError(f"unknown time zone {timezone!r}; expected a name such as Europe/Berlin") from error
 
     def next_after(self, time_ms: int) -> int:
         """The first due time behind `time_ms`."""
         # In an hour that comes twice, the times of its first round are given in the second too.
         found = next((due_ms for due_ms in self._times(time_ms, reverse=False) if due_ms > time_ms), None)
         if found is None:
-            raise ValueError(f"{self._cron!r} is never due")
+            raise ValueError(f"cron expression {self._cron!r} never matches")
         return found
 
     def due(self, after_ms: int, now_ms: int) -> int | None:
@@ -47,7 +47,7 @@ class Timetable:
         try:
             times = CronSim(self._cron, datetime.fromtimestamp(from_ms / 1000, self._zone), reverse=reverse)
         except CronSimError as error:
-            raise ValueError(f"{self._cron!r} is no cron expression: {str(error).lower()}") from error
+            raise ValueError(f"invalid cron expression {self._cron!r}: {str(error).lower()}") from error
         return (int(one.timestamp()) * 1000 for one in times)
 
 

@@ -113,7 +113,7 @@ def _period(given: Json, window: Window, period_ms_min: int) -> tuple[Json, Json
     """The description's member, and the job's source."""
     from_ms, to_ms = _time_ms(given, "ExportFromTime", 0), _time_ms(given, "ExportToTime", window.latest_ms + 1)
     if not max(period_ms_min, 1) <= to_ms - from_ms <= PERIOD_MS_MAX:
-        text = f"ExportToTime must be later than ExportFromTime, by {period_ms_min / 1000:g} seconds to 24 hours"
+        text = f"ExportToTime must be between {period_ms_min / 1000:g} seconds and 24 hours after ExportFromTime"
         raise DynamoError("InvalidExportTimeException", text)
     # A source counts its last millisecond and not its first, a period the other way round.
     since_ms = from_ms if from_ms == window.earliest_ms else from_ms - 1

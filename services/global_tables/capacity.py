@@ -56,7 +56,7 @@ def _asked(part: Json, failed: str, region: str | None = None) -> Iterator[_Aske
         elif isinstance(value, list):
             names = [one.get("RegionName", one.get("IndexName")) for one in value]
             if not all(names) or len(set(names)) < len(names):
-                raise validation(f"{failed} because each element of {member} must have a name of its own.")
+                raise validation(f"{failed} because each element of {member} must have a unique name.")
             for one in value:
                 yield from _asked(one, failed, region)
 

@@ -76,7 +76,7 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
         if absent := [region for region in removed if region not in replicas]:
             raise DynamoError("ReplicaNotFoundException", f"Replicas do not exist: [{', '.join(absent)}]")
         if added and all(one.region in removed or one.state != pb.MEMBER_ACTIVE for one in replicas.values()):
-            raise invalid_parameter("Replicas can be added only while an active one stays")
+            raise invalid_parameter("Replicas can be added only if at least one active replica remains")
         cluster.regions.check_together([*replicas, *added])
 
     def edit(group: pb.GlobalTable) -> None:
@@ -149,7 +149,7 @@ def _check_regions(regions: list[str]) -> None:
     if not regions:
         raise validation("One or more parameter values were invalid")
     if len(set(regions)) < len(regions) or len(regions) > REPLICAS_MAX:
-        raise invalid_parameter(f"A request can name {REPLICAS_MAX} regions, each of them once")
+        raise invalid_parameter(f"A request can list at most {REPLICAS_MAX} regions, without duplicates")
 
 
 async def _change(cluster: Cluster, table: TableInfo, edit: Edit) -> TableInfo:

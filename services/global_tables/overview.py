@@ -17,7 +17,7 @@ from wire import catalog_pb2 as pb
 
 # A worker saves its progress every second.
 STALE_AFTER_MS: Final = 5000
-NO_WORKER: Final = "no worker reports on it"
+NO_WORKER: Final = "no worker is reporting its status"
 
 
 def replica_row(table_name: str, region: str, group: pb.GlobalTable, job: Job | None, now_ms: int) -> Json:

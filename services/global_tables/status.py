@@ -57,12 +57,12 @@ def link_change(body: bytes) -> LinkChange:
         wrong = error.errors()[0]
         raise validation(": ".join((*map(str, wrong["loc"]), wrong["msg"]))) from error
     if change.first == change.second:
-        raise validation("a link is between two different regions")
+        raise validation("a link must connect two different regions")
     return change
 
 
 async def read_own(cluster: Cluster) -> Json:
-    """The `replicas` and `links` of all regions of this cluster, and the `problem` if its nodes do not answer."""
+    """The `replicas` and `links` of all regions of this cluster, and the `problem` if its nodes are not responding."""
     tables = [(one, one.global_table) for one in cluster.copy.tables.by_id.values() if one.global_table is not None]
     jobs: dict[str, Job] = {}
     problem = ""
@@ -71,7 +71,7 @@ async def read_own(cluster: Cluster) -> Json:
             async with asyncio.timeout(JOBS_TIMEOUT_S):
                 jobs = {job.id: job for job in await cluster.jobs.all_of(REPLICATION, unfinished=True)}
         except (DynamoError, TimeoutError):
-            problem = "its nodes do not answer"
+            problem = "its nodes are not responding"
     now_ms = cluster.clock.wall_ms()
     replicas = [replica_row(one.name, one.region, group, jobs.get(job_id_of(group)), now_ms) for one, group in tables]
     return {"replicas": replicas, "links": [link_row(link) for link in cluster.copy.region_links], "problem": problem}

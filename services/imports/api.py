@@ -97,7 +97,7 @@ def _check_csv(request: Json) -> None:
             raise validation("HeaderList must have a different name for each column")
         for key in request["TableCreationParameters"]["KeySchema"]:
             if key and key["AttributeName"] not in names:
-                raise validation(f"HeaderList lacks the key attribute {key['AttributeName']}")
+                raise validation(f"HeaderList is missing the key attribute {key['AttributeName']}")
 
 
 async def _begin(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:

@@ -51,7 +51,7 @@ class Stopped(Exception):
 
 def modified(what: str) -> Failed:
     """The failure for input that did not hold still."""
-    return Failed("ObjectModifiedInS3DuringImport", f"{what} changed while the input was read")
+    return Failed("ObjectModifiedInS3DuringImport", f"{what} changed while the input was being read")
 
 
 class Position(NamedTuple):
@@ -192,7 +192,7 @@ class Batcher:
         except Unreadable as error:
             return error.fault
         except DAMAGE as error:
-            reason = f"the compressed file is damaged or cut off, so nothing of it was taken: {error}"
+            reason = f"the compressed file is damaged or truncated, so none of it was imported: {error}"
             return Fault(Place(0, tally.size_bytes), reason, ends_file=True)
         return tally.md5.hexdigest()
 

@@ -100,7 +100,7 @@ class _BulkPut:
         finally:
             progress["in_doubt"] = self._in_doubt
         if "unread" in progress:
-            return "FAILED", "ValidationException", f"An object could not be read to its end: {progress['unread']}"
+            return "FAILED", "ValidationException", f"An object could not be read completely: {progress['unread']}"
         return "COMPLETED_WITH_ERRORS" if progress.get("errors") else "COMPLETED", "", ""
 
     async def _write(self, batch: Batch, output: Output) -> None:

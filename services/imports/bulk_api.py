@@ -71,7 +71,7 @@ def _check_output(output: Json) -> None:
     if "S3Bucket" not in output:
         raise validation("OutputS3Configuration must have an S3Bucket")
     if not output["OutputType"] or None in output["OutputType"]:
-        raise validation("OutputType must have ERROR, CONDITION_CHECK_FAILURE or both")
+        raise validation("OutputType must contain ERROR, CONDITION_CHECK_FAILURE or both")
     if len(output.get("S3KeyPrefix", "").encode()) > OUTPUT_PREFIX_BYTES_MAX:
         raise validation(
             f"S3KeyPrefix of the output must not be longer than {OUTPUT_PREFIX_BYTES_MAX} bytes in Trizone"

@@ -21,7 +21,7 @@ from dynamo.values import Item, canonical_item, value_size
 from services.imports.entries import Entry, Fault, Place
 
 CONDITION_MEMBERS: Final = ("ConditionExpression", "ExpressionAttributeNames", "ExpressionAttributeValues")
-_UNTYPED: Final = 'not a value of DynamoDB JSON, such as {"S":"text"}, {"N":"1.5"} or {"B":"base64"}'
+_UNTYPED: Final = 'expected a DynamoDB JSON value such as {"S":"text"}, {"N":"1.5"} or {"B":"base64"}'
 
 
 class Put(NamedTuple):
@@ -45,11 +45,11 @@ class Rules(NamedTuple):
         others = dict(entry.members)
         raw = others.pop("Item", None)
         if "Record" in others or (isinstance(raw, dict) and _is_change(raw)):
-            return entry.fault("a record of an incremental export is a change, not an item")
+            return entry.fault("the record is a change from an incremental export, not an item")
         if not isinstance(raw, dict):
-            return entry.fault("the record has no Item with attributes in it")
+            return entry.fault("the record has no Item that contains attributes")
         if unknown := [name for name in others if name not in self.members]:
-            return entry.fault(f"a record has only {', '.join(['Item', *self.members])}, not {unknown[0]!r}")
+            return entry.fault(f"unexpected field {unknown[0]!r}; expected only {', '.join(['Item', *self.members])}")
         try:
             # Whatever orjson returns holds on to kilobytes.
             return self._check_item(entry, raw, orjson.dumps(others) if others else b"{}")

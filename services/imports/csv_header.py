@@ -88,9 +88,9 @@ def _candidates(head: str, keys: Sequence[str], delimiters: str) -> Iterator[Hea
 def _missing(head: str, keys: Sequence[str]) -> Unreadable:
     reason = f"no header: none of the first {HEAD_LINES_MAX} lines has a column for {' and '.join(map(repr, keys))}"
     if other := next(_candidates(head, keys, _ALL_DELIMITERS), None):
-        advice = f"this one would with the Delimiter {other.dialect.delimiter!r}"
+        advice = f"this line would match with the Delimiter {other.dialect.delimiter!r}"
         return Unreadable(Place().behind(head[: other.start]), f"{reason}; {advice}")
     first = next((line[0][:200] for line in _lines(head)), "")
     return Unreadable(
-        Place(), f"{reason}; the first is {first!r}. Spell the keys as the file does, or give a HeaderList"
+        Place(), f"{reason}; the first line is {first!r}. Use the file's column names as keys, or specify a HeaderList"
     )

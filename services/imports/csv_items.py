@@ -38,7 +38,7 @@ def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | Fault]:
         return
     header = _header_of(text, head, options)
     for place, above in rows_above(head, header):
-        yield Fault(place, "this row stands above the header, which is the first row that names the keys", above)
+        yield Fault(place, "this row comes before the header, which is the first row that names the keys", above)
     text.take(header.end)
     columns = _Columns(header, options)
     while True:
@@ -78,7 +78,7 @@ def _garbled(text: Text, line: int, fields: list[str], row: str) -> Fault | None
             if undecoded := text.undecoded(field):
                 return Fault(Place(line, column), undecoded[1], row)
             if "\0" in field:
-                return Fault(Place(line, column), "a zero byte: the file is damaged or mixes encodings", row)
+                return Fault(Place(line, column), "unexpected NUL byte: the file is damaged or mixes encodings", row)
     return None
 
 
@@ -105,17 +105,20 @@ class _Columns:
         """The item of a row."""
         count, wanted = len(fields), len(self._names)
         if not self._fields_min <= count <= wanted:
-            advice = "a value with the delimiter in it needs quotes" if count > wanted else "empty ones count too"
-            reason = f"the header has {wanted} fields and this row {count}: {advice}"
+            advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"
+            reason = f"the header has {wanted} fields but this row has {count}; {advice}"
             return Fault(Place(line, min(count, wanted) + 1), reason, row)
         item = {}
         for column, (name, kind, field) in enumerate(zip(self._names, self._types, fields, strict=False), 1):
             if not (value := field if name and kind == "S" else field.strip()):
                 continue
             if not name:
-                return Fault(Place(line, column), "a value in a column that has no name in the header", row)
+                return Fault(Place(line, column), "this column has a value but no name in the header", row)
             if kind == "N" and self._doubts_points and _MAYBE_THOUSANDS.fullmatch(value):
-                reason = f"the point in {value} may mark thousands: remove it, or give the Delimiter if it is decimal"
+                reason = (
+                    f"the period in {value} may be a thousands separator; "
+                    "remove it, or specify the Delimiter if it is a decimal point"
+                )
                 return Fault(Place(line, column), reason, row)
             item[name] = {kind: value}
         return Entry(Place(line), {"Item": item}, row, self._names)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from services.imports.entries import Fault, Place
 from services.imports.text import LINE_END, TOO_LONG, Text
 
-_UNCLOSED: Final = "a quote is opened and not closed at the end of its field (a quote within quotes is written twice)"
+_UNCLOSED: Final = "a quoted field does not end with a closing quote (a quote inside a quoted field must be doubled)"
 
 
 class Row(NamedTuple):

@@ -34,7 +34,7 @@ def unpacked(stored: io.BufferedReader, compression: str) -> IO[bytes]:
     head = stored.peek(len(BINARY_MARK))
     found = mark.lastgroup if (mark := _COMPRESSED.match(head)) else "NONE"
     if head and compression not in ("", found):
-        raise Unreadable(Place(), f"InputCompressionType is {compression}, but that of this file is {found}")
+        raise Unreadable(Place(), f"InputCompressionType is {compression}, but the file's compression is {found}")
     if found == "NONE":
         return stored
     return cast("IO[bytes]", gzip.GzipFile(fileobj=stored) if found == "GZIP" else zstd.ZstdFile(stored))

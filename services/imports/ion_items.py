@@ -36,7 +36,7 @@ _TOKEN: Final = re.compile(
     | (?P<open>\{) | (?P<close>\}) | (?P<more>,|::) | (?P<next>[\r\n](?:\$ion_1_0\s|\{\s*Item\s*:))""",
     re.DOTALL | re.VERBOSE,
 )
-_UNCLOSED: Final = "not valid Ion: a quote or a brace of this record is not closed"
+_UNCLOSED: Final = "not valid Ion: this record has an unclosed quote or brace"
 # The last two would cost the parser time or memory without bound.
 _REFUSALS: Final = {"next": _UNCLOSED, "sexp": "DynamoDB has no type for an Ion sexp", "huge": "a number is too long"}
 _LEFT_OVER: Final = re.compile(r"[ \t]*[,}]")
@@ -57,7 +57,7 @@ def _take_text(text: Text) -> Entry | Fault | None:
     for window, is_all in text.windows():
         other = _NO_RECORD.match(window)
         if not other and window[0] != "{":
-            return text.skip_broken(place, 'not a record of Ion, which looks like {Item:{id:"a"}}', _NEXT_RECORD)
+            return text.skip_broken(place, 'expected an Ion record such as {Item:{id:"a"}}', _NEXT_RECORD)
         end, reason = (other.end(), "") if other else _struct_end(window)
         if end == len(window) and not is_all:
             continue
@@ -92,7 +92,7 @@ def _struct_end(window: str) -> tuple[int, str]:
         depth += (token.lastgroup == "open") - (token.lastgroup == "close")
         if depth <= 0:
             is_early = _LEFT_OVER.match(window, token.end())
-            return token.end(), "not valid Ion: the record goes on behind its closing brace" if is_early else ""
+            return token.end(), "not valid Ion: unexpected text after the record's closing brace" if is_early else ""
     return len(window), _UNCLOSED
 
 
@@ -142,9 +142,9 @@ def _binary_values(stream: IO[bytes]) -> Iterator[tuple[Place, bytes | Fault]]:
             yield place, Fault(place, str(error), ends_file=True)
             return
         if left:
-            yield place, Fault(place, "the file ends within this value of binary Ion", ends_file=True)
+            yield place, Fault(place, "the file ends in the middle of this binary Ion value", ends_file=True)
         elif length > VALUE_BYTES_MAX and not _SYMBOL_TABLE.match(value):
-            yield place, Fault(place, f"a record of {length} bytes; an item has at most 400 KB")
+            yield place, Fault(place, f"the record is {length} bytes; the maximum item size is 400 KB")
         elif first[0] >> 4 != _PADDING or first[0] == _NULL:
             yield place, value
         place = Place(0, place.column + len(head) + length)

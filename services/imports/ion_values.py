@@ -112,17 +112,17 @@ def _type_of(value: Any) -> str:
 
 def _string(value: Any) -> str:
     if _type_of(value) != "STRING":
-        raise _Unfit("a condition and its names are strings")
+        raise _Unfit("a condition and its attribute names must be strings")
     return str(value)
 
 
 def _fields(value: Any) -> Iterator[tuple[str, Any]]:
     if (kind := _type_of(value)) != "STRUCT":
-        raise _Unfit(f'found {kind.lower()} in place of a struct; a record looks like {{Item:{{id:"a"}}}}')
+        raise _Unfit(f'expected a struct but found {kind.lower()}; a record looks like {{Item:{{id:"a"}}}}')
     seen = set()
     for name, member in value.items():
         if not name or name in seen:
-            raise _Unfit(f"the name {name!r} is given twice" if name else "a field has no name")
+            raise _Unfit(f"duplicate name {name!r}" if name else "a field has no name")
         seen.add(name)
         yield name, member
 
@@ -166,8 +166,8 @@ def _attribute(value: Any, level: int) -> AttributeValue:
 def _set(annotation: str, value: Any, level: int) -> AttributeValue:
     kind = _SETS.get(annotation)
     if kind is None or _type_of(value) != "LIST":
-        raise _Unfit(f"the annotation {annotation} means nothing here; lists may have {', '.join(_SETS)}")
+        raise _Unfit(f"unsupported annotation {annotation}; only lists can be annotated, with {', '.join(_SETS)}")
     elements = [_attribute(one, level + 1).get(kind[0]) for one in value]
     if None in elements:
-        raise _Unfit(f"an element of another type in {annotation}")
+        raise _Unfit(f"{annotation} contains an element of the wrong type")
     return {kind: elements}

@@ -83,10 +83,10 @@ class _Import:
                     await self._loader.write(rows)
                     await intake.count(batch, len(rows), **await intake.interruptibly(self._report(bucket, batch)))
         if progress.get("errors") and not progress["items"]:
-            raise Failed(_INVALID_ITEMS, self._complaint("No item could be imported, so there is no table"))
+            raise Failed(_INVALID_ITEMS, self._complaint("No item could be imported, so the table was not created"))
         await self._loader.finish()
         if progress.get("errors"):
-            await intake.end("FAILED", _INVALID_ITEMS, self._complaint("The table has all other items"))
+            await intake.end("FAILED", _INVALID_ITEMS, self._complaint("All other items were imported"))
         else:
             await intake.end("COMPLETED")
 

@@ -27,7 +27,7 @@ _INDENT_MAX: Final = 64
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) < len(pairs):
-        raise ValueError(f"the name {Counter(name for name, _ in pairs).most_common(1)[0][0]!r} is given twice")
+        raise ValueError(f"duplicate name {Counter(name for name, _ in pairs).most_common(1)[0][0]!r}")
     return members
 
 
@@ -53,14 +53,14 @@ def read_json(text: Text) -> Iterator[Entry | Fault]:
                 yield rest
             opened, is_scan = None, False
         elif ahead[0] != "{":
-            yield _broken(text, "", 'not DynamoDB JSON, whose records look like {"Item":{"id":{"S":"a"}}}')
+            yield _broken(text, "", 'not DynamoDB JSON; expected a record such as {"Item":{"id":{"S":"a"}}}')
         else:
             entry = _take_object(text)
             if isinstance(entry, Entry) and (is_scan or "Item" not in entry.members):
                 entry = entry._replace(members={"Item": entry.members})
             yield entry
     if opened:
-        yield Fault(text.place, f"the array that begins at {opened} has no end: the file may be cut off")
+        yield Fault(text.place, f"the array that begins at {opened} is not closed; the file may be truncated")
 
 
 def _take_object(text: Text, begun: str = "") -> Entry | Fault:
@@ -80,7 +80,7 @@ def _take_object(text: Text, begun: str = "") -> Entry | Fault:
             if (end := end - len(begun)) >= sure:
                 continue
             if _LEFT_OVER.match(window, end):
-                return _broken(text, window[:end], "not valid JSON: the record goes on behind its closing brace")
+                return _broken(text, window[:end], "not valid JSON: unexpected text after the record's closing brace")
             place, taken = text.place, text.take(end)
             if undecoded := text.undecoded(taken):
                 return Fault(place.behind(taken[: undecoded[0]]), undecoded[1], taken)

@@ -16,7 +16,7 @@ from services.imports.entries import EXCERPT_CHARACTERS_MAX, Fault, Place
 
 # The largest item takes 3 million as DynamoDB JSON, as a list of booleans.
 RECORD_CHARACTERS_MAX: Final = 1 << 22
-TOO_LONG: Final = f"the record does not end within {RECORD_CHARACTERS_MAX} characters; an item has at most 400 KB"
+TOO_LONG: Final = f"the record does not end within {RECORD_CHARACTERS_MAX} characters; the maximum item size is 400 KB"
 # Reading continues after a record that is too long, but only if it ends within this many bytes.
 SKIPPED_BYTES_MAX: Final = 32 << 20
 LINE_END: Final = re.compile(r"[\r\n]")
@@ -52,7 +52,7 @@ class NoRecordEnd(Exception):
     """More than SKIPPED_BYTES_MAX were read since the last record."""
 
     def __init__(self) -> None:
-        limit = f"no record ends within {SKIPPED_BYTES_MAX >> 20} MiB, and an item has at most 400 KB"
+        limit = f"no record ends within {SKIPPED_BYTES_MAX >> 20} MiB, and the maximum item size is 400 KB"
         super().__init__(f"{limit}; the rest of the file was not read")
 
 
@@ -144,4 +144,4 @@ class Text:
         if piece.isascii() or not (found := _UNDECODED.search(piece)):
             return None
         reason = undecoded_reason(self._encoding, ord(found[0]) - _UNDECODED_FIRST)
-        return found.start(), f"{reason}, or name its encoding with {self._option} (Excel's is often cp1252)"
+        return found.start(), f"{reason}, or specify its encoding with {self._option} (Excel often uses cp1252)"

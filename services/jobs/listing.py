@@ -116,5 +116,5 @@ def _place_of(token: str) -> str:
     except ValueError:
         place = ""
     if token != _token_of(place):
-        raise validation("Invalid NextToken: it must be copied from the answer before")
+        raise validation("Invalid NextToken: it must be copied from the previous response")
     return place

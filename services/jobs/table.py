@@ -156,7 +156,7 @@ class JobTable:
                 with ignoring("TransactionCanceledException"):
                     await self._add_behind_newest(job, check)
                     return
-            raise service_unavailable("Too many are being created at once")
+            raise service_unavailable("Too many jobs are being created concurrently")
 
     async def put(self, job: Job) -> None:
         """The same without waking workers: the job is not active, or the catalog tells them of it."""

@@ -88,7 +88,7 @@ def reported_failure(answer: bytes, batch: Sequence[Record]) -> Failure | None:
             return None
         first = min(places[one["itemIdentifier"]] for one in listed)
     except (ValueError, AttributeError, KeyError, TypeError):
-        return Failure("the answer is no list of batchItemFailures with sequence numbers of this batch")
+        return Failure("invalid response; expected batchItemFailures with sequence numbers from this batch")
     return Failure(f"the function reported record {batch[first].number} as failed", taken=first)
 
 

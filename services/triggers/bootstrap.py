@@ -210,7 +210,7 @@ def _plain(value: object) -> float:
         return int(value) if value.is_finite() and value == value.to_integral_value() else float(value)
     if inspect.iscoroutine(value):
         raise TypeError("a handler cannot be async: call asyncio.run in it")
-    raise TypeError(f"the result cannot be written as JSON: it holds a {type(value).__name__}")
+    raise TypeError(f"the result cannot be written as JSON: it contains a {type(value).__name__}")
 
 
 def _failure(error: BaseException) -> bytes:

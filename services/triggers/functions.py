@@ -52,7 +52,7 @@ async def run(context: Context, lease: Lease) -> None:
     try:
         function = await asyncio.to_thread(names.function, name_in(arn))
     except LookupError as error:
-        status.declined(f"router {context.router_id} does not know the function: {error}")
+        status.declined(f"router {context.router_id} cannot find the function: {error}")
         raise Declined from error
     shared = _shared_by_worker.setdefault(
         context, _Shared(ProcessLimit(context.settings.limits.function_processes_max))

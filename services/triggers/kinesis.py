@@ -98,7 +98,7 @@ class _Kinesis:
             encode_binaries_again(change.get(name, {}).values())
         data = orjson.dumps(record)
         if len(data) + len(key) > self._settings.record_bytes_max:
-            self._status.error(f"a record of {len(data)} bytes exceeds kinesis.record_bytes_max and is left out")
+            self._status.error(f"a record of {len(data)} bytes exceeds kinesis.record_bytes_max and was skipped")
             self._status.fields["discarded"] += 1
             return None
         return orjson.dumps({"PartitionKey": key, "Data": b64encode(data).decode()})
@@ -122,7 +122,7 @@ class _Kinesis:
 
     async def report(self, discarded: Discarded) -> None:
         self._sender.forget(discarded.records)
-        self._status.error(f"{len(discarded.records)} records were trimmed before Kinesis took them")
+        self._status.error(f"{len(discarded.records)} records were trimmed before Kinesis accepted them")
 
     def _signed_headers(self, body: bytes) -> dict[str, str]:
         # Here, for they take time and memory that a worker without Kinesis need not spend.

@@ -173,4 +173,4 @@ def _check_beside(job: Job, others: list[Job]) -> None:
             )
             raise DynamoError("ResourceConflictException", text, status=409)
     if len(others) >= MAPPINGS_MAX:
-        raise invalid(f"A Trizone cluster has at most {MAPPINGS_MAX} event source mappings.")
+        raise invalid(f"A Trizone cluster can have at most {MAPPINGS_MAX} event source mappings.")

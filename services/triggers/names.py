@@ -66,9 +66,9 @@ class Names:
             found = next((one for one in configured if one.name == name), None)
             found = found or kind.model_validate_json(path.read_bytes())
         except FileNotFoundError:
-            raise LookupError(f"{name} is not under `{path.parent.name}:` in cluster.yaml") from None
+            raise LookupError(f"{name} is not defined under `{path.parent.name}:` in cluster.yaml") from None
         except (OSError, ValueError) as error:
-            raise LookupError(f"{path.parent.name}/{path.name} in the data folder cannot be read") from error
+            raise LookupError(f"cannot read {path.parent.name}/{path.name} in the data directory") from error
         return found
 
     def _base(self) -> Path:

@@ -150,7 +150,7 @@ class _Process:
             reason = f"the result is longer than {ANSWER_BYTES_MAX} bytes"
         except (asyncio.IncompleteReadError, OSError):
             status = await self.end()
-            reason = f"the process ended with {'signal' if status < 0 else 'status'} {abs(status)}"
+            reason = f"the process exited with {'signal' if status < 0 else 'status'} {abs(status)}"
         await self.end()
         return Failure(reason)
 

@@ -62,7 +62,7 @@ class RestApi:
         path, _, query = target.decode("latin-1").partition("?")
         found = _PATH.fullmatch(path)
         if found is None and _OTHER_PATH.match(path) and method != b"HEAD":
-            text = "This operation of Lambda is not supported by Trizone: only event source mappings and their tags are"
+            text = "This Lambda operation is not supported by Trizone: only event source mappings and their tags are"
             _fail(exchange, DynamoError("UnknownOperationException", text, status=404))
             return True
         if found is None or (method, found.lastgroup) not in _ROUTES or (path == STATUS_PATH and method != b"GET"):

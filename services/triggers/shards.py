@@ -265,7 +265,7 @@ class ShardConsumer:
         try:
             await self._delivery.receiver.report(discarded)
         except (OSError, LookupError) as error:
-            self._status.error(f"the failure destination cannot be told: {error}", lane)
+            self._status.error(f"cannot notify the failure destination: {error}", lane)
             lane.postpone(self._clock.monotonic())
             return
         lane.finish(len(discarded.records))

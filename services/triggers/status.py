@@ -91,5 +91,5 @@ class Status:
         self._characters += len(line)
         if self._lines > LOG_LINES_A_SECOND_MAX or len(line) > room:
             self._lines = LOG_LINES_A_SECOND_MAX + 1
-            return f"{line[:room]} [too much output: the rest of this second is not logged]"
+            return f"{line[:room]} [output limit reached; further output in this second is not logged]"
         return line

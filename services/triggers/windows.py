@@ -162,7 +162,7 @@ class ShardWindow:
                     Discarded(self._shard_id, bounds, condition, self._attempts, self._last_reason, event)
                 )
             except (OSError, LookupError) as error:
-                self._postpone(f"the failure destination cannot be told: {error}")
+                self._postpone(f"cannot notify the failure destination: {error}")
                 return
             windows.status.finished(self)
             windows.status.error(f"the window from {utc_time(window.start_ms)} was discarded: {self._last_reason}")

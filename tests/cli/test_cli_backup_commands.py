@@ -81,16 +81,16 @@ def person(make_cluster: Callable[..., LocalCluster]) -> Person:
         (["restore", "first", "Orders"], "choose another name"),
         (["restore", "Orders", "ab", "--at", "latest"], "'ab' is not a valid table name"),
         (["restore", "Ordrs", "New", "--at", "latest"], 'did you mean "Orders"?'),
-        (["restore", "first", "New", "--at", "latest"], "leave out --at"),
+        (["restore", "first", "New", "--at", "latest"], "omit --at"),
         (["restore", "frist", "New"], 'did you mean "first"?'),
         (["create", "orders"], 'did you mean "Orders"?'),
         (["create", "Orders", "--name", "my backup"], "not a valid backup name"),
         (["recovery", "Ordrs", "on"], 'did you mean "Orders"?'),
         (["schedule", "Ordrs", "off"], 'did you mean "Orders"?'),
-        (["restore", "Orders", "New", "--at", "noon"], "is no time"),
+        (["restore", "Orders", "New", "--at", "noon"], "invalid time 'noon'"),
         (["restore", "Orders", "New", "--at", "latest"], "backup recovery TABLE on"),
-        (["delete", "[red]"], "no backup '[red]'"),
-        (["schedule", "Orders", "0 3 * * *"], "add --keep"),
+        (["delete", "[red]"], "backup '[red]' not found"),
+        (["schedule", "Orders", "0 3 * * *"], "missing option --keep"),
         (["schedule", "Orders", "0 25 * * *", "--keep=1"], "bad hour"),
         (["schedule", "Absent", "0 3 * * *", "--keep=1"], "Table not found"),
         (["schedule", "Orders", "off"], "has no schedule"),
@@ -123,12 +123,12 @@ def test_a_backup_waits_for_the_archive_and_outlives_ctrl_c(person: Person) -> N
         person.archive_away(),
         subprocess.Popen([*command, "--data", person.cluster.data], stderr=subprocess.PIPE, text=True) as typed,
     ):
-        assert any(line.startswith("waits: ") for line in typed.stderr)
+        assert any(line.startswith("waiting: ") for line in typed.stderr)
         typed.send_signal(signal.SIGINT)
-        assert ("goes on in the cluster" in typed.stderr.read(), typed.wait()) == (True, 130)
+        assert ("continues in the cluster" in typed.stderr.read(), typed.wait()) == (True, 130)
         until(lambda: "warning: backup first of Orders waits" in person.status(), what="the status tells")
     until(lambda: person.rows("backups", "Orders")[1]["status"] == "AVAILABLE", what="the backup is whole")
-    assert "2 backups are called" in person.run("delete", "first", code=2).err
+    assert "2 backups are named" in person.run("delete", "first", code=2).err
     person.run("delete", person.rows("backups", "Orders")[1]["arn"])
     assert len(person.rows("backups", "Orders")) == 1
 
@@ -138,7 +138,7 @@ def test_damage_is_told_and_a_copy_restores_in_another_cluster(
 ) -> None:
     backup_id = person.backed_up("Harmed", "harmed")
     objects, manifest = f"backups/{backup_id}", f"manifests/{backup_id}.json"
-    assert "there are no backups in" in person.run("list", "--from", tmp_path, code=2).err
+    assert "no backups found in" in person.run("list", "--from", tmp_path, code=2).err
     shutil.move(person.archive / objects, tmp_path / objects)
     (tmp_path / "manifests").mkdir()
     shutil.copy(person.archive / manifest, tmp_path / manifest)

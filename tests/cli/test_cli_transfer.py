@@ -107,7 +107,7 @@ def test_a_file_that_is_cut_short_is_never_skipped(user: User, new_table: Callab
     (tmp_path / "a.csv").write_text("pk,v\ngood,1\n" + "bad,2,3\n" * 25)
     (tmp_path / "b.csv.gz").write_bytes(gzip.compress(b"pk,v\n" + b"key,1\n" * 5000)[:-12])
     said = user.run("import", table, tmp_path, "--skip-invalid", code=1).err
-    assert "b.csv.gz cannot be read to its end" in " ".join(said.split())
+    assert "b.csv.gz could not be read completely" in " ".join(said.split())
     assert user.items(table) == []
 
 
@@ -120,7 +120,7 @@ def test_mistakes_of_import_and_export_are_named(user: User, tmp_path: Path) -> 
         (["import", "ab", file], "not a valid table name", 2),
         (["import", "Shipments", tmp_path / "none.csv"], "No such file", 2),
         (["import", "Shipments", file, "--key", "id"], "exists with the key pk:S", 2),
-        (["import", "Shipments", file, "--encoding", "base64"], "no encoding 'base64'", 2),
+        (["import", "Shipments", file, "--encoding", "base64"], "unknown encoding 'base64'", 2),
         (["import", "Shipments", file, "--column", "prize:N"], 'did you mean "price"?', 1),
         (["export", "Shipments", tmp_path / "a.xlsx"], "add --format", 2),
         (["export", "Shipments", tmp_path / "none" / "a.csv"], "cannot write", 1),

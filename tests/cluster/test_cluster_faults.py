@@ -99,7 +99,7 @@ def test_an_az_that_is_cut_off_loses_its_leaders_and_no_eventual_read(
     wait_until(
         lambda: [majority_status(cluster, number) for number in range(3)] == [200, 503, 200],
         timeout_s=10,
-        what="the router in az-b says that it reaches no majority",
+        what="the router in az-b says that it cannot reach a majority",
     )
     # Until the next line: silence, not an ending of processes.
     assert cluster.supervisor.running() == {"n1", "n2", "n3", "r1", "r2", "r3"}

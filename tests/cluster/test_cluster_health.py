@@ -81,7 +81,7 @@ def test_the_only_router_is_cut_off_with_its_az(cluster: LocalCluster, clients: 
     rules = az_rules(cluster.settings, "az-a", for_s=120)
     for name, client in clients.items():
         client.set(rules[name])
-    assert_ill(cluster, "reaches no majority")
+    assert_ill(cluster, "cannot reach a majority")
 
 
 def test_two_of_three_nodes_are_paused(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
@@ -89,7 +89,7 @@ def test_two_of_three_nodes_are_paused(cluster: LocalCluster, clients: dict[str,
     cluster.pause("n2")
     cluster.pause("n3")
     try:
-        assert_ill(cluster, "reaches no majority")
+        assert_ill(cluster, "cannot reach a majority")
     finally:
         cluster.resume("n2")
         cluster.resume("n3")
@@ -109,14 +109,14 @@ def test_two_of_three_disks_are_full(cluster: LocalCluster, clients: dict[str, F
         write(cluster)
     for name, record in records.items():
         assert cluster.exit_status(name, record) == 1
-    assert_ill(cluster, "reaches no majority")
+    assert_ill(cluster, "cannot reach a majority")
 
 
 def test_all_nodes_are_dead(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
     del clients
     for name in ("n1", "n2", "n3"):
         cluster.kill(name)
-    assert_ill(cluster, "has no catalog yet, or reaches no node")
+    assert_ill(cluster, "has no catalog yet, or cannot reach any node")
 
 
 def test_all_routers_are_dead(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:

@@ -46,14 +46,14 @@ def serving() -> Iterator[Callable[[Answers], int]]:
 
 
 OURS = RouterHealth(True, "", "r1", "c-1")
-LOST = RouterHealth(True, "reaches no majority", "r1", "c-1")
+LOST = RouterHealth(True, "cannot reach a majority", "r1", "c-1")
 
 
 @pytest.mark.parametrize(
     ("answers", "serves", "reason"),
     [
         ({"/writes": (200, OURS.to_json())}, True, ""),
-        ({"/writes": (503, LOST.to_json())}, True, "reaches no majority"),
+        ({"/writes": (503, LOST.to_json())}, True, "cannot reach a majority"),
         (
             {"/writes": (200, RouterHealth(True, "", "r1", "c-2").to_json())},
             False,

@@ -148,7 +148,7 @@ def test_a_balancer_is_told_whether_a_majority_is_reached() -> None:
 def test_who_asks_for_writes_is_told_why_they_fail_and_by_whom() -> None:
     peer = Peer()
     peer.send(b"GET /writes HTTP/1.1\r\nHost: x\r\n\r\n")
-    peer.trouble = "reaches no majority"
+    peer.trouble = "cannot reach a majority"
     peer.send(b"GET /writes HTTP/1.1\r\nHost: x\r\n\r\n")
     peer.is_ready = False
     peer.send(b"GET /writes HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -156,8 +156,8 @@ def test_who_asks_for_writes_is_told_why_they_fail_and_by_whom() -> None:
     who = {"router": "r1", "cluster_id": "c-1", "compiled": compiled.form() == compiled.COMPILED}
     assert answers == [
         (200, {"serves": True, "reason": "", **who}),
-        (503, {"serves": True, "reason": "reaches no majority", **who}),
-        (503, {"serves": False, "reason": "has no catalog yet, or reaches no node", **who}),
+        (503, {"serves": True, "reason": "cannot reach a majority", **who}),
+        (503, {"serves": False, "reason": "has no catalog yet, or cannot reach any node", **who}),
     ]
 
 

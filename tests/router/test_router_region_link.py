@@ -133,7 +133,7 @@ async def test_errors_are_the_same_from_near_and_far(east: Router, west: Router,
             await east.ask(target, "fail")
         with pytest.raises(DynamoError, match="ValidationException"):
             await east.ask(target, body=bytes(BODY_BYTES_MAX + 1))
-        await unreachable(east.ask(target, "newer"), "has no method")
+        await unreachable(east.ask(target, "newer"), "does not support the method")
         late = east.regions.call("east", target, "hold", b"", timeout_s=0.05)
         await unreachable(late, "in time", may_have_happened=True)
     assert east.let_go.is_set()
@@ -142,9 +142,9 @@ async def test_errors_are_the_same_from_near_and_far(east: Router, west: Router,
 @with_routers
 async def test_only_regions_that_know_each_other_go_together(east: Router, west: Router, spare: Router) -> None:
     await start(east, west, spare)
-    with pytest.raises(DynamoError, match="is not a region"):
+    with pytest.raises(DynamoError, match="Invalid region"):
         await east.ask("*system")
-    await unreachable(east.regions.call("unnamed", "west", "echo", b""), "do not name unnamed")
+    await unreachable(east.regions.call("unnamed", "west", "echo", b""), "do not list unnamed")
     east.regions.check_together(["east", "west"])
     east.regions.check_together(["east", "unnamed"])
     with pytest.raises(DynamoError, match="unnamed is not one of the connected"):
@@ -155,13 +155,13 @@ async def test_only_regions_that_know_each_other_go_together(east: Router, west:
 async def test_another_token_or_none_is_refused(east: Router, west: Router, spare: Router) -> None:
     for router, token in ((east, TOKEN), (west, "w" * 32), (spare, "")):
         await router.start([east, west, spare], token)
-    await unreachable(east.ask("west"), "has another regions.token; .* has no regions.token")
+    await unreachable(east.ask("west"), "has a different regions.token; .* has no regions.token")
 
 
 @with_routers
 async def test_without_a_token_only_own_routers_meet(east: Router, west: Router, spare: Router) -> None:
     await start(east, west, spare, token="")
-    await unreachable(east.ask("west"), "takes no calls of other clusters")
+    await unreachable(east.ask("west"), "rejects calls from other clusters")
     assert await spare.ask("west") == spare.name
     assert await spare.ask("west", at_first_router=True) == west.name
     west.has_nodes = False
@@ -226,7 +226,7 @@ async def test_a_pause_or_an_old_level_at_either_end_refuses(east: Router, west:
         assert await east.ask("west", "status.echo") == west.name
         router.copy.region_links = []
         router.copy.level = router.catalog_level = 4
-        await unreachable(east.ask("west"), f"{router.region} is at level 4")
+        await unreachable(east.ask("west"), f"{router.region} is at cluster level 4")
         router.catalog_level = REGIONS_LEVEL
         assert await east.ask("west") == west.name
 

@@ -239,7 +239,7 @@ def test_a_source_is_protected_for_its_time() -> None:
 
 
 def test_removed_members_count_against_the_limit() -> None:
-    with pytest.raises(DynamoError, match="with those that were removed"):
+    with pytest.raises(DynamoError, match="including those removed"):
         rules.check_room(group(member(1), *(member(one + 2, GONE) for one in range(rules.MEMBERS_MAX - 1))), 1, 6)
 
 
@@ -287,7 +287,7 @@ OFF = {"AutoScalingDisabled": True}
         ({WRITE_SCALING: {"MinimumUnits": 1}}, "are required unless"),
         ({WRITE_SCALING: {"MinimumUnits": 1, **OFF}}, "must be left blank"),
         ({WRITE_SCALING: {"MinimumUnits": 2, "MaximumUnits": 1, "ScalingPolicyUpdate": {}}}, "less than minimum"),
-        ({"GlobalSecondaryIndexUpdates": [{WRITE_SCALING: OFF}]}, "a name of its own"),
+        ({"GlobalSecondaryIndexUpdates": [{WRITE_SCALING: OFF}]}, "a unique name"),
         ({"GlobalSecondaryIndexUpdates": [{"IndexName": "ghost", WRITE_SCALING: OFF}]}, "no global secondary index"),
         ({"ReplicaSettingsUpdate": [{"RegionName": "r9", "ReplicaTableClass": "STANDARD"}]}, "does not exist in"),
         ({"GlobalTableBillingMode": "PAY_PER_REQUEST", "GlobalTableProvisionedWriteCapacityUnits": 1}, "Neither"),

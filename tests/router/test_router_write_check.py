@@ -39,7 +39,7 @@ def test_all_partitions_and_the_catalog_are_asked_and_the_round_is_shared() -> N
         pending.complete(pb.Result(status=pb.OK))
     assert told == []
     first[2].give_up(Failure.NOT_DONE)
-    assert told == ["reaches no majority of partition 2"] * 2
+    assert told == ["cannot reach a majority for partition 2"] * 2
     check.ask(told.append)
     assert port.asked[0] is not first[0], "the next question is a new one"
     for pending in port.asked.values():
@@ -65,10 +65,10 @@ def test_without_a_catalog_nobody_is_asked() -> None:
     ("lost", "reason"),
     [
         ([], ""),
-        ([0, 1, 2, 3], "reaches no majority"),
-        ([0], "reaches no majority of the catalog"),
-        ([3, 1], "reaches no majority of partitions 1, 3"),
-        ([2, 0], "reaches no majority of the catalog and partition 2"),
+        ([0, 1, 2, 3], "cannot reach a majority"),
+        ([0], "cannot reach a majority for the catalog"),
+        ([3, 1], "cannot reach a majority for partitions 1, 3"),
+        ([2, 0], "cannot reach a majority for the catalog and partition 2"),
     ],
 )
 def test_the_reason_names_what_is_lost(lost: list[int], reason: str) -> None:

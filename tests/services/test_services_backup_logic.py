@@ -56,9 +56,9 @@ def test_due_times(after: str, now: str, due: str | None) -> None:
     [
         ("daily", "UTC", "wrong number of fields"),
         ("0 25 * * *", "UTC", "bad hour"),
-        ("0 0 */31 2 MON#5", "UTC", "never due"),
-        ("0 3 * * *", "Europe", "no time zone"),
-        ("0 3 * * *", "", "no time zone"),
+        ("0 0 */31 2 MON#5", "UTC", "never matches"),
+        ("0 3 * * *", "Europe", "unknown time zone"),
+        ("0 3 * * *", "", "unknown time zone"),
     ],
 )
 def test_wrong_timetables(cron: str, zone: str, why: str) -> None:
@@ -100,7 +100,7 @@ def test_typed_times(typed: str, meant: str | None) -> None:
 
 @pytest.mark.parametrize("typed", ["", "noon", "25:00", "14", "0001-01-01", "02:30", "2026-10-25 02:30"])
 def test_what_is_no_time_or_two_is_refused(typed: str) -> None:
-    with pytest.raises(ValueError, match=r"is no time|clocks were changed"):
+    with pytest.raises(ValueError, match=r"invalid time|because of a clock change"):
         parse_time(typed, ms("03-29T13:00"))
 
 

@@ -225,7 +225,7 @@ def test_a_backup_and_a_disassociated_replica_are_ordinary_tables(regions: Regio
     assert "the local region" in refusal(a.act, "Create", a)
     assert all("already existed as tables" in refusal(a.act, "Create", other) for other in (b, c))
     assert "without these replicas: [us-west-1]" in refusal(a.act, "Delete", c)
-    assert "is not a region" in refusal(a.update_table, ReplicaUpdates=[{"Create": {"RegionName": "*system"}}])
+    assert "Invalid region" in refusal(a.update_table, ReplicaUpdates=[{"Create": {"RegionName": "*system"}}])
     assert "Disabling Stream" in refusal(b.update_table, StreamSpecification={"StreamEnabled": False})
     assert "not supported on global tables" in refusal(
         a.start_bulk_put_items,

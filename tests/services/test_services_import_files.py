@@ -105,29 +105,29 @@ def test_forms_of_the_same_items(form: str) -> None:
         ("CSV", "x,1,M\udcfcller", 3, "byte 0xfc; save the file as UTF-8"),
         ("CSV", 'x,1,"open', 3, "quote"),
         ("CSV", 'x,"1"2,', 2, "quote"),
-        ("CSV", "x,1,5,", 4, "3 fields and this row 4"),
-        ("CSV", "3 rows", 2, "3 fields and this row 1"),
+        ("CSV", "x,1,5,", 4, "3 fields but this row has 4"),
+        ("CSV", "3 rows", 2, "3 fields but this row has 1"),
         ("CSV", "x,one,", 2, "numeric value: one"),
         ("CSV", ",1,x", 1, "Missing the key id"),
         pytest.param("CSV", "x,1," + "v" * 410_000, 3, "Item size", id="large"),
         (JSON, '{"Item":{"id":{"S":"\udcfc"}}}', 21, "byte 0xfc"),
         (JSON, '{"Item":{"id":', 15, "not closed"),
         (JSON, '{"Item":{"id":{"S":"x"}}},"ConditionExpression":"a"}', 26, "closing brace"),
-        (JSON, '{"Item":{"id":{"S":"x"}},"Condition":"a"}', 1, "not 'Condition'"),
-        (JSON, '{"Item":{"id":{"S":"x"},"id":{"S":"y"}}}', 1, "twice"),
+        (JSON, '{"Item":{"id":{"S":"x"}},"Condition":"a"}', 1, "unexpected field 'Condition'"),
+        (JSON, '{"Item":{"id":{"S":"x"},"id":{"S":"y"}}}', 1, "duplicate name 'id'"),
         (JSON, '{"Item":{"id":{"N":"1"}}}', 10, "Type mismatch"),
         (JSON, '{"Item":{"id":{"S":"\\ud800"}}}', 1, "surrogates"),
-        (JSON, '{"id":"x"}', 2, "not a value of DynamoDB JSON"),
+        (JSON, '{"id":"x"}', 2, "expected a DynamoDB JSON value"),
         (JSON, '{"Metadata":{"WriteTimestampMicros":{"N":"1"}}}', 1, "incremental"),
         pytest.param(JSON, '{"Item":' + "[" * 200_000, 1, "nested", id="deep"),
-        ("ION", '{Item:{id:"x"', 1, "not closed"),
+        ("ION", '{Item:{id:"x"', 1, "unclosed quote or brace"),
         ("ION", '{Item:{id:"x",,}}', 15, "unexpected ','"),
         ("ION", '{Item:{id:"x",t:2020T}}', 15, "timestamp"),
         ("ION", '{Item:{id:"x",t:True}}', 15, "symbol"),
         ("ION", '{Item:{id:"x",t:(1 2)}}', 17, "sexp"),
         pytest.param("ION", "{Item:{n:" + "9" * 500_000 + "}}", 10, "too long", id="digits"),
-        ("ION", '{Item:{id:"x",s:$dynamodb_SS::[1]}}', 15, "another type"),
-        ("ION", '{Item:{id:"x",id:"y"}}', 1, "twice"),
+        ("ION", '{Item:{id:"x",s:$dynamodb_SS::[1]}}', 15, "wrong type"),
+        ("ION", '{Item:{id:"x",id:"y"}}', 1, "duplicate name 'id'"),
     ],
 )
 def test_a_bad_record_has_its_place_and_costs_no_other(kind: str, line: str, column: int, cause: str, end: str) -> None:
@@ -140,17 +140,17 @@ def test_a_bad_record_has_its_place_and_costs_no_other(kind: str, line: str, col
 @pytest.mark.parametrize(
     ("kind", "data", "told"),
     [
-        ("CSV", "ID,v\na,b", "the first is 'ID,v'"),
+        ("CSV", "ID,v\na,b", "the first line is 'ID,v'"),
         ("CSV", "id:v\na:b", "Delimiter ':'"),
         ("CSV", "id,v,v\na,b,c", "line 1, column 3: the header has 'v' twice"),
         ("CSV", "id,Größe\na,b".encode("cp1252"), "line 1, column 2: not a text in UTF-8"),
         ("CSV", "id,v\na,b".encode("utf-16")[:-1], "line 2, column 2: not a text in UTF-16"),
         ("CSV", ",id\n0,a", "no name"),
-        ("CSV", "a,b\nid,v", "above the header"),
+        ("CSV", "a,b\nid,v", "before the header"),
         ("CSV", "id;n\na;1.200", "thousands"),
         ("CSV", "id,n,v\nTotal,3,\n", "total"),
         ("CSV", b"PK\x03\x04", "Excel"),
-        ("ION", binary(LINES["ION"][0])[:-1], "ends within"),
+        ("ION", binary(LINES["ION"][0])[:-1], "ends in the middle"),
         ("ION", binary("{Item:{t:1}}").replace(b"\x81t", b"\xbbt"), "not valid binary Ion"),
     ],
 )
@@ -169,7 +169,7 @@ def test_options_of_csv() -> None:
 def test_an_array_goes_on_behind_a_broken_record_and_must_end(indent: int | None) -> None:
     text = json.dumps([RECORDS[0], {"Item": {"l": {"L": [{"S": "?"}]}}}, RECORDS[1]], indent=indent)
     items, (broken, cut) = read(JSON, text.replace('"?"', "?")[:-1])
-    assert (items, "Expecting value" in broken, "cut off" in cut) == (ITEMS, True, True)
+    assert (items, "Expecting value" in broken, "truncated" in cut) == (ITEMS, True, True)
 
 
 TEXTS = st.text("a é😀\"',;\r\n\u2028\\{}/*", min_size=1, max_size=12)
@@ -258,7 +258,7 @@ def test_reading_goes_on_from_every_position_in_the_same_bytes(tmp_path: Path) -
     ("spoil", "told"),
     [
         (lambda data: data.replace(b"right", b"wrong", 1), "damaged"),
-        (lambda data: data[:-20], "cut off"),
+        (lambda data: data[:-20], "truncated"),
         (gzip.decompress, "InputCompressionType is GZIP"),
     ],
 )

@@ -63,8 +63,8 @@ def call_once(folder, target="f.py:handler", event="", **settings):
     [
         ("1 / 0", "ZeroDivisionError: division by zero"),
         ("sys.exit(3)", "SystemExit: 3"),
-        ("os._exit(3)", "ended with status 3"),
-        ("os.kill(os.getpid(), 9)", "ended with signal 9"),
+        ("os._exit(3)", "exited with status 3"),
+        ("os.kill(os.getpid(), 9)", "exited with signal 9"),
         ("input()", "EOFError"),
         ("object()", "cannot be written as JSON"),
         ("'x' * 7_000_000", "longer than"),

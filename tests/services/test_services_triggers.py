@@ -284,7 +284,7 @@ def test_a_bad_record_is_found_and_kept_in_the_failure_folder(user: User, mock: 
     folder.touch()
     destination = {"OnFailure": {"Destination": "arn:aws:s3:::bucket"}}
     user.map(BisectBatchOnFunctionError=True, MaximumRetryAttempts=1, DestinationConfig=destination)
-    until(lambda: "cannot be told" in user.wait(discarded=0)["result"], "the destination fails")
+    until(lambda: "cannot notify the failure destination" in user.wait(discarded=0)["result"], "the destination fails")
     folder.unlink()
     user.wait(delivered=3, discarded=1, result="OK")
     (told,) = [json.loads(file.read_text()) for file in folder.iterdir()]

@@ -48,7 +48,7 @@ def check_room(group: pb.GlobalTable, added: int, partitions: int) -> None:
     if len(replicas_of(group)) + added > replicas_max or len(group.members) + added > MEMBERS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: A global table can have {replicas_max} replicas at a time, and {MEMBERS_MAX} "
-            "with those that were removed since it was last in one region"
+            "including those removed since it was last a single-region table"
         )
 
 

@@ -46,8 +46,8 @@ def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None
     known = {one.index_name for one in group.settings}
     if len(known) > INDEX_NAMES_MAX and any(key.index_name not in known for key in values):
         raise limit_exceeded(
-            f"Subscriber limit exceeded: A global table can have indexes of {INDEX_NAMES_MAX} names, deleted ones "
-            "included. Use the name of a deleted index"
+            f"Subscriber limit exceeded: A global table can have {INDEX_NAMES_MAX} index names, including those of "
+            "deleted indexes. Reuse the name of a deleted index"
         )
     at_ms = max([now_ms, *(one.changed_at_ms + 1 for one in group.settings)])
     changed = [

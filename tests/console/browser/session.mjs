@@ -54,7 +54,7 @@ async function loseTheMajority() {
   for (const victim of victims) await buttonsOf(victim).getByRole("button", { name: "Kill" }).click();
   await summary.getByText("1 of 3 nodes up, 0 of 2 routers serve, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
   assert.equal(await summary.getAttribute("data-state"), "bad");
-  await page.getByText("r1 reaches no majority").waitFor();
+  await page.getByText("r1 cannot reach a majority").waitFor();
   await tile("Staleness").getByText("unknown").waitFor();
   await tile("Staleness").getByText("n1 and n2 unreachable").waitFor();
   await shot("console_no_majority");
