@@ -6,13 +6,12 @@ Used by `trizone status`, `backup` and `region`. Law: nothing is asked of anothe
 from __future__ import annotations
 
 import json
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
 from typing import Any
 from urllib.parse import quote
 
 from local.probe import ask_routers, reachable_host
 from topology.settings import ClusterSettings, RouterSettings
+from wire.http_client import HttpClient, HttpError, http_url
 
 Json = dict[str, Any]
 
@@ -30,7 +29,7 @@ class ConsoleApi:
 
     def __init__(self, router: RouterSettings, cluster_id: str, timeout_s: float) -> None:
         self._router = router
-        self._timeout_s = timeout_s
+        self._client = HttpClient(http_url(reachable_host(router.http_host), router.metrics_port), timeout_s)
         said = self._ask("GET", "token", None, {})
         if said.get("cluster_id") != cluster_id:
             raise Unanswered(f"the admin port of {router.id} is in use by another cluster")
@@ -42,13 +41,10 @@ class ConsoleApi:
         return self._ask("POST", path, None if request is None else json.dumps(request).encode(), headers)
 
     def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
-        host, port = reachable_host(self._router.http_host), self._router.metrics_port
         try:
-            with closing(HTTPConnection(host, port, timeout=self._timeout_s)) as connection:
-                connection.request(method, f"/api/{path}", body, headers)
-                with connection.getresponse() as response:
-                    answer: Json = dict(json.load(response))
-        except (OSError, HTTPException, ValueError, TypeError) as error:
+            response = self._client.request(method, f"/api/{path}", body, headers)
+            answer: Json = dict(json.loads(response.body))
+        except (HttpError, ValueError, TypeError) as error:
             raise Unanswered(f"no response from the admin port of {self._router.id}: {error}") from error
         if response.status == 200:
             return answer

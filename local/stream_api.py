@@ -5,16 +5,15 @@ Called by tools.stream_commands. Law: only the routers of the cluster's own sett
 
 from __future__ import annotations
 
-import http.client
 import json
 from collections.abc import Iterator, Sequence
-from contextlib import closing
 from typing import Any
 
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import TRIZONE, Commands
 from local.probe import reachable_host
 from topology.settings import RouterSettings
+from wire.http_client import HttpClient, HttpError, http_url
 
 CALL_TIMEOUT_S = 10.0
 
@@ -60,7 +59,7 @@ class StreamsApi:
             router = self._routers[0]
             try:
                 status, answer = self._post(router, operation, request)
-            except (OSError, http.client.HTTPException, ValueError) as error:
+            except (HttpError, ValueError) as error:
                 status, answer = 0, {"message": str(error)}
             if status == 200:
                 return answer
@@ -79,8 +78,6 @@ class StreamsApi:
 
     def _post(self, router: RouterSettings, operation: str, request: dict[str, str]) -> tuple[int, dict[str, Any]]:
         headers = self._headers | {"X-Amz-Target": f"DynamoDBStreams_20120810.{operation}"}
-        host = reachable_host(router.http_host)
-        with closing(http.client.HTTPConnection(host, router.http_port, timeout=CALL_TIMEOUT_S)) as connection:
-            connection.request("POST", "/", json.dumps(request), headers)
-            response = connection.getresponse()
-            return response.status, json.loads(response.read())
+        client = HttpClient(http_url(reachable_host(router.http_host), router.http_port), CALL_TIMEOUT_S)
+        response = client.request("POST", "/", json.dumps(request).encode(), headers)
+        return response.status, json.loads(response.body)

@@ -6,15 +6,18 @@ Law: an answer or the reason why there is none.
 
 from __future__ import annotations
 
-import http.client
 import json
+from contextlib import closing
 from dataclasses import dataclass
+
+from wire.http_client import HttpClient, HttpError, http_url
 
 HEALTH_PATH = "/writes"
 # Of a router from before HEALTH_PATH: whether it is connected to a majority.
 _OLDER_PATH = "/majority"
 # An answer is a short line; whatever else listens at the port may send more.
 _ANSWER_BYTES_MAX = 4096
+_REASONS: dict[type, str] = {TimeoutError: "timed out", ConnectionRefusedError: "no connection"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,26 +43,15 @@ class RouterHealth:
 
 def ask_health(router_id: str, cluster_id: str, host: str, port: int, timeout_s: float) -> RouterHealth:
     """How the router `router_id` of a cluster is, by what listens at its HTTP port. `cluster_id`: empty for any."""
-    connection = http.client.HTTPConnection(host, port, timeout=timeout_s)
+    client = HttpClient(http_url(host, port), timeout_s, bytes_max=_ANSWER_BYTES_MAX, truncate=True, idle_max=1)
     try:
-        status, body = _get(connection, HEALTH_PATH)
-        if status == 404:
-            status, body = _get(connection, _OLDER_PATH)
-    except TimeoutError:
-        return RouterHealth(False, "timed out")
-    except ConnectionRefusedError:
-        return RouterHealth(False, "no connection")
-    except (OSError, http.client.HTTPException) as error:
-        return RouterHealth(False, str(error) or type(error).__name__)
-    finally:
-        connection.close()
-    return _checked(_parsed(status, body), router_id, cluster_id)
-
-
-def _get(connection: http.client.HTTPConnection, path: str) -> tuple[int, bytes]:
-    connection.request("GET", path)
-    answer = connection.getresponse()
-    return answer.status, answer.read(_ANSWER_BYTES_MAX)
+        with closing(client):
+            response = client.request("GET", HEALTH_PATH)
+            if response.status == 404:
+                response = client.request("GET", _OLDER_PATH)
+    except HttpError as error:
+        return RouterHealth(False, _REASONS.get(type(error.__cause__), str(error)))
+    return _checked(_parsed(response.status, response.body), router_id, cluster_id)
 
 
 def _parsed(status: int, body: bytes) -> RouterHealth:

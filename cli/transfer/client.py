@@ -11,7 +11,6 @@ from threading import Event
 from typing import Final
 
 import orjson
-import urllib3
 
 from cli.backup_lines import printable
 from cli.backups.names import no_such_table
@@ -22,6 +21,7 @@ from local.folder import ClusterFolder
 from local.probe import ask_routers, reachable_host
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
+from wire.http_client import HttpClient, HttpError, http_url
 
 CONNECTIONS_MAX: Final = 8
 RESPONSE_S_MAX: Final = 15.0
@@ -65,9 +65,7 @@ class TableClient:
         if not ready:
             raise CommandError("none of the cluster's routers is ready", hint=self._commands.status)
         self._routers = [
-            urllib3.HTTPConnectionPool(
-                reachable_host(one.http_host), one.http_port, RESPONSE_S_MAX, CONNECTIONS_MAX, retries=False
-            )
+            HttpClient(http_url(reachable_host(one.http_host), one.http_port), RESPONSE_S_MAX, idle_max=CONNECTIONS_MAX)
             for one in ready
         ]
         self._closed = Event()
@@ -92,9 +90,9 @@ class TableClient:
         for _ in self._attempts():
             routers = self._routers
             try:
-                response = routers[0].request("POST", "/", body=body, headers=headers)
-                members: Json = orjson.loads(response.data)
-            except (urllib3.exceptions.HTTPError, ValueError) as error:
+                response = routers[0].request("POST", "/", body, headers)
+                members: Json = orjson.loads(response.body)
+            except (HttpError, ValueError) as error:
                 self._routers, reason = [*routers[1:], routers[0]], str(error)
                 continue
             if response.status == 200:

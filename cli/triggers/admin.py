@@ -20,15 +20,15 @@ from local.probe import ask_routers, reachable_host
 from runtime.clock import SystemClock
 from runtime.files import write_whole
 from runtime.spelling import did_you_mean
-from services.http_calls import Request
 from services.jobs.client import Json
 from services.triggers.batches import Failure
+from services.triggers.endpoint import ANSWER_BYTES_MAX, CONNECT_S_MAX
 from services.triggers.names import Names, name_in
 from services.triggers.processes import OUTPUT_BYTES_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
 from services.triggers.specs import MAPPING, MAPPINGS_PATH, STATUS_PATH, destination_of, function_arn
 from topology.function_settings import DestinationSettings, FunctionSettings
-from topology.settings import join_address
+from wire.http_client import HttpClient, HttpError, http_url
 
 ANSWER_S_MAX = 60.0
 
@@ -51,19 +51,18 @@ class TriggerOperator:
         if not ready:
             raise CommandError("no router is responding", hint=folder.commands.status)
         router = self._router = self.settings.router(ready[0])
-        self._endpoint = f"http://{join_address(reachable_host(router.http_host), router.http_port)}"
+        url = http_url(reachable_host(router.http_host), router.http_port)
+        self._client = HttpClient(url, ANSWER_S_MAX, connect_timeout_s=CONNECT_S_MAX, bytes_max=ANSWER_BYTES_MAX)
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:
         """A call of Lambda, or with `operation` one of DynamoDB."""
         headers = {"Authorization": f"AWS4-HMAC-SHA256 Credential=trizone/0/{quote(region)}/lambda/aws4_request"}
         if operation:
             headers["X-Amz-Target"] = f"DynamoDB_20120810.{operation}"
-        request = Request(self._endpoint + path)
         try:
-            request.connect(ANSWER_S_MAX)
-            response = request.send(method, orjson.dumps(body) if body else b"", headers)
+            response = self._client.request(method, path, orjson.dumps(body) if body else b"", headers)
             answer: Json = orjson.loads(response.body)
-        except (OSError, ValueError) as error:
+        except (HttpError, ValueError) as error:
             raise CommandError(f"the router is not responding: {error}", hint=self.folder.commands.status) from error
         text = str(answer.get("message") or answer.get("Message"))
         if response.status >= 500:

@@ -7,12 +7,10 @@ Exit status: that of compose; 1 when an image cannot be built, 3 when this machi
 
 from __future__ import annotations
 
-import http.client
 import os
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -23,6 +21,7 @@ from deploy.docker import EngineError, compose_command, reason_without_engine, r
 from deploy.image import cache_folder, ensure_image
 from deploy.project import FILE
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, say
+from wire.http_client import HttpClient, HttpError
 
 # Gives the balancer's ports to a router.
 WITHOUT_BALANCER = FILE.with_name("without-balancer.yaml")
@@ -91,9 +90,8 @@ def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], be
 
 def _serves(endpoint: str) -> bool:
     try:
-        with urllib.request.urlopen(f"{endpoint}/writes", timeout=PROBE_TIMEOUT_S):
-            return True
-    except (OSError, http.client.HTTPException):
+        return HttpClient(endpoint, PROBE_TIMEOUT_S).request("GET", "/writes").status == 200
+    except HttpError:
         return False
 
 

@@ -6,7 +6,6 @@ its answer is read at a later snapshot, or never.
 
 from __future__ import annotations
 
-import http.client
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
@@ -15,6 +14,7 @@ import orjson
 from server.admin import limits
 from server.admin.traffic import Counters, checked_counters
 from topology.settings import RouterSettings
+from wire.http_client import HttpClient, http_url
 from wire.router_health import RouterHealth, ask_health
 
 COUNTERS_PATH = "/api/counters"
@@ -26,19 +26,12 @@ def _dialled(host: str) -> str:
 
 
 def _ask(router: RouterSettings) -> Counters:
-    """Raises OSError, HTTPException or ValueError."""
-    connection = http.client.HTTPConnection(
-        _dialled(router.http_host), router.metrics_port, timeout=limits.ANSWER_MAX_S
-    )
-    try:
-        connection.request("GET", COUNTERS_PATH)
-        answer = connection.getresponse()
-        body = answer.read(limits.COUNTERS_BYTES_MAX)
-    finally:
-        connection.close()
-    if answer.status != 200:
-        raise ValueError(f"HTTP {answer.status}")
-    return checked_counters(orjson.loads(body))
+    """Raises HttpError or ValueError."""
+    url = http_url(_dialled(router.http_host), router.metrics_port)
+    response = HttpClient(url, limits.ANSWER_MAX_S, bytes_max=limits.COUNTERS_BYTES_MAX).request("GET", COUNTERS_PATH)
+    if response.status != 200:
+        raise ValueError(f"HTTP {response.status}")
+    return checked_counters(orjson.loads(response.body))
 
 
 class CounterReader:
@@ -65,9 +58,10 @@ class CounterReader:
         found = {}
         for name in [name for name, asked in self._asked.items() if asked.done()]:
             asked = self._asked.pop(name)
-            if asked.exception() is None:
+            if (error := asked.exception()) is None:
                 found[name] = asked.result()
-            self.silent = self.silent | {name} if isinstance(asked.exception(), OSError) else self.silent - {name}
+            is_silent = error is not None and isinstance(error.__cause__, OSError)
+            self.silent = self.silent | {name} if is_silent else self.silent - {name}
         return found
 
     def close(self) -> None:

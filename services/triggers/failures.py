@@ -15,10 +15,10 @@ from pathlib import Path
 import orjson
 
 from runtime.files import write_whole
-from services.http_calls import Endpoint
 from services.jobs.client import Json
 from services.jobs.table import Job
 from services.triggers.batches import Record, event_of
+from services.triggers.endpoint import Endpoint
 from services.triggers.urls import error_of
 from topology.function_settings import is_url
 

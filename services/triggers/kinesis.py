@@ -13,7 +13,6 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError
-from services.http_calls import Endpoint
 from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.kinds import Declined
@@ -21,6 +20,7 @@ from services.jobs.leases import Lease
 from services.jobs.table import Job
 from services.triggers.batches import Failure, Policy, Record
 from services.triggers.consumer import StreamConsumer
+from services.triggers.endpoint import Endpoint
 from services.triggers.failures import Discarded
 from services.triggers.functions import SERVICE_IDENTITY
 from services.triggers.kinesis_api import CONSUMER_PREFIX, PRECISION, destinations_of

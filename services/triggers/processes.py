@@ -14,9 +14,9 @@ from contextlib import asynccontextmanager, suppress
 from typing import IO, Final
 
 from runtime.clock import Clock
-from services.http_calls import ANSWER_BYTES_MAX
 from services.jobs.children import Child
 from services.triggers.batches import Failure
+from services.triggers.endpoint import ANSWER_BYTES_MAX
 from services.triggers.programs import Program
 
 IDLE_S_MAX: Final = 30.0

@@ -14,9 +14,10 @@ from urllib.parse import urlencode, urlsplit
 
 import orjson
 
-from services.http_calls import Endpoint, Response, Unreachable
 from services.triggers.batches import Failure
+from services.triggers.endpoint import Endpoint
 from topology.function_settings import FunctionSettings
+from wire.http_client import HttpError, Response
 
 _PATH: Final = "/2015-03-31/functions/{}/invocations"
 EMULATOR_PATH: Final = _PATH.format("function")
@@ -67,8 +68,8 @@ class UrlFunction:
         """The function's result."""
         try:
             response = await self._post(event)
-        except OSError as error:
-            return Failure(str(error), is_attempt=not isinstance(error, Unreachable))
+        except HttpError as error:
+            return Failure(str(error), is_attempt=error.sent)
         if reason := error_of(response):
             return Failure(reason, is_attempt=response.status != 429)
         return response.body

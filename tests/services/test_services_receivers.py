@@ -13,7 +13,6 @@ from types import SimpleNamespace
 import pytest
 
 from runtime.clock import ManualClock
-from services.http_calls import Response
 from services.jobs.table import Job
 from services.triggers.batches import Failure, Lane, Policy, Record
 from services.triggers.kinesis import _Kinesis
@@ -21,6 +20,7 @@ from services.triggers.kinesis_entries import EntrySender, encode_binaries_again
 from services.triggers.status import Status
 from services.triggers.urls import EMULATOR_PATH, UrlFunction, error_of
 from topology.function_settings import FunctionSettings, KinesisSettings
+from wire.http_client import Response
 
 
 @pytest.mark.unit

@@ -49,6 +49,14 @@ RANDOM_FUNCTIONS = frozenset(
 )
 # Law 4: no pickle from a socket or a file; not even imported.
 BANNED_IMPORTS = frozenset({"pickle", "cPickle", "dill", "cloudpickle", "shelve", "marshal"})
+# Prefix of a name -> the only modules that may use it, so that TLS and timeouts are each configured in one place.
+# The SDK (client/) is a separate distribution and has its own clients.
+CLIENT_LIBRARIES: dict[str, tuple[str, ...]] = {
+    "http.client": ("wire/http_client.py",),
+    "urllib.request": (),
+    # Only catches the exceptions that botocore lets through.
+    "urllib3": ("archive/s3_store.py",),
+}
 LEFTOVER = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
 
 
@@ -181,6 +189,17 @@ def test_nothing_imports_pickle() -> None:
             found += [
                 f"{module.path}:{node.lineno}: {name}" for name in imported if name.split(".")[0] in BANNED_IMPORTS
             ]
+    assert not found, "\n".join(found)
+
+
+def test_client_libraries_are_used_only_through_wire() -> None:
+    found = []
+    for module in modules(*(package for package in PACKAGES if package != "client")):
+        names = full_names(module)
+        used = {dotted(node, names) for node in module.nodes if isinstance(node, ast.Name | ast.Attribute)}
+        for library, allowed in CLIENT_LIBRARIES.items():
+            if module.path not in allowed and any(f"{name}.".startswith(f"{library}.") for name in used):
+                found.append(f"{module.path}: {library}")
     assert not found, "\n".join(found)
 
 

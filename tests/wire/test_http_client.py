@@ -1,0 +1,132 @@
+"""The blocking HTTP client against a real server: limits, kept connections and error classification."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from wire.http_client import HttpClient, HttpError, http_url
+
+pytestmark = pytest.mark.integration
+
+RESPONSES = {
+    "/five?a=b": b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n12345",
+    "/chunked": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n12345\r\n0\r\n\r\n",
+    "/close/unsized": b"HTTP/1.1 200 OK\r\n\r\n12345",
+    "/close/short": b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n123",
+    "/close/garbage": b"hello\r\n",
+    "/close/rejected": b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n",
+    "/moved": b"HTTP/1.1 302 Found\r\nLocation: /chunked\r\nContent-Length: 0\r\n\r\n",
+    "/silent": b"",
+}
+FIVE_BYTES = ["/five?a=b", "/chunked", "/close/unsized"]
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Sends the bytes for the path without reading the request's body."""
+
+    protocol_version = "HTTP/1.1"
+
+    def handle(self) -> None:
+        self.server.accepted += 1
+        with suppress(ConnectionError):
+            super().handle()
+
+    def do_GET(self) -> None:
+        self.wfile.write(RESPONSES[self.path])
+        self.close_connection = self.path.startswith("/close/")
+
+
+class Server(ThreadingHTTPServer):
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = http_url("127.0.0.1", self.server_port)
+        self.accepted = 0
+        self.has_closed = threading.Event()
+
+    def close_request(self, request: socket.socket) -> None:
+        super().close_request(request)
+        self.has_closed.set()
+
+
+@pytest.fixture
+def server() -> Iterator[Server]:
+    with Server() as made:
+        threading.Thread(target=made.serve_forever, args=(0.01,), daemon=True).start()
+        yield made
+        made.shutdown()
+
+
+@pytest.mark.parametrize("path", FIVE_BYTES)
+def test_a_body_over_the_limit_is_an_error_or_truncated(server: Server, path: str) -> None:
+    for bytes_max in (None, 5, 6):
+        assert HttpClient(server.url + path, 10, bytes_max=bytes_max).request("GET").body == b"12345"
+    assert HttpClient(server.url, 10, bytes_max=4, truncate=True).request("GET", path).body == b"1234"
+    with pytest.raises(HttpError, match="longer than 4 bytes"):
+        HttpClient(server.url, 10, bytes_max=4).request("GET", path)
+
+
+@pytest.mark.parametrize("bytes_max", [None, 100])
+@pytest.mark.parametrize("path", ["/close/short", "/close/garbage"])
+def test_a_broken_response_is_not_a_network_error(server: Server, path: str, bytes_max: int | None) -> None:
+    with pytest.raises(HttpError) as caught:
+        HttpClient(server.url, 10, bytes_max=bytes_max).request("GET", path)
+    assert caught.value.sent
+    assert not isinstance(caught.value.__cause__, OSError)
+
+
+def test_a_request_that_timed_out_may_have_arrived(server: Server) -> None:
+    with pytest.raises(HttpError, match=r"timed out after 0\.05 s") as caught:
+        HttpClient(server.url, 0.05, connect_timeout_s=10).request("GET", "/silent")
+    assert (caught.value.sent, type(caught.value.__cause__)) == (True, TimeoutError)
+
+
+def test_a_request_without_a_connection_was_not_sent() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = http_url(*listener.getsockname())
+    with pytest.raises(HttpError, match="no connection to") as caught:
+        HttpClient(url, 10).request("GET")
+    assert (caught.value.sent, type(caught.value.__cause__)) == (False, ConnectionRefusedError)
+
+
+def test_https_does_not_fall_back_to_plain_text(server: Server) -> None:
+    with pytest.raises(HttpError) as caught:
+        HttpClient(server.url.replace("http:", "https:"), 1).request("GET", "/chunked")
+    assert not caught.value.sent
+
+
+def test_redirects_and_proxies_are_ignored(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    # A request through a proxy has the whole URL as its path, which the server does not know.
+    monkeypatch.setenv("http_proxy", server.url)
+    monkeypatch.setenv("no_proxy", "")
+    assert HttpClient(server.url, 10).request("GET", "/moved").status == 302
+
+
+def test_a_rejection_is_read_even_if_the_request_could_not_be_sent_in_full(server: Server) -> None:
+    assert HttpClient(server.url, 10).request("GET", "/close/rejected", bytes(32 << 20)).status == 413
+
+
+@pytest.mark.parametrize(("idle_max", "bytes_max", "accepted"), [(0, None, 3), (1, None, 1), (1, 4, 3)])
+def test_a_connection_is_kept_only_on_request_and_after_a_complete_response(
+    server: Server, idle_max: int, bytes_max: int | None, accepted: int
+) -> None:
+    with closing(HttpClient(server.url, 10, idle_max=idle_max, bytes_max=bytes_max, truncate=True)) as client:
+        for path in FIVE_BYTES:
+            assert client.request("GET", path).status == 200
+    assert server.accepted == accepted
+
+
+def test_a_kept_connection_that_the_server_closed_is_replaced(server: Server) -> None:
+    with closing(HttpClient(server.url, 10, idle_max=1)) as client:
+        client.request("GET", "/close/rejected")
+        assert server.has_closed.wait(10)
+        assert client.request("GET", "/chunked").body == b"12345"
+
+
+def test_an_ipv6_address_is_bracketed() -> None:
+    assert http_url("::1", 8000) == "http://[::1]:8000"
