@@ -30,7 +30,7 @@ function replicaCell(replica) {
 
 export function operationTable(traffic) {
   if (!traffic.operations.length) return h("p", { class: "more" }, "No requests in the last few seconds.");
-  const headings = [{ text: "Operation" }, ...["requests/s", "errors/s", "p50", "p99"].map((text) => ({ text, number: true }))];
+  const headings = [{ text: "Operation" }, ...["req/s", "errors/s", "p50", "p99"].map((text) => ({ text, number: true }))];
   return table(headings, traffic.operations.map((one) => h("tr", {},
     h("th", { scope: "row" }, one.name),
     number(count(one.per_s)),
