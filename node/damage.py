@@ -1,8 +1,8 @@
-"""What a node does about a store that is damaged: remember it, set the folder aside as evidence, be rebuilt.
+"""Handles a damaged store: records the damage, sets the directory aside for diagnosis, and marks the node for rebuild.
 
-Called by node.__main__ at start and on its way out. Laws: from the moment damage is known until a new store is marked
-as one that must be rebuilt there is a mark on the disk that says so, in the folder or beside it: a crash in between can
-never make a replica that forgot its votes start as if it were new. The last evidence is never deleted.
+Called by node.startup and node.process. Invariants: from the moment damage is detected until the new store is marked as
+rebuilding, a marker file exists in or next to the directory. A crash in between therefore cannot make a replica that
+lost its votes start as if it were new. The most recent damaged store is never deleted.
 
     <folder>/DAMAGED                what is damaged; the node will not use this store again
     <folder>.rebuild                beside it: what starts in <folder> must be rebuilt

@@ -1,6 +1,6 @@
 """The newest catalog that a node knows: from its own replica of the catalog's group, or as others told it.
 
-Owned by node.host, which tells routers and groups of each new one. Law: where there is a replica, nothing else counts.
+Published by node.replica_manager. Invariant: a node with a replica of the catalog ignores copies from other nodes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""What a node does with the memory it may use. Pure.
+"""Divides a node's memory among its parts. Pure.
 
-Asked by node.__main__ at start. Law: all that a node holds at its busiest fits: memtables, block cache, the logs that
-are kept in memory, entries on their way to followers, and requests with their answers. The settings hold where there is
-enough; where there is not, everything shrinks together.
+Called by node.configuration. Invariant: peak usage fits, counting memtables, the block cache, in-memory logs, entries
+in flight to followers, and requests with their responses. If the configured sizes do not fit, all shrink together.
 """
 
 from __future__ import annotations

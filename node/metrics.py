@@ -1,6 +1,6 @@
 """What a node counts: Prometheus metrics, pre-bound so that the hot path only adds.
 
-Created by node.__main__, fed by node.host and node.service. Law: no label look-up for each operation; what can be read
+Created by node.process, fed by node.host and node.service. Law: no label look-up for each operation; what can be read
 from the objects when scraped is read there (node.watch).
 """
 

@@ -1,6 +1,6 @@
 """What the host asks of the process around it: streams to other nodes, an event loop, and what this node is.
 
-Implemented by node.__main__ (gRPC, uvloop) and by the simulation (virtual time). Interfaces and values only, and what a
+Implemented by node.process (gRPC, uvloop) and by the simulation (virtual time). Interfaces and values only, and what a
 failure in one of the host's ways in does.
 """
 

@@ -1,6 +1,6 @@
 """Whether anything is under way in the groups of a node, and how long it may sleep when nothing is.
 
-Owned by node.host, asked by node.timer how long that is. Law: before anything reaches a group quiescence is over: `end`
+Owned by node.turns, asked by node.timer how long that is. Law: before anything reaches a group quiescence is over: `end`
 tells the groups what was heard of their leaders and followers meanwhile (replication.heartbeats).
 """
 

@@ -1,6 +1,6 @@
 """One replica of one partition on this node: its Raft group, its state, and its leadership while it has one.
 
-Driven by node.host once a loop turn. What arrives waits here for a turn: a replica that has won an election, and is not
+Driven by node.turns once a loop turn. What arrives waits here for a turn: a replica that has won an election, and is not
 ready to lead, keeps it; one that does not lead refuses it. What leading takes is in node.leader.
 """
 

@@ -1,6 +1,6 @@
 """What RocksDB looks like when somebody asks: memtables, levels, compaction, cache, stalls, log.
 
-Registered by node.__main__ beside node.watch. Laws: nothing is read while nobody scrapes, and nothing here touches the
+Registered by node.process beside node.watch. Laws: nothing is read while nobody scrapes, and nothing here touches the
 event loop: these properties are RocksDB's own counters, which any thread may read.
 """
 

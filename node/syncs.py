@@ -1,6 +1,6 @@
 """Writes what all groups of a node have collected, makes it durable, and holds back what must not be said before.
 
-Owned by node.host, which asks for it once a turn. One sync runs at a time, in a thread; the next one covers all that
+Owned by node.turns, which calls it once per turn. One sync runs at a time, in a thread; the next one covers all that
 was written meanwhile. Law 2: a message that tells of a journalled fact leaves after the sync that covers it.
 """
 

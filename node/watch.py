@@ -1,6 +1,6 @@
 """What a node's replicas look like when somebody asks: the gauges of a scrape.
 
-Registered by node.__main__ beside the counters of node.metrics. Law: nothing is read while nobody scrapes. A scrape
+Registered by node.process beside the counters of node.metrics. Law: nothing is read while nobody scrapes. A scrape
 has a thread of its own, and no other thread than the loop's may look at the groups: the loop reads for it.
 """
 

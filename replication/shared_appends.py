@@ -1,6 +1,6 @@
 """Appends of all groups of a node in one message for each other node, and the answers in another.
 
-Driven by node.host. Under load nearly every turn gives each group that a node leads one new entry, for a follower that
+Driven by node.turns. Under load nearly every turn gives each group that a node leads one new entry, for a follower that
 has all before it. Each would be a message, one that is held for the sync, and one more for the answer.
 
 Laws: such an append is an APPEND of one entry, and its answer an APPEND_OK: it leaves after the sync that covers the

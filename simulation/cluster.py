@@ -1,6 +1,6 @@
 """The simulated cluster: three to five nodes and two routers in three zones, with everything that runs on them.
 
-Made by simulation.run. Law: what runs is the real code, wired as node.__main__ and router.process wire it; clocks,
+Made by simulation.run. Law: what runs is the real code, wired as node.process and router.process wire it; clocks,
 randomness, disks and networks are those of the seed.
 """
 

@@ -7,7 +7,7 @@ that it names, and no disk holds data of a partition of which its node has no re
 from __future__ import annotations
 
 from node.host import NodeHost
-from node.machine.state import STATE_FAMILIES
+from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
 from replication.retirement import stored_groups
 from simulation.process import Machine

@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterable, Mapping
 from prometheus_client import CollectorRegistry
 
 from node.host import NodeHost
-from node.machine.state import STATE_FAMILIES, PartitionState
+from node.machine.generation import STATE_FAMILIES
+from node.machine.state import PartitionState
 from node.metrics import NodeMetrics
 from node.ports import HostSettings, outcome_of
 from node.service import transfer_all

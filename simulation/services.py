@@ -1,6 +1,6 @@
 """What runs on a node beside its host: the daemons and the service that routers and other nodes talk to.
 
-Attached by simulation.cluster to every node process that starts. Law: wired as node.__main__ does it; only channels and
+Attached by simulation.cluster to every node process that starts. Law: wired as node.process does it; only channels and
 clocks are of the simulation.
 """
 

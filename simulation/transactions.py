@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from node.machine.state import TRANSACTION_ENTRY_VERSION
+from node.machine.entries import TRANSACTION_ENTRY_VERSION
 from simulation.world import World
 from wire import data_pb2, log_pb2
 

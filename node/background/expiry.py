@@ -1,6 +1,6 @@
 """Time to live: finds expired items in the partitions that this node leads, and has them deleted.
 
-Started by node.__main__; `sweep` is also called by node.service when an operator asks for it. Items are found by
+Started by node.process; `sweep` is also called by node.service when an operator asks for it. Items are found by
 reading rows as they lie, in slices of a millisecond with pauses between, and deleted by the leader as any write is,
 which judges the newest item again: one that was given more time meanwhile stays.
 

@@ -1,6 +1,6 @@
 """Leadership where the placement wants it, and the catalog's first entry.
 
-Runs on every node, started by node.__main__. A leadership goes to the node that the partition prefers once that one has
+Runs on every node, started by node.process. A leadership goes to the node that the partition prefers once that one has
 been connected and caught up for a while. Law: a transfer pauses writes for a moment, so it is rare and never repeated
 in a hurry; it moves nothing while a preferred leader is unwell.
 """

@@ -1,6 +1,6 @@
 """Replicas where the catalog wants them: drives the members of each partition that this node leads, a step at a time.
 
-Runs on every node, started by node.__main__. What the next step is says node.background.moves; this proposes it, and
+Runs on every node, started by node.process. What the next step is says node.background.moves; this proposes it, and
 node.background.tables tells the catalog when the last one is done.
 
 Laws: nothing is remembered that a crash could take away. A step is taken only by a catalog that the catalog's leader

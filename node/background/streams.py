@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from node.background.stream_ages import StreamAges
 from node.background.stream_lifecycle import is_in_step, next_command, settled_streams, trim_of_outboxes, trims_for_room
+from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
-from node.machine.state import STREAM_ENTRY_VERSION
 from runtime.clock import Clock
 from runtime.steady_clock import SteadyClock
 from topology.placement import CATALOG_PARTITION

@@ -1,6 +1,6 @@
 """Tables and indexes coming and going, and replicas that have moved: turns CREATING into ACTIVE and DELETING into gone.
 
-Runs on every node, started by node.__main__. In the partitions that a node leads it proposes what brings them where the
+Runs on every node, started by node.process. In the partitions that a node leads it proposes what brings them where the
 catalog is: an index to maintain from now on, rows to drop. It reports to the catalog's leader which catalog version it
 and its routers serve from, how far those partitions are, and where their replicas have settled. The catalog's leader
 proposes the next state of a table or index when all partitions are ready for it, and the replicas that it heard of.
@@ -78,7 +78,7 @@ class TableDaemon:
         # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
         self.confirmed_at = -math.inf
         self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
-        host.on_catalog_changed = self.changed
+        host.manager.on_catalog_changed = self.changed
 
     def changed(self) -> None:
         """Something that reports speak of changed: do not wait for the interval."""

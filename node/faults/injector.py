@@ -1,6 +1,6 @@
 """Puts fault rules in force and ends them when their time is over.
 
-Made by node.__main__ where `fault_injection.enabled` is true, told by node.faults.service. Law: after a rule's end, by
+Made by node.process where `fault_injection.enabled` is true, told by node.faults.service. Law: after a rule's end, by
 call or by time, nothing of it is left: links, disk and clocks are told together.
 """
 

@@ -12,7 +12,7 @@ from itertools import repeat
 
 from node.evaluate import OK, Decision
 from node.leader.admission import WriteQueue
-from node.machine.state import LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, WithoutEffect
+from node.machine.entries import LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, SkippedMutations
 from node.sessions import RouterSession
 from node.storage import keyspace
 from replication.outcomes import Outcome
@@ -169,9 +169,9 @@ class Proposal:
 
     def _answer_writer(self, place: int, session: RouterSession, operation_id: int, result: object) -> None:
         decision = self.writers[place][2]
-        if isinstance(result, WithoutEffect) and place in result.gone:
+        if isinstance(result, SkippedMutations) and place in result.gone:
             session.answer(operation_id, data_pb2.TABLE_GONE)
-        elif isinstance(result, WithoutEffect) and place in result.repeated:
+        elif isinstance(result, SkippedMutations) and place in result.repeated:
             # Asked again, it is answered as it was the first time.
             session.refuse(operation_id, data_pb2.UNKNOWN)
         elif decision is None:

@@ -1,6 +1,6 @@
 """Strong reads from their arrival to their answer, and turns of partitions in which nothing else arrived.
 
-Used by node.replica and, for the turns, by node.host. Such a read changes nothing: it needs the word of a majority
+Used by node.replica and, for the turns, by node.turns. Such a read changes nothing: it needs the word of a majority
 that this leader still leads, and neither a step of the engine nor a place in the batch. The rounds that get that word
 are shared by all groups (replication.read_rounds).
 

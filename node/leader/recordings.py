@@ -9,7 +9,8 @@ from __future__ import annotations
 from node.evaluate import OK, Decision
 from node.leader.grounds import Grounds
 from node.leader.proposals import Proposal
-from node.machine.state import STREAM_ENTRY_VERSION, PartitionState
+from node.machine.entries import STREAM_ENTRY_VERSION
+from node.machine.state import PartitionState
 from node.sessions import RouterSession
 from wire import data_pb2
 

@@ -1,13 +1,16 @@
-"""The state of the catalog group: the same log and store, another meaning of entries.
+"""The state machine of the catalog group, whose log entries hold catalog commands instead of items.
 
-Driven like node.machine.state. Law: the whole catalog is one record, written with the applied index that produced it;
-the rules are topology.catalog's, which is pure and total.
+Driven like node.machine.state. Invariant: the whole catalog is one record, written with the applied index that produced
+it. The rules are in topology.catalog, which is pure and total.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from node.machine.applier import EntryApplier
+from node.machine.generation import Generation
+from node.machine.history import History
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from replication.ports import Family, Store
@@ -24,23 +27,39 @@ class CatalogPartitionState(PartitionState):
         self._changed = changed
         super().__init__(store, group_id, hybrid_clock)
 
-    def _load_own_records(self, records: dict[bytes, bytes]) -> None:
-        super()._load_own_records(records)
+    def _use_generation(self, generation: Generation, own: dict[bytes, bytes], /) -> None:
+        super()._use_generation(generation, own)
         self.catalog = CatalogState()
-        record = records.get(keyspace.CATALOG)
+        record = own.get(keyspace.CATALOG)
         if record is not None:
             self.catalog.restore(record)
         self._changed()
 
+    def _new_applier(self) -> EntryApplier:
+        return _CatalogApplier(self._generation, self.history, self._apply_commands)
+
+    def _apply_commands(self, entry: log_pb2.LogEntry) -> list[catalog_pb2.CatalogResult]:
+        results = [self.catalog.apply(command) for command in entry.catalog_commands]
+        self._save()
+        return results
+
     def revive(self) -> int:
-        """Give no id or version out again that was forgotten: rows of a forgotten table may lie in partitions."""
+        """Skip the ids and versions that lost entries may have used: partitions may hold rows of a lost table."""
         self.catalog.skip_forgotten()
-        self._store.put(Family.DATA, self._prefix + keyspace.CATALOG, self.catalog.snapshot())
-        self._changed()
+        self._save()
         return super().revive()
 
-    def _apply_entry(self, entry: log_pb2.LogEntry) -> list[catalog_pb2.CatalogResult]:
-        results = [self.catalog.apply(command) for command in entry.catalog_commands]
+    def _save(self) -> None:
         self._store.put(Family.DATA, self._prefix + keyspace.CATALOG, self.catalog.snapshot())
         self._changed()
-        return results
+
+
+class _CatalogApplier(EntryApplier):
+    def __init__(
+        self, generation: Generation, history: History, commands: Callable[[log_pb2.LogEntry], object]
+    ) -> None:
+        super().__init__(generation, history)
+        self._commands = commands
+
+    def apply(self, entry: log_pb2.LogEntry, _index: int, _hybrid_time: int, /) -> object:
+        return self._commands(entry)

@@ -32,7 +32,7 @@ _position_of: Final = attrgetter("position")
 
 
 def _writes_in(mutation: log_pb2.Mutation) -> Iterable[tuple[bytes, bytes]]:
-    """Keys and items, as node.machine.state applies them; an empty item deletes."""
+    """Keys and items, as node.machine.applier applies them; an empty item deletes."""
     if mutation.deleted:
         return [(mutation.key, b"")]
     item = mutation.item

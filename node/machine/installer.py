@@ -1,45 +1,43 @@
-"""A snapshot on its way into a replica: staged under the next generation, and current by one write.
+"""Installs a snapshot: stages it as the next generation, then switches to it in one batch.
 
-Made by node.machine.state. Law: until `commit` nothing of it is seen, and a crash leaves the old state whole.
+Created by node.machine.state. Invariant: the snapshot is invisible until `commit`, so a crash leaves the old state.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from node.machine.generation import Generation
 from node.machine.indexes import Waiting, waiting_in
 from node.machine.requests import Remembered, remembered_in
 from node.storage import keyspace
 from replication.ports import Family
 
-if TYPE_CHECKING:
-    from node.machine.state import PartitionState
+# Takes the loaded generation, the partition's own records, the applied index and the hybrid time.
+Switch = Callable[[Generation, dict[bytes, bytes], int, int], None]
 
 
 class Installer:
-    """A state staged beside the current one; see replication.ports.StateInstaller."""
+    """Stages one snapshot. Implements replication.ports.StateInstaller."""
 
-    def __init__(self, state: PartitionState) -> None:
-        self._state = state
-        self._generation = state.generation + 1
+    def __init__(self, staged: Generation, switch: Switch) -> None:
+        self._staged = staged
+        self._switch = switch
         self._hybrid_time = 0
         self._own_records: dict[bytes, bytes] = {}
         self._outbox: list[tuple[int, Waiting]] = []
         self._requests: list[Remembered | int] = []
         self._transactions: list[tuple[bytes, bytes]] = []
-        self._prefix = keyspace.prefix(state.group_id, self._generation)
-        self._clear()
-
-    def _clear(self) -> None:
-        self._state.delete_generation(self._generation)
+        staged.delete()
 
     def put(self, key: bytes, value: bytes) -> None:
         """Stage one pair."""
         if not key:
             self._hybrid_time = int.from_bytes(value, "big")
             return
+        store, prefix = self._staged.store, self._staged.prefix
         if key >= keyspace.FIRST_BESIDE:
-            self._state.store.put(Family.OUTBOX, self._prefix + key, value)
+            store.put(Family.OUTBOX, prefix + key, value)
             if key.startswith(keyspace.OUTBOX):
                 self._outbox.append(waiting_in(key, value))
             elif key.startswith(keyspace.REQUESTS):
@@ -47,22 +45,15 @@ class Installer:
             elif key.startswith(keyspace.TRANSACTIONS):
                 self._transactions.append((key, value))
             return
-        self._state.store.put(Family.HISTORY if key >= keyspace.STREAMS else Family.DATA, self._prefix + key, value)
+        store.put(Family.HISTORY if key >= keyspace.STREAMS else Family.DATA, prefix + key, value)
         if key.startswith(keyspace.OWN_RECORDS):
             self._own_records[key] = value
 
     def commit(self, applied_index: int) -> None:
-        """Collect the switch in the shared batch."""
-        self._state.switch_generation(
-            self._generation,
-            applied_index,
-            self._hybrid_time,
-            self._own_records,
-            self._outbox,
-            self._requests,
-            self._transactions,
-        )
+        """Add the switch to the staged generation to the shared batch."""
+        self._staged.load(self._own_records, self._outbox, self._requests, self._transactions)
+        self._switch(self._staged, self._own_records, applied_index, self._hybrid_time)
 
     def abort(self) -> None:
-        """Drop what was staged."""
-        self._clear()
+        """Delete the staged generation."""
+        self._staged.delete()

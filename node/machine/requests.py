@@ -1,6 +1,6 @@
 """The request ids of the writes that a partition applied: what lets a write whose outcome is not known be repeated.
 
-Owned by node.machine.state, which hands it the shared batch. One record for each log entry, beside the outbox: what
+Owned by node.machine.generation; writes go to the batch. One record for each log entry, beside the outbox: what
 comes and goes must not lie in the way of scans of DATA. In memory are the ids alone; answers are read when they are
 asked for. Law: like all of apply, total and deterministic. What is forgotten follows from the log alone, goes by range,
 and leaves its time behind: of a write that may be among it nobody can say any more whether it was applied.

@@ -1,6 +1,6 @@
 """The only place that knows RocksDB: one database a node, five column families, one shared write batch.
 
-Opened by node.__main__, used by node.host on the event loop; syncs, flushes and compactions run in threads (rocksdict
+Opened by node.startup, used by node.host on the event loop; syncs, flushes and compactions run in threads (rocksdict
 releases the interpreter lock for them, but not in get, put and write). Law: everything goes through the write-ahead log
 in batch order, and all families are flushed together, so that what survives a crash is always a prefix of the batches.
 

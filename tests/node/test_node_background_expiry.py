@@ -20,7 +20,8 @@ from node.background.expiry import (
     expiring_tables,
     sweep_slice,
 )
-from node.machine.state import LOG_ENTRY_VERSION, PartitionState
+from node.machine.entries import LOG_ENTRY_VERSION
+from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from runtime.clock import Clock, ManualClock, SkewedClock

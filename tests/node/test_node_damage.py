@@ -14,7 +14,8 @@ import pytest
 from store_files import flip, manifest
 
 from local.harness.waiting import wait_until
-from node import __main__ as node_main
+from node import startup
+from node.configuration import StartOptions
 from node.damage import (
     DAMAGED_FOLDERS_MAX,
     NotSetAside,
@@ -263,8 +264,8 @@ def test_damage_is_what_a_node_ends_with_also_when_its_store_cannot_be_closed(
         raise StoreDamaged("a bad block")
 
     monkeypatch.setattr(RocksStore, "close", close)
-    monkeypatch.setattr(node_main, "Node", damaged)
+    monkeypatch.setattr(startup, "NodeProcess", damaged)
     settings = load_settings((Path(__file__).parents[2] / "cluster.yaml").read_text(), "cluster.yaml")
-    start = node_main.Start(settings, settings.nodes[0], "id", folder, "")
+    start = StartOptions(settings, settings.nodes[0], "id", folder, "")
     with pytest.raises(StoreDamaged, match="a bad block"):
-        node_main.run(start)
+        startup.run(start)

@@ -9,7 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from node.machine.deferred_rows import DEFERRED_BYTES_MAX, DEFERRED_ROWS_MAX
-from node.machine.state import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, PartitionState
+from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION
+from node.machine.state import PartitionState
 from node.storage.memory import MemoryStore
 from node.stream_pages import read_page
 from replication.journal import GroupJournal

@@ -99,7 +99,7 @@ def test_the_end_of_a_rest_brings_the_timer_back_at_once(cluster: QuietCluster) 
     assert host.quiescence.is_on
     assert long > 0.02
     host.wake(GROUP)
-    host._turn()
+    host._turns._turn()
     assert planned.pop()[0] == 0.02
     overtaken()
     assert not planned, "the call that was planned before counts no more"

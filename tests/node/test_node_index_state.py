@@ -6,7 +6,8 @@ import pytest
 
 from dynamo.indexes import IndexKind
 from dynamo.records import encode_record
-from node.machine.state import LOG_ENTRY_VERSION, PartitionState
+from node.machine.entries import LOG_ENTRY_VERSION
+from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from runtime.clock import ManualClock

@@ -12,9 +12,9 @@ from transaction_support import Transactions, item_key, key_in, put, transaction
 
 from node.background.compaction import FORGOTTEN_COUNT_MIN, compact_versions
 from node.background.stream_lifecycle import trim_of_outboxes, trims_for_room
+from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from node.machine.region_outbox import FORGOTTEN_A_STEP
-from node.machine.state import STREAM_ENTRY_VERSION
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.ports import Family

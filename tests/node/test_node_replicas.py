@@ -156,7 +156,7 @@ def test_a_message_that_comes_too_late_leaves_no_replica_behind(cluster: MovingC
     old.CopyFrom(cluster.catalog.catalog)
     cluster.move("n1", "n2", "n3")
     host.take_remote_catalog(old)
-    host._turn()
+    host._turns._turn()
     host.message_arrived("n1", GROUP, heartbeat())
     assert GROUP in host.replicas
     wait_on(cluster, "n1", "n2", "n3")
@@ -230,10 +230,10 @@ def test_a_group_that_left_during_a_sync_and_came_back_counts_nothing_of_it_as_d
     host = cluster.host("n3")
     old = host.group(GROUP)
     covered = old.journal.last_index
-    host._close_replica(GROUP)
-    host._store.write_batch()
-    new = host._open_replica(GROUP, ())
-    host._sync_ended([(old, covered)], None)
+    host.manager.close(GROUP)
+    host.manager._store.write_batch()
+    new = host.manager.open(GROUP, ())
+    host._turns._sync_ended([(old, covered)], None)
     assert new.journal.durable_index == 1
 
 

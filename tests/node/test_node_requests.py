@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from node.machine import requests
+from node.machine.entries import LOG_ENTRY_VERSION, UNREMEMBERED_VERSION, SkippedMutations
 from node.machine.requests import Remembered, RequestMemory
-from node.machine.state import LOG_ENTRY_VERSION, UNREMEMBERED_VERSION, PartitionState, WithoutEffect
+from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
@@ -100,7 +101,7 @@ def test_a_request_that_is_applied_has_no_effect_again_wherever_it_stands() -> N
     replica.apply(entry(0, 1))
     later = log_pb2.LogEntry.FromString(entry(1, 1, 2, 2))
     later.mutations[0].item = later.mutations[2].item = b"again"
-    assert replica.apply(later.SerializeToString()) == WithoutEffect(frozenset(), frozenset({0, 2}))
+    assert replica.apply(later.SerializeToString()) == SkippedMutations(frozenset(), frozenset({0, 2}))
     assert [replica.state.get(keyspace.item_key(1, b"k%d" % number)) for number in (1, 2)] == [b"1", b"2"]
 
 
@@ -117,7 +118,9 @@ def test_a_write_to_a_table_that_is_gone_is_not_remembered_as_applied() -> None:
     replica = Replica()
     drop = log_pb2.LogEntry(version=LOG_ENTRY_VERSION, hybrid_time=5)
     drop.drop_tables.add(table_id=2)
-    assert replica.apply(drop.SerializeToString(), entry(0, 1, table=2)) == WithoutEffect(frozenset({0}), frozenset())
+    assert replica.apply(drop.SerializeToString(), entry(0, 1, table=2)) == SkippedMutations(
+        frozenset({0}), frozenset()
+    )
     assert replica.knows(1) == [False]
 
 
@@ -233,7 +236,7 @@ def test_several_rows_are_one_request() -> None:
     replica = Replica()
     replica.apply(both.SerializeToString())
     both.mutations[0].rows.items[:] = [b"", b"again"]
-    assert replica.apply(both.SerializeToString()) == WithoutEffect(frozenset(), frozenset({0}))
+    assert replica.apply(both.SerializeToString()) == SkippedMutations(frozenset(), frozenset({0}))
     assert [replica.state.get(keyspace.item_key(1, key)) for key in (b"a", b"b")] == [b"1", b"2"]
     both.mutations[0].request_id = request(2)
     replica.apply(both.SerializeToString())

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.machine.state import LOG_ENTRY_VERSION, STATE_FAMILIES, PartitionState, UnreadableEntry
+from node.machine.entries import LOG_ENTRY_VERSION, UnreadableEntry
+from node.machine.generation import STATE_FAMILIES
+from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
@@ -31,7 +33,7 @@ def entry(hybrid_time: int, *mutations: tuple[int, bytes, bytes | None], drop: i
 
 
 def turn(state: PartitionState, store: MemoryStore) -> None:
-    """What node.host does at the end of a turn."""
+    """What node.turns does at the end of a turn."""
     state.flush()
     store.write_batch()
     state.batch_written()

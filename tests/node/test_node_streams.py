@@ -12,7 +12,8 @@ from node.background.stream_ages import GRACE_S
 from node.background.streams import STREAMS_A_LOOK, StreamUpkeep
 from node.base_pages import read_base_page
 from node.leader.recordings import recording_state
-from node.machine.state import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, PartitionState
+from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION
+from node.machine.state import PartitionState
 from node.storage.memory import MemoryStore
 from node.stream_pages import read_page
 from replication.ports import Family

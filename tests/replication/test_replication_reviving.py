@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Set
 
 import pytest
 
-from node.machine.state import STATE_FAMILIES
+from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
 from node.storage.memory import MemoryStore, StateSums
 from replication.census import Memory, Standing, successor

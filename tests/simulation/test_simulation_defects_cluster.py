@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
+from node.machine.applier import EntryApplier
 from node.machine.requests import RequestMemory
-from node.machine.state import PartitionState
 from node.replica import Replica
 from node.sessions import RouterSession
 from node.storage import keyspace
@@ -130,10 +130,10 @@ def keep_rows_of_dropped_tables(patch: Patch) -> None:
     def drop(self: Any, entry: log_pb2.LogEntry) -> None:
         for one in entry.drop_tables:
             self._store.put(Family.DATA, self._prefix + keyspace.dropped_table_key(one.table_id), b"")
-            self.dropped_tables.add(one.table_id)
+            self._dropped_tables.add(one.table_id)
             self._index_records.drop(self._prefix, one.table_id)
 
-    patch.setattr(PartitionState, "_drop", drop)
+    patch.setattr(EntryApplier, "_drop", drop)
 
 
 def forget_request_ids(patch: Patch) -> None:

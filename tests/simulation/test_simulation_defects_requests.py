@@ -12,8 +12,9 @@ import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of, nothing
 
 from node.leader.leadership import Leadership
+from node.machine.installer import Installer
 from node.machine.requests import RequestMemory
-from node.machine.state import Installer, PartitionState
+from node.machine.state import PartitionState
 from node.replica import Replica
 from node.storage import keyspace
 from replication.ports import Family

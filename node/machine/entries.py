@@ -1,0 +1,55 @@
+"""The versions of log entries, and what can be derived from an entry alone. Pure.
+
+Used by the leader, which writes entries, and by node.machine, which applies them. Each version exists because an older
+program would misread the entry instead of rejecting it.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from node.machine.requests import REQUEST_ID_BYTES
+from wire import data_pb2, log_pb2
+
+# Version 1 predates the deduplication of requests, so no replica remembers the request ids of such an entry.
+UNREMEMBERED_VERSION: Final = 1
+# A mutation may write several rows. An older program would write none of them.
+LOG_ENTRY_VERSION: Final = 3
+# The entry contains a transaction record. An older program would treat it as a write to table 0.
+TRANSACTION_ENTRY_VERSION: Final = 4
+# The entry contains a stream command. An older program would ignore it.
+STREAM_ENTRY_VERSION: Final = 5
+READABLE_VERSIONS: Final = (UNREMEMBERED_VERSION, 2, LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, STREAM_ENTRY_VERSION)
+# The largest entry that an archive stream stores as a single row.
+_DEFERRABLE_BYTES_MAX: Final = 64 * 1024
+
+
+class UnreadableEntry(Exception):
+    """A committed entry was written by a newer program. The node must stop rather than skip it."""
+
+
+class SkippedMutations(NamedTuple):
+    """The positions of the mutations in an entry that were not applied."""
+
+    gone: frozenset[int]  # the table has been dropped
+    repeated: frozenset[int]  # the request was already applied, by an earlier entry or earlier in this one
+
+
+def is_deferrable(version: int, payload: bytes) -> bool:
+    """Whether an archive stream may keep the entry itself instead of recording each of its writes.
+
+    The writes of a transaction cannot be derived from one entry, and a stream command changes which streams record.
+    """
+    return version == LOG_ENTRY_VERSION and len(payload) <= _DEFERRABLE_BYTES_MAX
+
+
+def answers_of(entry: log_pb2.LogEntry, skipped: set[int]) -> dict[bytes, data_pb2.Result]:
+    """The responses to remember, by request id. Responses that belong to no applied mutation are ignored."""
+    mutations = entry.mutations
+    return {
+        mutations[answer.place].request_id: answer.answer
+        for answer in entry.answers
+        if answer.place < len(mutations)
+        and answer.place not in skipped
+        and len(mutations[answer.place].request_id) == REQUEST_ID_BYTES
+    }

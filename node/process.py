@@ -1,0 +1,269 @@
+"""Wires up a node process and runs it: the host, peer links, gRPC services, metrics and background daemons.
+
+Created by node.startup once the store is open. On SIGTERM or SIGINT the node transfers its leaderships before it stops.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import os
+import random
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import grpc
+import grpc.aio
+from prometheus_client import CollectorRegistry, ProcessCollector, make_wsgi_app
+
+from node.background.compaction import keep_compacting
+from node.background.expiry import ExpirySweeper
+from node.background.leaders import LeaderDaemon
+from node.background.replicas import ReplicaDaemon
+from node.background.tables import TableDaemon
+from node.configuration import EXIT_UNSAFE, StartOptions, host_settings
+from node.damage import (
+    is_damage,
+    note_damage,
+    rebuild_begun,
+)
+from node.faults.injector import FaultInjector
+from node.faults.service import FaultService
+from node.host import NodeHost
+from node.identity import claim
+from node.memory import MemoryPlan
+from node.metrics import NodeMetrics
+from node.ports import HostSettings
+from node.room import has_room
+from node.service import NodeService, transfer_all
+from node.storage.rocks import RocksStore
+from node.store_watch import StoreCollector
+from node.timer import HostTimer
+from node.uv_loop import UvLoop
+from node.watch import Families, HostCollector, read_host
+from replication.ports import Store
+from replication.transport.grpc import PeerLink, PeerLinks, PeerService
+from runtime import compiled, logs
+from runtime.clock import Clock, SystemClock
+from runtime.garbage import end_start_up
+from runtime.listening import bind_each
+from runtime.pacing import Pacer
+from runtime.tasks import TaskOwner
+from runtime.wsgi import ThreadedServer
+from topology.catalog import bootstrap_catalog
+from wire import replication_pb2, services
+from wire.http2.server import PipeServer
+
+log = logs.get_logger()
+
+# Log entries and request ids are long-lived. Collect in small batches: scanning 50,000 at once blocks the loop 20 ms.
+_GC_THRESHOLDS = (2000, 1, 10_000)
+
+
+def stop_now(error: BaseException, folder: Path | None = None) -> None:
+    """Exit immediately, without writing or sending anything more, because an invariant broke or the disk failed.
+
+    Damage to the store is recorded in `folder`, because the next start might not read the damaged part.
+    """
+    try:
+        if folder is not None and is_damage(error):
+            log.error("store_damaged", folder=str(folder), reason=str(error))
+            note_damage(folder, str(error))
+        log.error("node_stops", reason=str(error), exc_info=error)
+        sys.stderr.flush()
+    finally:
+        os._exit(EXIT_UNSAFE)
+
+
+class NodeProcess:
+    """The parts of one node process."""
+
+    def __init__(self, start: StartOptions, store: RocksStore, memory: MemoryPlan) -> None:
+        settings, node = start.settings, start.node
+        clock: Clock = SystemClock()
+        host_store: Store = store
+        # Created only if fault injection is enabled, so that it costs nothing otherwise.
+        self.faults = FaultInjector(node.id, store, random.Random()) if start.fault_token else None
+        if self.faults is not None:
+            clock, host_store = self.faults.clock, self.faults.store
+        catalog = bootstrap_catalog(settings, start.cluster_id)
+        partitions = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
+        claim(
+            store,
+            node_id=node.id,
+            cluster_id=start.cluster_id,
+            partitions=partitions,
+            rebuild_nonce=random.SystemRandom().getrandbits(64) if start.rebuild else None,
+            cut_nonce=random.SystemRandom().getrandbits(64) if store.cut else None,
+        )
+        # The store itself now records that it is being rebuilt.
+        rebuild_begun(start.folder)
+        registry = CollectorRegistry()
+        self.metrics = NodeMetrics(registry)
+        damage = start.damage or store.cut
+        self.metrics.store_damaged.set(bool(damage))
+        self.registry = registry
+        self.store = store
+        self.start = start
+        self.loop = UvLoop(Pacer(settings.replication.pacing_us // 4))
+        self.links = PeerLinks()
+        self.pacer = Pacer(settings.replication.pacing_us)
+        self.stop = functools.partial(stop_now, folder=start.folder)
+        self.host = self._create_host(host_settings(start, memory, partitions), host_store, clock)
+        # From here on, callers could mistake damage for the failure of one request, so the store stops the process.
+        store.on_damage = self.stop
+
+        addresses = {other.id: other.address for other in settings.nodes}
+        self._add_links(addresses)
+        self.leaders = LeaderDaemon(self.host, clock, catalog, lambda peer: self.links.links[peer].is_up)
+        self.tables = (
+            TableDaemon(self.host, clock, addresses)
+            if self.faults is None
+            else TableDaemon(self.host, clock, addresses, shape_call=self.faults.links.dial_report)
+        )
+        self.replicas = ReplicaDaemon(self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed)
+        self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
+        self.service = NodeService(
+            self.host,
+            self.tables,
+            self.sweeper,
+            az=node.az,
+            cluster_id=start.cluster_id,
+            clock=clock,
+            pacer=self.pacer,
+            operations_in_flight_max=settings.limits.operations_in_flight_max,
+            connected_peers=lambda: sorted(peer for peer, link in self.links.links.items() if link.is_up),
+            faults=self.faults,
+            damage=damage,
+            is_disk_full=self._is_disk_full,
+        )
+        self.peers = PeerService(
+            node_id=node.id,
+            cluster_id=start.cluster_id,
+            peers=frozenset(self.links.links),
+            events=self.host,
+            count_frame=self.metrics.peer_frames_in.inc,
+            broken=self.stop,
+            count_unknown=self.metrics.unknown_messages.inc,
+            cluster_level=lambda: self.host.manager.level,
+        )
+
+    def _is_disk_full(self) -> bool:
+        return not has_room(self.start.folder) or (self.faults is not None and self.faults.store.is_full)
+
+    def _create_host(self, settings: HostSettings, store: Store, clock: Clock) -> NodeHost:
+        try:
+            return NodeHost(
+                settings,
+                store=store,
+                links=self.links,
+                loop=self.loop,
+                clock=clock,
+                randomness=random.Random(),
+                metrics=self.metrics,
+                stop_process=self.stop,
+            )
+        except Exception:
+            # The loop's thread would keep the process from exiting.
+            self.loop.close()
+            raise
+
+    def _add_links(self, addresses: dict[str, str]) -> None:
+        node = self.start.node
+        # The wall time in microseconds is larger than every epoch that an earlier process of this node used.
+        first_epoch = SystemClock.wall_ms() * 1000
+        for peer, address in addresses.items():
+            if peer != node.id:
+                self.links.add(
+                    PeerLink(
+                        node_id=node.id,
+                        cluster_id=self.start.cluster_id,
+                        peer=peer,
+                        address=address,
+                        first_epoch=first_epoch,
+                        pacer=self.pacer,
+                        events=self.host,
+                        count_frame=self.metrics.peer_frames_out.inc,
+                        open_call=(services.peer_pipe if self.faults is None else self.faults.links.dial_peer(peer)),
+                        cluster_level=lambda: self.host.manager.level,
+                    )
+                )
+
+    def _handlers(self) -> tuple[grpc.GenericRpcHandler, ...]:
+        pipe: services.StreamHandler = self.peers.pipe
+        fault_handlers: list[grpc.GenericRpcHandler] = []
+        if self.faults is not None:
+            pipe = self.faults.links.accept_peers(pipe)
+            fault_handlers = FaultService(self.faults, self.start.fault_token).handlers()
+            log.warning("fault_injection_enabled", reason="anyone with the fault token can disrupt this node")
+        peers = services.stream_handler(services.PEER_PIPE, replication_pb2.PeerFrame.FromString, pipe)
+        return (*self.service.handlers(), peers, *fault_handlers)
+
+    def _read_gauges(self) -> Families:
+        return read_host(self.host, self.links, self.faults.effects() if self.faults is not None else ())
+
+    def _serve_metrics(self) -> Callable[[], None]:
+        """Start the metrics endpoint, and return a function that stops it."""
+        port = self.start.node.metrics_port
+        servers = []
+
+        def bind(host: str) -> None:
+            server = ThreadedServer(host, port, make_wsgi_app(self.registry))
+            server.start()
+            servers.append(server)
+
+        bind_each(self.start.node.bind_host, port, bind)
+
+        def stop() -> None:
+            for server in servers:
+                server.stop()
+
+        return stop
+
+    async def serve(self) -> None:
+        """Run until SIGTERM or SIGINT, then drain."""
+        node, settings = self.start.node, self.start.settings
+        server = PipeServer()
+        server.add_generic_rpc_handlers(self._handlers())
+        services.listen(server, node.bind_host, node.port)
+        await server.start()
+        self.registry.register(HostCollector(self._read_gauges, asyncio.get_running_loop().call_soon_threadsafe))
+        self.registry.register(StoreCollector(self.store))
+        ProcessCollector(registry=self.registry)
+        stop_metrics = self._serve_metrics()
+        owner = TaskOwner(on_failure=self.stop)
+        for peer, link in self.links.links.items():
+            owner.start(f"link:{peer}", link.run())
+        owner.start("tables", self.tables.run())
+        owner.start("leaders", self.leaders.run())
+        owner.start("replicas", self.replicas.run())
+        owner.start("expiry", self.sweeper.run())
+        owner.start("compaction", keep_compacting(self.store, self.host, SystemClock.monotonic))
+        HostTimer(self.host, asyncio.get_running_loop().call_later)
+        stop = asyncio.Event()
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        log.info(
+            "node_serves",
+            address=node.address,
+            az=node.az,
+            replicas=len(self.host.replicas),
+            pid=os.getpid(),
+            form=compiled.form(),
+        )
+        end_start_up(_GC_THRESHOLDS)
+        await stop.wait()
+        log.info("node_drains")
+        if self.faults is not None:
+            self.faults.close()
+        self.leaders.draining = True
+        self.host.refuse_leadership()
+        reply = await transfer_all(self.host, self.host.led_groups(), None, settings.timeouts.drain_ms / 1000)
+        log.info("node_drained", transferred=reply.transferred, still_leading=list(reply.still_leading))
+        self.host.refuse_held()
+        await server.stop(grace=0.2)
+        await owner.close()
+        self.loop.close()
+        stop_metrics()

@@ -1,0 +1,71 @@
+"""Opens and closes a node's replicas, and passes each new catalog on to replicas and routers.
+
+Called by node.host when a replica is needed, and by node.turns. Invariant: a new replica is given the state that the
+others already have: the connected peers, the routers' settings and the features of the cluster level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from node.identity import raise_format
+from node.replicas import NodeParts, Replicas
+from node.routers import Routers
+from node.syncs import Syncs
+from replication.raft import RaftReplica
+from replication.shared_appends import SharedAppends
+from wire.levels import SHARED_APPENDS_LEVEL
+
+
+class ReplicaManager:
+    """Connects the replicas of one node to its other parts."""
+
+    def __init__(
+        self, parts: NodeParts, replicas: Replicas, routers: Routers, syncs: Syncs, shared_appends: SharedAppends
+    ) -> None:
+        self._store = parts.store
+        self.catalog = parts.catalog
+        self._replicas = replicas
+        self._routers = routers
+        self._syncs = syncs
+        self._shared_appends = shared_appends
+        # The cluster level, which determines the messages and formats that may be used (wire.levels).
+        self.level = 0
+        # The peers whose streams are up, in the order in which they connected.
+        self.connected_peers: dict[str, None] = {}
+        self.on_catalog_changed: Callable[[], None] = lambda: None
+
+    def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
+        """Open a replica from the store, or create an empty one."""
+        group = self._replicas.open(group_id, first_voters).group
+        self._routers.tell_replicas((group,))
+        self._enable_shared_appends(group)
+        for peer in self.connected_peers:
+            group.peer_connected(peer)
+        return group
+
+    def _enable_shared_appends(self, group: RaftReplica) -> None:
+        if self.level >= SHARED_APPENDS_LEVEL:
+            group.share = self._shared_appends.add
+
+    def close(self, group_id: int) -> None:
+        """Delete a replica that has left this node. Call it in a turn, before the batch is written."""
+        replica = self._replicas.delete(group_id)
+        self._syncs.forget(group_id)
+        self._routers.replica_deleted(replica)
+
+    def publish_catalog(self) -> bool:
+        """Pass a changed catalog on. Returns whether another turn is needed, to store a format or delete a replica."""
+        self.catalog.has_changed = False
+        catalog, needs_turn = self.catalog.newest(), False
+        if catalog is not None:
+            if catalog.level > self.level:
+                self.level, needs_turn = catalog.level, True
+                raise_format(self._store, self.level)
+                for group in self._replicas.groups.values():
+                    self._enable_shared_appends(group)
+            self._routers.tell_of_catalog(catalog)
+            self._replicas.take_catalog(catalog)
+            needs_turn = needs_turn or bool(self._replicas.unplaced)
+        self.on_catalog_changed()
+        return needs_turn
