@@ -17,8 +17,8 @@ import shutil
 from datetime import UTC, datetime
 from pathlib import Path
 
+from node.storage.damage_errors import is_bad_medium
 from node.storage.errors import StoreDamaged, StoreError
-from node.storage.status import is_bad_medium
 from replication.records import JournalCorrupt
 
 DAMAGED_FOLDERS_MAX = 3
@@ -26,7 +26,7 @@ REASON_CHARACTERS_MAX = 4000
 _MARK = "DAMAGED"
 
 
-class NotSetAside(Exception):
+class SetAsideFailed(Exception):
     """The damaged folder cannot be moved out of the way; the text says why."""
 
 
@@ -63,7 +63,7 @@ def must_rebuild(folder: Path) -> bool:
 
 
 def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
-    """Move the damaged folder away, its mark first; where it is now. Raises NotSetAside."""
+    """Move the damaged folder away, its mark first; where it is now. Raises SetAsideFailed."""
     moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")
     aside = folder.with_name(f"{folder.name}.damaged-{moment}.{wall_ms % 1000:03d}Z")
     try:
@@ -71,7 +71,7 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
         folder.rename(aside)
         _sync_folder(folder.parent)
     except OSError as error:
-        raise NotSetAside(
+        raise SetAsideFailed(
             f"{folder} cannot be moved to {aside}: {error.strerror}; it must not be a mount point itself"
         ) from error
     for old in _evidence(folder)[:-DAMAGED_FOLDERS_MAX]:

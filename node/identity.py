@@ -30,7 +30,7 @@ READABLE_FORMATS = (2, 3, 4, *STORAGE_FORMATS.values())
 _FIRST_FORMAT = storage_format(0)
 
 
-class WrongData(Exception):
+class DataMismatch(Exception):
     """The folder belongs to another node or cluster, or the settings place its replicas elsewhere."""
 
 
@@ -55,7 +55,7 @@ def claim(
     replicas votes before it is rebuilt, in the same write as the claim. Nobody knows which replicas had moved here, so
     every group of the cluster is marked: the mark of one that is not here costs nothing, and one that comes later is
     rebuilt then. A store that is marked already is taken as it is. With `cut_nonce` the store forgot the end of what it
-    had: it is marked in the same way, and keeps the rest. Raises WrongData with what differs and what to do.
+    had: it is marked in the same way, and keeps the rest. Raises DataMismatch with what differs and what to do.
     """
     hosted = {str(group_id): list(members) for group_id, members in sorted(partitions.items()) if node_id in members}
     wanted = {"node": node_id, "cluster": cluster_id, "groups": hosted, "format": _FIRST_FORMAT}
@@ -71,16 +71,16 @@ def claim(
         store.sync()
         return
     if stored["format"] not in READABLE_FORMATS:
-        raise WrongData(
+        raise DataMismatch(
             f"this data has storage format {stored['format']}, this program reads up to {STORAGE_FORMAT}: "
             "use the version of Trizone that wrote it, or start with an empty data folder"
         )
     if stored["cluster"] != cluster_id:
-        raise WrongData(f"this data belongs to cluster {stored['cluster']}, not to {cluster_id}")
+        raise DataMismatch(f"this data belongs to cluster {stored['cluster']}, not to {cluster_id}")
     if stored["node"] != node_id:
-        raise WrongData(f"this data belongs to node {stored['node']}, not to {node_id}")
+        raise DataMismatch(f"this data belongs to node {stored['node']}, not to {node_id}")
     if stored["groups"] != hosted:
-        raise WrongData(
+        raise DataMismatch(
             "the nodes or partitions in the settings differ from those this cluster was made with: "
             "put cluster.yaml back as it was, or start with an empty data folder"
         )
@@ -91,7 +91,7 @@ def claim(
         store.write_batch()
         store.sync()
     elif rebuild_nonce is not None and all(read_mark(store, group_id) is None for group_id in held):
-        raise WrongData(
+        raise DataMismatch(
             "this node's data is there and whole: it cannot be rebuilt over it; "
             "start it without --rebuild, or move its data folder away first"
         )

@@ -29,20 +29,20 @@ from node.damage import (
     note_damage,
     rebuild_begun,
 )
+from node.disk_space import has_room
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.host import NodeHost
+from node.host_metrics import Families, HostCollector, read_host
 from node.identity import claim
 from node.memory import MemoryPlan
 from node.metrics import NodeMetrics
 from node.ports import HostSettings
-from node.room import has_room
 from node.service import NodeService, transfer_all
 from node.storage.rocks import RocksStore
-from node.store_watch import StoreCollector
+from node.store_metrics import StoreCollector
 from node.timer import HostTimer
 from node.uv_loop import UvLoop
-from node.watch import Families, HostCollector, read_host
 from replication.ports import Store
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime import compiled, logs

@@ -1,7 +1,7 @@
 """Whether anything is under way in the groups of a node, and how long it may sleep when nothing is.
 
-Owned by node.turns, asked by node.timer how long that is. Law: before anything reaches a group quiescence is over: `end`
-tells the groups what was heard of their leaders and followers meanwhile (replication.heartbeats).
+Owned by node.turns; node.timer reads the sleep time. Invariant: quiescence ends before anything reaches a group. `end`
+passes on to the groups the heartbeats that arrived in the meantime (replication.heartbeats).
 """
 
 from __future__ import annotations

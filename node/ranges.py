@@ -29,9 +29,9 @@ from dynamo.json_pieces import loads_any_size
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import RECORD_HEAD_BYTES, record_json, record_size
 from dynamo.values import Item, encode_item
+from node.evaluation_cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
 from node.storage import keyspace
-from node.work import INLINE_WORK_MAX, expression_work, json_work
 from wire import data_pb2
 
 # A slice is paid in units of about half a microsecond: one for an entry passed on as it lies, these for the others.

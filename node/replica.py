@@ -1,7 +1,7 @@
 """One replica of one partition on this node: its Raft group, its state, and its leadership while it has one.
 
-Driven by node.turns once a loop turn. What arrives waits here for a turn: a replica that has won an election, and is not
-ready to lead, keeps it; one that does not lead refuses it. What leading takes is in node.leader.
+Driven by node.turns. Operations wait here for the next turn. A replica that has won an election but is not yet ready
+to lead keeps them, and a follower rejects them. The leader's logic is in node.leader.
 """
 
 from __future__ import annotations

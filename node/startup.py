@@ -14,13 +14,13 @@ import uvloop
 
 from node.configuration import DAMAGE_OPTION, EXIT_UNSAFE, EXIT_USAGE, StartOptions, memory_plan
 from node.damage import (
-    NotSetAside,
+    SetAsideFailed,
     must_rebuild,
     note_damage,
     noted_damage,
     set_aside,
 )
-from node.identity import WrongData
+from node.identity import DataMismatch
 from node.process import NodeProcess
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
@@ -70,7 +70,7 @@ def run(start: StartOptions) -> None:
 
     try:
         uvloop.run(serve())
-    except WrongData as error:
+    except DataMismatch as error:
         log.error("data_refused", reason=str(error))
         raise SystemExit(EXIT_USAGE) from error
     except (StoreDamaged, JournalCorrupt):
@@ -101,7 +101,7 @@ def _rebuild(start: StartOptions, error: BaseException) -> None:
         raise SystemExit(EXIT_UNSAFE)
     try:
         aside = set_aside(start.folder, str(error), SystemClock.wall_ms())
-    except NotSetAside as refusal:
+    except SetAsideFailed as refusal:
         log.error("store_not_set_aside", reason=str(refusal))
         raise SystemExit(EXIT_UNSAFE) from refusal
     log.warning("store_set_aside", aside=str(aside))

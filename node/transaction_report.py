@@ -1,6 +1,6 @@
 """What a node tells people of transactions: those that hold items now, those that ended lately, items in conflict.
 
-Asked by node.service (`trizone transactions`, the console) and by node.watch at a scrape. Laws: only
+Asked by node.service (`trizone transactions`, the console) and by node.host_metrics at a scrape. Laws: only
 partitions led here are spoken of, so that each is spoken of once; an answer is bounded, whatever clients do.
 """
 

@@ -14,8 +14,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 
-class Memory(enum.IntEnum):
-    """How much a replica remembers; the numbers are the wire format."""
+class LogCondition(enum.IntEnum):
+    """How much of its log a replica still has. The numbers are part of the wire format."""
 
     WHOLE = 0  # all that it ever acknowledged
     CUT = 1  # all up to some moment
@@ -23,22 +23,22 @@ class Memory(enum.IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
-    """What one voter says of itself."""
+class VoterReport:
+    """One voter's response to a census."""
 
     term: int
     # Term and index of the newest entry that it ever had, as far as it remembers.
     position: tuple[int, int]
-    memory: Memory
+    memory: LogCondition
 
 
-def successor(said: dict[str, Standing], voters: Collection[str]) -> str | None:
+def successor(said: dict[str, VoterReport], voters: Collection[str]) -> str | None:
     """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without."""
     if not voters or not said.keys() >= set(voters):
         return None
     majority = len(voters) // 2 + 1
-    with_log = [voter for voter in sorted(voters) if said[voter].memory is not Memory.LOST]
-    whole = [voter for voter in with_log if said[voter].memory is Memory.WHOLE]
+    with_log = [voter for voter in sorted(voters) if said[voter].memory is not LogCondition.LOST]
+    whole = [voter for voter in with_log if said[voter].memory is LogCondition.WHOLE]
     if len(whole) >= majority or len(with_log) < majority:
         return None
     # The first of equals: two that stand at once would get nowhere.

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from replication.census import Memory, Standing, successor
+from replication.census import LogCondition, VoterReport, successor
 from replication.elections import ElectingReplica
 from replication.group import ReplicaParts
 from replication.messages import Kind, Message
@@ -34,7 +34,7 @@ class RevivingReplica(ElectingReplica):
     def __init__(self, parts: ReplicaParts) -> None:
         # Whether some replica of the group forgot the end of its log.
         self._knows_of_cut = parts.journal.is_cut
-        self._said: dict[str, Standing] = {}
+        self._said: dict[str, VoterReport] = {}
         self._asks_all = False
         # Voter -> the life in which it voted (0: it is whole) for this candidate, which asked all; then those that are
         # not whole yet.
@@ -55,11 +55,11 @@ class RevivingReplica(ElectingReplica):
                 )
                 self.send(node, question, durable=False)
 
-    def _standing(self) -> Standing:
-        memory = Memory.WHOLE
+    def _standing(self) -> VoterReport:
+        memory = LogCondition.WHOLE
         if self.rebuild is not None:
-            memory = Memory.CUT if self.journal.is_cut and self.journal.has_all_it_had else Memory.LOST
-        return Standing(self.term, self.journal.newest_position, memory)
+            memory = LogCondition.CUT if self.journal.is_cut and self.journal.has_all_it_had else LogCondition.LOST
+        return VoterReport(self.term, self.journal.newest_position, memory)
 
     def _on_pre_vote_request(self, node: ReplicaNode, message: Message) -> None:
         if not message.flag:
@@ -75,7 +75,9 @@ class RevivingReplica(ElectingReplica):
     def _on_census_answer(self, node: ReplicaNode, message: Message) -> None:
         if not self._said or self.leader_node is not None or self._asks_all:
             return
-        self._said[node.id] = Standing(message.term, (message.log_term, message.index), Memory(message.sequence))
+        self._said[node.id] = VoterReport(
+            message.term, (message.log_term, message.index), LogCondition(message.sequence)
+        )
         if successor(self._said, self.membership.voters) == self.self_id:
             self.adopt_term(max(standing.term for standing in self._said.values()) + TERMS_SKIPPED)
             self._campaign(forced=False, asks_all=True)

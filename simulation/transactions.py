@@ -154,7 +154,7 @@ class TransactionChecks:
 def held_items(replica: Replica) -> list[str]:
     """What the leader of a partition keeps locked, in hexadecimal; in the end nothing."""
     leadership = replica.leadership
-    guards = leadership._grounds.guards if leadership is not None else {}
+    guards = leadership._context.guards if leadership is not None else {}
     return [key.hex() for key, guard in guards.items() if guard.holder]
 
 

@@ -21,7 +21,7 @@ from local.tables import FittedTable
 from node.damage import must_rebuild, noted_damage
 from node.identity import identity_in
 from node.storage.errors import StoreError
-from node.storage.links import lock_holder
+from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from wire import catalog_pb2
 

@@ -18,7 +18,7 @@ from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from node.storage.errors import StoreError
-from node.storage.links import lock_holder
+from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from topology.settings import NodeSettings, SettingsError, load_settings
 from wire import catalog_pb2

@@ -53,7 +53,7 @@ class FaultInjector:
         self.links = FaultyLinks(self._plan, self._real_clock, randomness)
 
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool) -> None:
-        """Put rules in force. Raises WrongRule; then nothing has changed."""
+        """Put rules in force. Raises InvalidRule; then nothing has changed."""
         new = self._plan.set(rules, keep=keep, now=self._real_clock.monotonic())
         log.warning("faults_set", faults=self.texts(), new=[rule.id for rule in new])
         self._changed(new)

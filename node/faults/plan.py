@@ -27,7 +27,7 @@ CLOCK_DRIFT_PPM_MAX = 500_000
 ANY = "*"
 
 
-class WrongRule(ValueError):
+class InvalidRule(ValueError):
     """A rule that cannot be; the text says which and what to change."""
 
 
@@ -71,17 +71,17 @@ class Plan:
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool, now: float) -> list[pb.FaultRule]:
         """Put `rules` in force, instead of all others or (`keep`) beside them; those whose id is new.
 
-        Raises WrongRule; then nothing has changed.
+        Raises InvalidRule; then nothing has changed.
         """
         wanted = list(rules)
         for rule in wanted:
             check_rule(rule)
         ids = {rule.id for rule in wanted}
         if len(ids) != len(wanted):
-            raise WrongRule("two rules have the same id: give each its own")
+            raise InvalidRule("two rules have the same id: give each its own")
         kept = {name: active for name, active in self._active.items() if keep and name not in ids}
         if len(kept) + len(wanted) > RULES_MAX:
-            raise WrongRule(f"more than {RULES_MAX} rules on one node: clear some first")
+            raise InvalidRule(f"more than {RULES_MAX} rules on one node: clear some first")
         new = [rule for rule in wanted if rule.id not in self._active]
         self._active = kept | {rule.id: Active(rule, now + rule.ttl_ms / 1000) for rule in wanted}
         return new
@@ -146,31 +146,33 @@ def matches(fault: pb.LinkFault, end: LinkEnd) -> bool:
 
 
 def check_rule(rule: pb.FaultRule) -> None:
-    """Raises WrongRule with what to change."""
+    """Raises InvalidRule with what to change."""
     if not 1 <= len(rule.id) <= ID_CHARACTERS_MAX:
-        raise WrongRule(f"a rule needs an id of 1 to {ID_CHARACTERS_MAX} characters")
+        raise InvalidRule(f"a rule needs an id of 1 to {ID_CHARACTERS_MAX} characters")
     _within(rule.id, "ttl_ms", rule.ttl_ms, 1, TTL_MS_MAX)
     if rule.HasField("link"):
         _check_link(rule.id, rule.link)
     elif rule.HasField("machine"):
         _check_machine(rule.id, rule.machine)
     else:
-        raise WrongRule(f"rule {rule.id!r} has neither `link` nor `machine`: one of them says what is broken")
+        raise InvalidRule(f"rule {rule.id!r} has neither `link` nor `machine`: one of them says what is broken")
 
 
 def _check_link(name: str, fault: pb.LinkFault) -> None:
     if not fault.peer and not fault.router:
-        raise WrongRule(f"rule {name!r} names no other end: set `peer` or `router` to an id or to {ANY!r}")
+        raise InvalidRule(f"rule {name!r} names no other end: set `peer` or `router` to an id or to {ANY!r}")
     if fault.direction not in pb.FaultDirection.values():
-        raise WrongRule(f"rule {name!r}: direction {fault.direction} is not known")
+        raise InvalidRule(f"rule {name!r}: direction {fault.direction} is not known")
     _within(name, "latency_ms", fault.latency_ms, 0, LATENCY_MS_MAX)
     _within(name, "jitter_ms", fault.jitter_ms, 0, LATENCY_MS_MAX)
     # Written so that NaN is refused too.
     if not 0 <= fault.loss_percent <= 100:
-        raise WrongRule(f"rule {name!r}: loss_percent must be from 0 to 100, not {fault.loss_percent:g}")
+        raise InvalidRule(f"rule {name!r}: loss_percent must be from 0 to 100, not {fault.loss_percent:g}")
     shaped = (fault.latency_ms, fault.jitter_ms, fault.loss_percent, fault.bytes_per_s)
     if not fault.cut and not fault.reset and not any(shaped):
-        raise WrongRule(f"rule {name!r} does nothing to its link: set cut, latency_ms, loss_percent or another effect")
+        raise InvalidRule(
+            f"rule {name!r} does nothing to its link: set cut, latency_ms, loss_percent or another effect"
+        )
 
 
 def _check_machine(name: str, fault: pb.MachineFault) -> None:
@@ -180,12 +182,12 @@ def _check_machine(name: str, fault: pb.MachineFault) -> None:
     _within(name, "clock_offset_ms", fault.clock_offset_ms, -CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX)
     _within(name, "clock_drift_ppm", fault.clock_drift_ppm, -CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
     if fault == pb.MachineFault():
-        raise WrongRule(f"rule {name!r} does nothing to its machine: set sync_delay_ms, sync_fails or another effect")
+        raise InvalidRule(f"rule {name!r} does nothing to its machine: set sync_delay_ms, sync_fails or another effect")
 
 
 def _within(rule: str, field: str, value: int, least: int, most: int) -> None:
     if not least <= value <= most:
-        raise WrongRule(f"rule {rule!r}: {field} must be from {least} to {most}, not {value}")
+        raise InvalidRule(f"rule {rule!r}: {field} must be from {least} to {most}, not {value}")
 
 
 def describe(rule: pb.FaultRule) -> str:

@@ -13,7 +13,7 @@ import grpc
 import grpc.aio
 
 from node.faults.injector import FaultInjector
-from node.faults.plan import WrongRule
+from node.faults.plan import InvalidRule
 from runtime.logs import get_logger
 from wire import faults_pb2 as pb
 from wire import services
@@ -52,7 +52,7 @@ class FaultService:
         await self._authenticate(context)
         try:
             self._injector.set(request.rules, keep=request.keep)
-        except WrongRule as error:
+        except InvalidRule as error:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
         return self._injector.describe()
 

@@ -11,8 +11,8 @@ from typing import Final
 from node.evaluate import OK, Decision, depends_on_item
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
-from node.leader.grounds import Grounds, is_written
 from node.leader.pending import Draft
+from node.leader.write_context import WriteContext, is_written
 from node.storage import keyspace
 from wire import data_pb2, log_pb2
 
@@ -28,8 +28,8 @@ class Ballot:
     __slots__ = (
         "_changes_bytes",
         "_conflicts",
+        "_context",
         "_draft",
-        "_grounds",
         "answer",
         "effects",
         "is_alone",
@@ -38,9 +38,9 @@ class Ballot:
         "vote",
     )
 
-    def __init__(self, grounds: Grounds, request: data_pb2.Transaction) -> None:
-        self._grounds = grounds
-        self._draft = Draft(grounds.pending)
+    def __init__(self, context: WriteContext, request: data_pb2.Transaction) -> None:
+        self._context = context
+        self._draft = Draft(context.pending)
         self._changes_bytes = 0
         self._conflicts: list[tuple[int, bytes]] = []
         partitions = request.partitions[:]
@@ -58,7 +58,7 @@ class Ballot:
             self._judge(action)
         # Counted only now: a deferred transaction is judged again from its first action.
         for table_id, item_key in self._conflicts:
-            grounds.transactions.statistics.note_conflict(table_id, item_key)
+            context.transactions.statistics.note_conflict(table_id, item_key)
         if self.is_no:
             del self.vote.writes[:]
             del self.vote.checks[:]
@@ -72,7 +72,7 @@ class Ballot:
             self.is_no = True
         if decision.status != OK or action.flags:
             decision.fill(self.answer.actions.add(id=action.id))
-        if not (decision.changes or is_written(self._grounds, action, keyspace.item_key(table_id, item_key), decision)):
+        if not (decision.changes or is_written(self._context, action, keyspace.item_key(table_id, item_key), decision)):
             self.vote.checks.add(table_id=table_id, key=item_key)
             return
         item = decision.item
@@ -80,36 +80,36 @@ class Ballot:
         self.effects.append(effects)
 
     def _decide(self, action: data_pb2.Operation, table_id: int, item_key: bytes) -> tuple[Decision, Effects | None]:
-        grounds, kind = self._grounds, action.kind
-        if table_id in grounds.state.dropped_tables:
+        context, kind = self._context, action.kind
+        if table_id in context.state.dropped_tables:
             return Decision(data_pb2.TABLE_GONE), None
-        if table_id in grounds.state.history.closed_tables:
+        if table_id in context.state.history.closed_tables:
             return Decision(data_pb2.UNAVAILABLE), None
         key = keyspace.item_key(table_id, item_key)
-        if grounds.transactions.locks.is_held(key):
+        if context.transactions.locks.is_held(key):
             self._conflicts.append((table_id, item_key))
             return Decision(data_pb2.TRANSACTION_CONFLICT), None
-        if kind != data_pb2.CHECK and grounds.state.history.refuses(table_id):
+        if kind != data_pb2.CHECK and context.state.history.refuses(table_id):
             return Decision(data_pb2.HISTORY_FULL), None
-        indexes = grounds.state.indexes.get(table_id)
+        indexes = context.state.indexes.get(table_id)
         if indexes is not None and kind != data_pb2.CHECK:
-            return self._decide_indexed(action, grounds.evaluator.newest(key))
+            return self._decide_indexed(action, context.evaluator.newest(key))
         if depends_on_item(action) or kind == data_pb2.CHECK:
-            return grounds.evaluator.decide(action, grounds.evaluator.newest(key)), None
+            return context.evaluator.decide(action, context.evaluator.newest(key)), None
         item = action.item if kind == data_pb2.PUT else None
         return Decision(OK, changes=True, item=item), None
 
     def _decide_indexed(self, action: data_pb2.Operation, old: bytes | None) -> tuple[Decision, Effects | None]:
-        grounds = self._grounds
+        context = self._context
         decision, effects = judge_indexed(
             action,
             old,
-            grounds.state.indexes[action.table_id],
-            grounds.evaluator,
+            context.state.indexes[action.table_id],
+            context.evaluator,
             newest=self._draft.newest,
-            locate=grounds.cluster.locate,
-            is_overloaded=grounds.indexing.is_overloaded,
-            is_behind=grounds.indexing.is_behind,
+            locate=context.cluster.locate,
+            is_overloaded=context.indexing.is_overloaded,
+            is_behind=context.indexing.is_behind,
         )
         if effects is None:
             return decision, None

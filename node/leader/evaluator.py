@@ -16,9 +16,9 @@ from typing import Any, Final, TypeVar
 
 from dynamo.indexes import IndexDefinition
 from node.evaluate import Decision, decide_write
+from node.evaluation_cost import INLINE_WORK_MAX, expression_work, json_work
 from node.indexing.changes import Changes, changes_of_records
 from node.ports import Compute
-from node.work import INLINE_WORK_MAX, expression_work, json_work
 from wire import data_pb2
 
 # Smaller inputs are not even estimated: the hundred actions of a transaction are still quick.

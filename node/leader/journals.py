@@ -13,21 +13,23 @@ from dynamo.records import encode_record, record_json
 from node.acceptor import Acceptor
 from node.evaluate import OK, Decision
 from node.indexing.judge import judge_indexed
-from node.leader.grounds import Grounds
 from node.leader.proposals import Proposal
+from node.leader.write_context import WriteContext
 from node.sessions import RouterSession
 from node.storage import keyspace
 from topology.journals import SCHEMA, row_key
 from wire import data_pb2, journal_pb2
 
 
-def judge_journal(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_journal(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """JOURNAL."""
     request = journal_pb2.JournalRequest.FromString(operation.item)
 
     def stored(name: str) -> bytes:
         key = SCHEMA.item_key_of_key(row_key(request.member_id, name))
-        record = grounds.pending.newest(keyspace.item_key(operation.table_id, key))
+        record = context.pending.newest(keyspace.item_key(operation.table_id, key))
         return b64decode(orjson.loads(record_json(record))["value"]["B"]) if record else b""
 
     acceptor = Acceptor(stored)
@@ -41,18 +43,20 @@ def judge_journal(grounds: Grounds, proposal: Proposal, session: RouterSession, 
         rows.keys.append(SCHEMA.item_key_of_key(attributes))
         rows.items.append(encode_record(attributes | {"value": {"B": b64encode(value).decode()}}) if value else b"")
     operation.item = rows.SerializeToString()
-    grounds.pending.under_way.update(proposal.add_rows(session, operation, decision))
+    context.pending.under_way.update(proposal.add_rows(session, operation, decision))
 
 
-def judge_trial(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_trial(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """TRY_WRITES."""
     trial, answer = journal_pb2.Trial.FromString(operation.item), journal_pb2.TrialAnswer()
     written: dict[bytes, bytes | None] = {}
     size_bytes = 0
     for write in trial.writes:
         key = keyspace.item_key(operation.table_id, write.key)
-        old = written[key] if key in written else grounds.pending.newest(key)
-        decision = _decide(grounds, operation.table_id, write, old)
+        old = written[key] if key in written else context.pending.newest(key)
+        decision = _decide(context, operation.table_id, write, old)
         tried = answer.writes.add()
         decision.fill(tried.result)
         tried.result.id = write.id
@@ -65,13 +69,13 @@ def judge_trial(grounds: Grounds, proposal: Proposal, session: RouterSession, op
     proposal.readers.append((session, operation.id, Decision(OK, returned=answer.SerializeToString())))
 
 
-def _decide(grounds: Grounds, table_id: int, write: data_pb2.Operation, old: bytes | None) -> Decision:
-    if grounds.state.history.refuses(table_id):
+def _decide(context: WriteContext, table_id: int, write: data_pb2.Operation, old: bytes | None) -> Decision:
+    if context.state.history.refuses(table_id):
         return Decision(data_pb2.HISTORY_FULL)
-    indexes = grounds.state.indexes.get(table_id)
+    indexes = context.state.indexes.get(table_id)
     if indexes is None:
-        return grounds.evaluator.decide(write, old)
-    newest, locate, is_overloaded = grounds.pending.newest, grounds.cluster.locate, grounds.indexing.is_overloaded
+        return context.evaluator.decide(write, old)
+    newest, locate, is_overloaded = context.pending.newest, context.cluster.locate, context.indexing.is_overloaded
     return judge_indexed(
-        write, old, indexes, grounds.evaluator, newest=newest, locate=locate, is_overloaded=is_overloaded
+        write, old, indexes, context.evaluator, newest=newest, locate=locate, is_overloaded=is_overloaded
     )[0]

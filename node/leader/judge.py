@@ -16,65 +16,67 @@ from node.evaluate import ANSWER_FLAGS, VERDICTS, Decision, depends_on_item
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
 from node.leader.evaluator import Deferred
-from node.leader.grounds import Grounds, Judge, add_effects, is_written
 from node.leader.journals import judge_journal, judge_trial
 from node.leader.merges import judge_merge
 from node.leader.pending import PendingValues
 from node.leader.proposals import Proposal
 from node.leader.recordings import judge_mark
 from node.leader.transaction_judges import TRANSACTION_JUDGES
+from node.leader.write_context import Judge, WriteContext, add_effects, is_written
 from node.machine.requests import REQUEST_ID_BYTES
 from node.sessions import RouterSession
 from node.storage import keyspace
 from wire import catalog_pb2, data_pb2
 
 
-def judge_item(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_item(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """A write of one item."""
     table_id, item_key, request_id = operation.table_id, operation.key, operation.request_id
     key = keyspace.item_key(table_id, item_key)
-    pending = grounds.pending
-    if table_id in grounds.state.history.closed_tables:
+    pending = context.pending
+    if table_id in context.state.history.closed_tables:
         _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.UNAVAILABLE))
         return
-    if grounds.guards and key in grounds.guards and grounds.transactions.locks.is_held(key):
-        grounds.transactions.statistics.note_conflict(table_id, item_key)
+    if context.guards and key in context.guards and context.transactions.locks.is_held(key):
+        context.transactions.statistics.note_conflict(table_id, item_key)
         _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.TRANSACTION_CONFLICT))
         return
-    if grounds.state.history.refuses(table_id):
+    if context.state.history.refuses(table_id):
         _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.HISTORY_FULL))
         return
     item: bytes | None
     decision: Decision | None = None
     effects: Effects | None = None
-    indexes = grounds.state.indexes.get(table_id)
+    indexes = context.state.indexes.get(table_id)
     if indexes is not None:
         decision, effects = judge_indexed(
             operation,
             pending.newest(key),
             indexes,
-            grounds.evaluator,
+            context.evaluator,
             newest=pending.newest,
-            locate=grounds.cluster.locate,
-            is_overloaded=grounds.indexing.is_overloaded,
-            is_behind=grounds.indexing.is_behind,
+            locate=context.cluster.locate,
+            is_overloaded=context.indexing.is_overloaded,
+            is_behind=context.indexing.is_behind,
         )
-        if not is_written(grounds, operation, key, decision):
+        if not is_written(context, operation, key, decision):
             _end_unchanged(pending, proposal, session, operation, decision)
             return
         item = decision.item
     elif not depends_on_item(operation):
         item = operation.item if operation.kind == data_pb2.PUT else None
     else:
-        decision = grounds.evaluator.decide(operation, pending.newest(key))
-        if not is_written(grounds, operation, key, decision):
+        decision = context.evaluator.decide(operation, pending.newest(key))
+        if not is_written(context, operation, key, decision):
             _end_unchanged(pending, proposal, session, operation, decision)
             return
         item = decision.item
     if item is None:
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, deleted=True, request_id=request_id)
         mutation.is_expiry = operation.kind == data_pb2.EXPIRE
-        _charge_old_images(grounds, proposal, table_id, [key])
+        _charge_old_images(context, proposal, table_id, [key])
     else:
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, item=item, request_id=request_id)
         proposal.size += len(item)
@@ -111,30 +113,32 @@ def _end_unchanged(
     proposal.writers.append((session, operation.id, decision))
 
 
-def judge_rows(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_rows(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """Plain puts and deletes of a batch as one write: an index wants each item to be written for itself.
 
     So do transactions, if they lock or read one of them.
     """
-    if operation.table_id in grounds.state.history.closed_tables:
+    if operation.table_id in context.state.history.closed_tables:
         proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
-    elif operation.table_id in grounds.state.indexes or (grounds.guards and _is_guarded(grounds, operation)):
+    elif operation.table_id in context.state.indexes or (context.guards and _is_guarded(context, operation)):
         proposal.readers.append((session, operation.id, Decision(data_pb2.TABLE_INDEXED)))
-    elif grounds.state.history.refuses(operation.table_id):
+    elif context.state.history.refuses(operation.table_id):
         proposal.readers.append((session, operation.id, Decision(data_pb2.HISTORY_FULL)))
     else:
-        _charge_old_images(grounds, proposal, operation.table_id, _keys_of(operation))
-        grounds.pending.under_way.update(proposal.add_rows(session, operation))
+        _charge_old_images(context, proposal, operation.table_id, _keys_of(operation))
+        context.pending.under_way.update(proposal.add_rows(session, operation))
 
 
-def _charge_old_images(grounds: Grounds, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
+def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
     """With a stream, apply keeps what is replaced: a few kilobytes of deletes could make a batch of gigabytes."""
-    if grounds.state.history.reads_old_items(table_id):
-        proposal.size += sum([len(grounds.pending.newest(key) or b"") for key in keys])
+    if context.state.history.reads_old_items(table_id):
+        proposal.size += sum([len(context.pending.newest(key) or b"") for key in keys])
 
 
-def _is_guarded(grounds: Grounds, operation: data_pb2.Operation) -> bool:
-    return any(key in grounds.guards for key in _keys_of(operation))
+def _is_guarded(context: WriteContext, operation: data_pb2.Operation) -> bool:
+    return any(key in context.guards for key in _keys_of(operation))
 
 
 def _keys_of(operation: data_pb2.Operation) -> Iterator[bytes]:
@@ -143,13 +147,15 @@ def _keys_of(operation: data_pb2.Operation) -> Iterator[bytes]:
         yield table + key
 
 
-def judge_load(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_load(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """A write of a restore or an import. A deposed worker's may come when clients have the table already."""
-    if grounds.cluster.is_loading(operation.table_id):
+    if context.cluster.is_loading(operation.table_id):
         kind = operation.kind
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT
         try:
-            JUDGES[operation.kind](grounds, proposal, session, operation)
+            JUDGES[operation.kind](context, proposal, session, operation)
         except Deferred:
             operation.kind = kind
             raise
@@ -158,7 +164,7 @@ def judge_load(grounds: Grounds, proposal: Proposal, session: RouterSession, ope
 
 
 def judge_catalog_command(
-    _grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+    _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """The catalog judges it when it is applied."""
     proposal.entry.catalog_commands.append(catalog_pb2.CatalogCommand.FromString(operation.item))

@@ -23,13 +23,13 @@ from node.indexing.leader import IndexLeader, ProposeOwn
 from node.indexing.pace import IndexPace
 from node.leader.admission import Batch, WriteQueue
 from node.leader.evaluator import Deferred, Evaluator
-from node.leader.grounds import Grounds
 from node.leader.judge import JUDGES
 from node.leader.pending import PendingValues
 from node.leader.proposals import Ended, Proposal, Proposals
 from node.leader.recovery import Recovery
 from node.leader.transaction_judges import read_together
 from node.leader.transactions import Transactions
+from node.leader.write_context import WriteContext
 from node.machine.state import PartitionState
 from node.ports import Compute
 from node.sessions import RouterSession
@@ -90,8 +90,8 @@ class Leadership:
     """One replica's, in one term."""
 
     __slots__ = (
+        "_context",
         "_evaluator",
-        "_grounds",
         "_group",
         "_has_deferred",
         "_hybrid_clock",
@@ -123,7 +123,7 @@ class Leadership:
         # In this turn.
         self._has_deferred = False
         self._evaluator = evaluator = Evaluator(self.pending.newest, parts.compute, self._resume)
-        self._grounds = Grounds(
+        self._context = WriteContext(
             state, self.pending, parts.cluster, self.indexing, transactions, parts.writes, evaluator
         )
 
@@ -141,21 +141,21 @@ class Leadership:
         request = data_pb2.Transaction.FromString(operation.item)
         if len(request.partitions) == 1:
             return False
-        answer = read_together(self._grounds, request, self._hybrid_clock.next())
+        answer = read_together(self._context, request, self._hybrid_clock.next())
         session.answer(operation.id, data_pb2.OK, answer.SerializeToString())
         return True
 
     def is_settled(self, key: bytes) -> bool:
         """Whether no transaction holds an item and no write of it is under way, as that of one that has just ended."""
-        return key not in self.pending.under_way and not self._grounds.transactions.locks.has_holder(key)
+        return key not in self.pending.under_way and not self._context.transactions.locks.has_holder(key)
 
     def is_committed(self, read_id: bytes) -> bool:
         """Whether nothing that a read watches is still under way."""
-        return self.pending.under_way.keys().isdisjoint(self._grounds.transactions.locks.watched_by(read_id))
+        return self.pending.under_way.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
 
     def answer_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
         """The second round, when a majority has confirmed this leader and all that it watched was committed before."""
-        is_unchanged = self._grounds.transactions.locks.end_watch(operation.key, operation.issued_at)
+        is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
         session.answer(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
 
     def propose(self, own: list[OwnEntry], now: float) -> None:
@@ -183,7 +183,7 @@ class Leadership:
 
     def _judge_batch(self, proposal: Proposal, batch: Batch, now: float) -> Proposal:
         """Judge until the log has no room; the rest waits."""
-        grounds, term, dropped_tables = self._grounds, self._term, self._state.dropped_tables
+        context, term, dropped_tables = self._context, self._term, self._state.dropped_tables
         known = self._evaluator.known
         for position, (session, operation, size) in enumerate(batch.writes):
             if proposal.size >= PROPOSAL_BYTES_MAX:
@@ -201,7 +201,7 @@ class Leadership:
                 elif dropped_tables and operation.table_id in dropped_tables:
                     proposal.readers.append((session, operation.id, Decision(data_pb2.TABLE_GONE)))
                 else:
-                    JUDGES[operation.kind](grounds, proposal, session, operation)
+                    JUDGES[operation.kind](context, proposal, session, operation)
             except Deferred:
                 if batch.is_urgent or now - batch.since <= EVALUATION_S_MAX:
                     proposal.held_bytes -= size

@@ -10,9 +10,9 @@ from typing import Final
 
 from node.evaluate import OK, Decision
 from node.indexing.changes import Effects
-from node.leader.grounds import Grounds, add_effects, settled_effects
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
+from node.leader.write_context import WriteContext, add_effects, settled_effects
 from node.machine.region_outbox import RegionOutbox
 from node.sessions import RouterSession
 from node.storage import keyspace
@@ -26,7 +26,7 @@ MERGE_BYTES_MAX: Final = 1024 * 1024
 class _Winners:
     """The rows of one merge that are to be stored, before anything of it counts."""
 
-    def __init__(self, grounds: Grounds, outbox: RegionOutbox) -> None:
+    def __init__(self, context: WriteContext, outbox: RegionOutbox) -> None:
         self.keys: list[bytes] = []
         self.items: list[bytes] = []
         self.versions: list[bytes] = []
@@ -35,9 +35,9 @@ class _Winners:
         self.newest: dict[bytes, bytes] = {}
         self.size_bytes = 0
         self.is_complete = True
-        self._grounds = grounds
+        self._context = context
         self._outbox = outbox
-        self._draft = Draft(grounds.pending)
+        self._draft = Draft(context.pending)
         self._table_id = outbox.stored.table_id
         self._items_start = keyspace.item_key(self._table_id, b"")
         self._versions_start = keyspace.item_key(outbox.stream_id, b"")
@@ -46,20 +46,20 @@ class _Winners:
 
     def offer(self, key: bytes, item: bytes, version: bytes) -> None:
         """Judge one row."""
-        grounds, item_key, version_key = self._grounds, self._items_start + key, self._versions_start + key
+        context, item_key, version_key = self._context, self._items_start + key, self._versions_start + key
         if not self._beats_known(item_key, version_key, version):
             return
-        under_way = grounds.pending.under_way
+        under_way = context.pending.under_way
         if item_key in under_way:
             # A write of this region gets its version when it is applied, and none below this time. By the next try this
             # merge has raised the clock, so an item that is written all the time cannot hold up the sender.
             time_min = max(under_way[item_key][1].hybrid_time, self._outbox.last_position + 1)
             if version_key in under_way or time_of(version) >= time_min:
                 self.is_complete = False
-        elif self.size_bytes >= MERGE_BYTES_MAX or (grounds.guards and grounds.transactions.locks.is_held(item_key)):
+        elif self.size_bytes >= MERGE_BYTES_MAX or (context.guards and context.transactions.locks.is_held(item_key)):
             self.is_complete = False
         else:
-            if not item or self._table_id in grounds.state.indexes:
+            if not item or self._table_id in context.state.indexes:
                 self._replace(key, item_key, item)
             self.keys.append(key)
             self.items.append(item)
@@ -71,7 +71,7 @@ class _Winners:
         if version < self._first_unknown:
             # It has been here, and the version of what replaced it may be dropped.
             return False
-        pending = self._grounds.pending
+        pending = self._context.pending
         if known := self.newest.get(version_key) or pending.newest(version_key):
             return version > known
         return version > self._implied_version or not pending.newest(item_key)
@@ -79,43 +79,45 @@ class _Winners:
     def _replace(self, key: bytes, item_key: bytes, item: bytes) -> None:
         old = self.newest[item_key] if item_key in self.newest else self._draft.newest(item_key) or b""
         self.size_bytes += len(old)
-        effects = settled_effects(self._grounds, self._draft, self._table_id, key, old, item)
+        effects = settled_effects(self._context, self._draft, self._table_id, key, old, item)
         if effects is not None:
             self.effects.append(effects)
             self.size_bytes += effects.size
 
 
-def _refusal(grounds: Grounds, outbox: RegionOutbox, merge: data_pb2.Merge) -> data_pb2.ResultStatus:
+def _refusal(context: WriteContext, outbox: RegionOutbox, merge: data_pb2.Merge) -> data_pb2.ResultStatus:
     table_id = outbox.stored.table_id
-    if merge.epoch < outbox.epoch or not grounds.cluster.is_known:
+    if merge.epoch < outbox.epoch or not context.cluster.is_known:
         return data_pb2.UNAVAILABLE
     if not merge.rows.keys:
         return OK
-    if grounds.state.history.refuses(table_id):
+    if context.state.history.refuses(table_id):
         return data_pb2.HISTORY_FULL
-    return data_pb2.OVERLOADED if table_id in grounds.state.indexes and grounds.indexing.is_behind else OK
+    return data_pb2.OVERLOADED if table_id in context.state.indexes and context.indexing.is_behind else OK
 
 
-def judge_merge(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_merge(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """MERGE. It makes a mutation also when nothing wins: that carries the clock and the epoch."""
-    outbox, merge = grounds.state.history.open_outbox(operation.table_id), data_pb2.Merge.FromString(operation.item)
-    status = data_pb2.UNAVAILABLE if outbox is None else _refusal(grounds, outbox, merge)
+    outbox, merge = context.state.history.open_outbox(operation.table_id), data_pb2.Merge.FromString(operation.item)
+    status = data_pb2.UNAVAILABLE if outbox is None else _refusal(context, outbox, merge)
     if outbox is None or status != OK:
         proposal.readers.append((session, operation.id, Decision(status)))
         return
-    winners, rows = _Winners(grounds, outbox), merge.rows
+    winners, rows = _Winners(context, outbox), merge.rows
     for key, item, version in zip(rows.keys[:], rows.items[:], rows.versions[:], strict=True):
         winners.offer(key, item, version)
     outbox.epoch, merge.clock = merge.epoch, max(merge.clock, newest_time(rows))
-    merge.is_load = grounds.cluster.is_loading(outbox.stored.table_id)
+    merge.is_load = context.cluster.is_loading(outbox.stored.table_id)
     if len(winners.keys) < len(rows.keys):
         rows.CopyFrom(data_pb2.VersionedRows(keys=winners.keys, items=winners.items, versions=winners.versions))
     mutation = proposal.mutations.add(table_id=outbox.stored.table_id, merge=merge)
     for effects in winners.effects:
-        add_effects(grounds.pending, proposal, mutation, effects)
+        add_effects(context.pending, proposal, mutation, effects)
     for key, value in winners.newest.items():
         proposal.keys.append(key)
-        grounds.pending.under_way[key] = (value, proposal)
+        context.pending.under_way[key] = (value, proposal)
     proposal.size += winners.size_bytes
     answer = data_pb2.MergeAnswer(is_complete=winners.is_complete).SerializeToString()
     proposal.writers.append((session, operation.id, Decision(OK, returned=answer)))

@@ -7,8 +7,8 @@ than each of its votes.
 from __future__ import annotations
 
 from node.evaluate import OK, Decision
-from node.leader.grounds import Grounds
 from node.leader.proposals import Proposal
+from node.leader.write_context import WriteContext
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.sessions import RouterSession
@@ -37,7 +37,9 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
     )
 
 
-def judge_mark(_grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_mark(
+    _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """RECORDING_MARK. It makes an entry in any case: that moves the closed time of a quiet partition."""
     mark, entry = data_pb2.RecordingMark.FromString(operation.item), proposal.entry
     entry.version = max(entry.version, STREAM_ENTRY_VERSION)

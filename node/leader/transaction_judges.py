@@ -13,10 +13,10 @@ from typing import Final
 from node.evaluate import OK, Decision
 from node.indexing.changes import Effects
 from node.leader.ballot import Ballot
-from node.leader.grounds import Grounds, Judge, add_effects, settled_effects
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
 from node.leader.transactions import keys_of
+from node.leader.write_context import Judge, WriteContext, add_effects, settled_effects
 from node.sessions import RouterSession
 from node.storage import keyspace
 from topology.transactions import ID_BYTES
@@ -24,11 +24,11 @@ from wire import data_pb2, log_pb2
 
 
 def judge_transaction(
-    grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """TRANSACT: vote, or say again what was voted."""
     request = data_pb2.Transaction.FromString(operation.item)
-    transactions, time = grounds.transactions, proposal.hybrid_time
+    transactions, time = context.transactions, proposal.hybrid_time
     transaction_id = request.id
     known = transactions.answer(transaction_id)
     if known is not None:
@@ -46,7 +46,7 @@ def judge_transaction(
     if not transactions.has_room:
         proposal.readers.append((session, operation.id, Decision(data_pb2.OVERLOADED)))
         return
-    ballot = Ballot(grounds, request)
+    ballot = Ballot(context, request)
     vote, answer = ballot.vote, ballot.answer
     if ballot.status != OK:
         proposal.readers.append((session, operation.id, Decision(ballot.status)))
@@ -59,76 +59,82 @@ def judge_transaction(
         answer.time = time
         if is_alone:
             writes = vote.writes[:]
-            _write(grounds, proposal, keys_of(writes), writes)
-            _add_effects(grounds, proposal, writes, ballot.effects)
+            _write(context, proposal, keys_of(writes), writes)
+            _add_effects(context, proposal, writes, ballot.effects)
     transactions.add_vote(proposal, session, operation, vote)
 
 
-def judge_end(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_end(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
     """TRANSACTION_END: apply or forget what was voted. Who has not voted by a cancellation votes no."""
-    transactions, transaction_id, time = grounds.transactions, operation.key, operation.issued_at
+    transactions, transaction_id, time = context.transactions, operation.key, operation.issued_at
     vote = transactions.open.get(transaction_id)
     if vote is None:
         if not time and transactions.answer(transaction_id) is None and not transactions.is_forgotten(transaction_id):
-            _refuse(grounds, proposal, session, operation)
+            _refuse(context, proposal, session, operation)
         else:
             # It has ended before, perhaps in an entry under way.
             proposal.readers.append((session, operation.id, Decision(OK)))
         return
     effects: list[Effects | None] = []
-    if time and grounds.state.indexes:
-        if not grounds.cluster.is_known:
+    if time and context.state.indexes:
+        if not context.cluster.is_known:
             proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
             return
-        effects = _effects_now(grounds, vote.writes)
+        effects = _effects_now(context, vote.writes)
     end = transactions.add_end(proposal, session, operation.id, transaction_id, time)
     if time:
-        _write(grounds, proposal, vote.keys, vote.writes)
+        _write(context, proposal, vote.keys, vote.writes)
     if any(effects):
-        _add_effects(grounds, proposal, [end.effects.add() for _ in effects], effects)
+        _add_effects(context, proposal, [end.effects.add() for _ in effects], effects)
         proposal.size += end.ByteSize()
 
 
-def judge_question(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_question(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """TRANSACTION_ASK: the vote again. Who has not voted votes no by this."""
-    known = grounds.transactions.answer(operation.key)
+    known = context.transactions.answer(operation.key)
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))
-    elif grounds.transactions.is_forgotten(operation.key):
+    elif context.transactions.is_forgotten(operation.key):
         # A yes is forgotten only when nobody asks any more, and no late request can bring one now.
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))
     else:
-        _refuse(grounds, proposal, session, operation)
+        _refuse(context, proposal, session, operation)
 
 
-def _refuse(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def _refuse(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
     vote = log_pb2.TransactionVote(id=operation.key, answer=data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO))
-    grounds.transactions.add_vote(proposal, session, operation, vote)
+    context.transactions.add_vote(proposal, session, operation, vote)
 
 
-def judge_applied(_grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_applied(
+    _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """TRANSACTIONS_APPLIED: they may be forgotten when their time has come."""
     ids = operation.item
     record = proposal.add_record(len(ids), session, operation.id, None)
     record.applied_everywhere.extend([ids[at : at + ID_BYTES] for at in range(0, len(ids), ID_BYTES)])
 
 
-def judge_read(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_read(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """READ_TOGETHER: the items as of this moment, unless a transaction holds one."""
     request = data_pb2.Transaction.FromString(operation.item)
-    answer = read_together(grounds, request, proposal.hybrid_time)
+    answer = read_together(context, request, proposal.hybrid_time)
     decision = Decision(OK, returned=answer.SerializeToString())
     if len(request.partitions) == 1:
         proposal.readers.append((session, operation.id, decision))
         return
-    grounds.writes.operations -= 1
+    context.writes.operations -= 1
     session.answer_write(operation.id, decision)
 
 
-def read_together(grounds: Grounds, request: data_pb2.Transaction, time: int) -> data_pb2.TransactionAnswer:
+def read_together(context: WriteContext, request: data_pb2.Transaction, time: int) -> data_pb2.TransactionAnswer:
     """What the items of a read hold now. With other partitions they are watched from here on, since `time`."""
-    locks, dropped_tables = grounds.transactions.locks, grounds.state.dropped_tables
+    locks, dropped_tables = context.transactions.locks, context.state.dropped_tables
     answer = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES)
     keys = []
     for action in request.actions[:]:
@@ -137,11 +143,11 @@ def read_together(grounds: Grounds, request: data_pb2.Transaction, time: int) ->
         result = answer.actions.add(id=action.id, status=OK)
         if action.table_id in dropped_tables:
             result.status = data_pb2.TABLE_GONE
-        elif grounds.guards and locks.has_holder(key):
-            grounds.transactions.statistics.note_conflict(action.table_id, action.key)
+        elif context.guards and locks.has_holder(key):
+            context.transactions.statistics.note_conflict(action.table_id, action.key)
             result.status = data_pb2.TRANSACTION_CONFLICT
         else:
-            result.item = grounds.pending.newest(key) or b""
+            result.item = context.pending.newest(key) or b""
             continue
         answer.vote = data_pb2.VOTE_NO
     if answer.vote == data_pb2.VOTE_YES and len(request.partitions) > 1:
@@ -149,42 +155,44 @@ def read_together(grounds: Grounds, request: data_pb2.Transaction, time: int) ->
     return answer
 
 
-def judge_watch(grounds: Grounds, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def judge_watch(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """READ_UNCHANGED: whether all that the first round saw is still so."""
-    is_unchanged = grounds.transactions.locks.end_watch(operation.key, operation.issued_at)
+    is_unchanged = context.transactions.locks.end_watch(operation.key, operation.issued_at)
     status = OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT
     proposal.readers.append((session, operation.id, Decision(status)))
 
 
-def _effects_now(grounds: Grounds, writes: Iterable[log_pb2.Mutation]) -> list[Effects | None]:
+def _effects_now(context: WriteContext, writes: Iterable[log_pb2.Mutation]) -> list[Effects | None]:
     """What writes that were voted for do to indexes by now."""
-    draft = Draft(grounds.pending)
+    draft = Draft(context.pending)
     found: list[Effects | None] = []
     for write in writes:
         table_id = write.table_id
         key = keyspace.item_key(table_id, write.key)
-        old = grounds.evaluator.newest(key) if table_id in grounds.state.indexes else None
-        found.append(settled_effects(grounds, draft, table_id, write.key, old or b"", write.item))
+        old = context.evaluator.newest(key) if table_id in context.state.indexes else None
+        found.append(settled_effects(context, draft, table_id, write.key, old or b"", write.item))
     return found
 
 
-def _write(grounds: Grounds, proposal: Proposal, keys: list[bytes], writes: list[log_pb2.Mutation]) -> None:
+def _write(context: WriteContext, proposal: Proposal, keys: list[bytes], writes: list[log_pb2.Mutation]) -> None:
     """From now on these items are the newest at the first of `keys`."""
-    under_way = grounds.pending.under_way
+    under_way = context.pending.under_way
     for place, write in enumerate(writes):
         proposal.keys.append(keys[place])
         under_way[keys[place]] = (None if write.deleted else write.item, proposal)
 
 
 def _add_effects(
-    grounds: Grounds,
+    context: WriteContext,
     proposal: Proposal,
     targets: Iterable[log_pb2.Mutation | log_pb2.IndexEffects],
     effects: Iterable[Effects | None],
 ) -> None:
     for target, of_write in zip(targets, effects, strict=True):
         if of_write is not None:
-            add_effects(grounds.pending, proposal, target, of_write)
+            add_effects(context.pending, proposal, target, of_write)
 
 
 # By kind.

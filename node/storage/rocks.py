@@ -6,7 +6,7 @@ in batch order, and all families are flushed together, so that what survives a c
 
 What RocksDB does not notice by itself is a log that ends too early: a damaged record in the middle of the write-ahead
 log is taken for its end, and what was synced behind it is gone without a word. So each sync notes how far it covers
-(node.storage.synced), and a store that opens with less is damaged.
+(node.storage.sync_mark), and a store that opens with less is damaged.
 
 Known faults of rocksdict 0.3.29 that shape this module: snapshots are ignored by its iterators, the lower bound sets
 the upper one, and the upper bound dangles. A plain iterator without bounds is a consistent view from its creation.
@@ -24,12 +24,12 @@ from typing import Any, Final
 
 import rocksdict
 
+from node.storage.damage_errors import is_bad_medium, tells_of_damage
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import IN_SLOT_FROM, FlushSlots
-from node.storage.links import LinkedFolder
-from node.storage.log_gaps import find_log_gap, find_lost_families
-from node.storage.status import is_bad_medium, tells_of_damage
-from node.storage.synced import KeptLogs, SyncedMark, synced_sequence
+from node.storage.integrity import find_gap, find_lost_families
+from node.storage.linked_folder import LinkedFolder
+from node.storage.sync_mark import KeptLogs, SyncedMark, synced_sequence
 from replication.ports import Family, FrozenScan
 from runtime.clock import SystemClock
 
@@ -336,8 +336,8 @@ def _size(entry: os.DirEntry[str]) -> int:
 class RocksView(_Reading):
     """A store that is looked at and not touched: for reading what a stopped node, or a damaged one, left.
 
-    Opened through a folder of links (node.storage.links), because rocksdict writes a file of its own even when it is
-    told to read only. Law: as much as can be read is shown, and `findings` says what was wrong.
+    Opened through node.storage.linked_folder, because rocksdict writes a file even in read-only mode. It shows as much
+    as can be read, and `findings` describes the damage.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -440,7 +440,7 @@ def _silent_damage(folder: Path) -> str:
         names = rocksdict.Rdict.list_cf(str(folder))
     except Exception:
         return ""  # a new store, or a damaged manifest, which opening the store reports
-    return find_lost_families(folder, set(_NAMES.values()) - set(names)) or find_log_gap(folder)
+    return find_lost_families(folder, set(_NAMES.values()) - set(names)) or find_gap(folder)
 
 
 def _can_be_entered(family: rocksdict.Rdict) -> bool:

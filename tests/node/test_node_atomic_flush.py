@@ -13,7 +13,7 @@ import rocksdict
 from local.harness.waiting import wait_until
 from node.storage.errors import StoreDamaged
 from node.storage.flushing import FlushSlots
-from node.storage.log_gaps import find_log_gap
+from node.storage.integrity import find_gap
 from node.storage.rocks import RocksStore, RocksView
 from replication.ports import Family
 
@@ -158,4 +158,4 @@ def test_old_bytes_at_the_end_of_a_recycled_log_are_no_gap(tmp_path):
     # They look like a whole record of a log that is not recycled, with a far higher sequence number.
     old_bytes = struct.pack("<IHBQI", 7, 12, 1, 1 << 40, 1)
     log.write_bytes(content[: content.rindex(last_write) + len(last_write)] + old_bytes)
-    assert not find_log_gap(folder)
+    assert not find_gap(folder)

@@ -7,7 +7,7 @@ import math
 import pytest
 
 from local.faults import ANY, IN, OUT, link_rule, machine_rule
-from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, LinkEnd, Plan, WrongRule, describe
+from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, InvalidRule, LinkEnd, Plan, describe
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import ManualClock, SkewedClock
 from wire import faults_pb2 as pb
@@ -95,13 +95,13 @@ def test_a_new_plan_replaces_the_old_one_unless_it_is_to_be_kept() -> None:
 )
 def test_a_rule_that_cannot_be_is_refused_and_changes_nothing(rule: pb.FaultRule, said: str) -> None:
     made = plan(link_rule(id="a", for_s=1, peer="n2", cut=True))
-    with pytest.raises(WrongRule, match=said.replace("`", ".")):
+    with pytest.raises(InvalidRule, match=said.replace("`", ".")):
         made.set([machine_rule(for_s=1, sync_fails=True), rule], keep=False, now=100.0)
     assert [active.rule.id for active in made.active()] == ["a"]
 
 
 def test_the_number_of_rules_is_bounded() -> None:
-    with pytest.raises(WrongRule, match="more than 256 rules"):
+    with pytest.raises(InvalidRule, match="more than 256 rules"):
         plan(*(machine_rule(for_s=1, sync_fails=True) for _ in range(257)))
 
 

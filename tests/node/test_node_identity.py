@@ -5,7 +5,7 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from node.identity import READABLE_FORMATS, STORAGE_FORMAT, WrongData, claim, identity_in, raise_format
+from node.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
 from node.storage.memory import MemoryStore
 from replication.membership import Membership
 from replication.ports import Family
@@ -38,7 +38,7 @@ def test_a_folder_can_be_claimed_again_by_its_owner(store: MemoryStore) -> None:
     ],
 )
 def test_anybody_else_is_refused(store: MemoryStore, other: dict[str, object], reason: str) -> None:
-    with pytest.raises(WrongData, match=reason):
+    with pytest.raises(DataMismatch, match=reason):
         claim(store, **{**OWN, **other})  # type: ignore[arg-type]
 
 
@@ -47,7 +47,7 @@ def test_a_folder_of_another_format_is_refused_with_both_numbers(store: MemorySt
     del identity["format"]
     store.put(Family.META, b"identity", orjson.dumps(identity))
     store.write_batch()
-    with pytest.raises(WrongData, match=f"storage format 1, this program reads up to {STORAGE_FORMAT}"):
+    with pytest.raises(DataMismatch, match=f"storage format 1, this program reads up to {STORAGE_FORMAT}"):
         claim(store, **OWN)  # type: ignore[arg-type]
 
 
@@ -61,7 +61,7 @@ def test_a_node_that_lost_its_disk_marks_every_replica_it_holds_in_the_write_tha
 
 
 def test_data_that_is_whole_is_not_rebuilt_over(store: MemoryStore) -> None:
-    with pytest.raises(WrongData, match="there and whole"):
+    with pytest.raises(DataMismatch, match="there and whole"):
         claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     assert read_mark(store, 0) is None
 
@@ -80,7 +80,7 @@ def test_a_mark_of_a_group_that_never_came_does_not_make_whole_data_look_like_a_
     clear_mark(store, 0)
     store.write_batch()
     assert read_mark(store, 1) == 5
-    with pytest.raises(WrongData, match="there and whole"):
+    with pytest.raises(DataMismatch, match="there and whole"):
         claim(store, **OWN, rebuild_nonce=6)  # type: ignore[arg-type]
 
 

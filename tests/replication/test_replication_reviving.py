@@ -9,7 +9,7 @@ import pytest
 from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
 from node.storage.memory import MemoryStore, StateSums
-from replication.census import Memory, Standing, successor
+from replication.census import LogCondition, VoterReport, successor
 from replication.rebuild import mark_cut, mark_rebuilding
 from replication.retirement import stored_groups
 from simulation.process import Machine
@@ -25,12 +25,12 @@ GROUP = 1
 WHILE_S = 15.0
 
 
-def standing(memory: Memory, term: int = 3, index: int = 10) -> Standing:
-    return Standing(term, (term, index), memory)
+def standing(memory: LogCondition, term: int = 3, index: int = 10) -> VoterReport:
+    return VoterReport(term, (term, index), memory)
 
 
-WHOLE, CUT, LOST = standing(Memory.WHOLE), standing(Memory.CUT), standing(Memory.LOST)
-NEWER = standing(Memory.CUT, index=11)
+WHOLE, CUT, LOST = standing(LogCondition.WHOLE), standing(LogCondition.CUT), standing(LogCondition.LOST)
+NEWER = standing(LogCondition.CUT, index=11)
 
 
 @pytest.mark.parametrize(
@@ -38,15 +38,15 @@ NEWER = standing(Memory.CUT, index=11)
     [
         pytest.param({"a": CUT, "b": CUT, "c": CUT}, "a", id="the first of equals"),
         pytest.param({"a": CUT, "b": NEWER, "c": WHOLE}, "b", id="the newest log, whoever has it"),
-        pytest.param({"a": CUT, "b": standing(Memory.CUT, 4, 2), "c": NEWER}, "b", id="a later term is newer"),
-        pytest.param({"a": standing(Memory.LOST, 9, 9), "b": CUT, "c": WHOLE}, "b", id="never one without a log"),
+        pytest.param({"a": CUT, "b": standing(LogCondition.CUT, 4, 2), "c": NEWER}, "b", id="a later term is newer"),
+        pytest.param({"a": standing(LogCondition.LOST, 9, 9), "b": CUT, "c": WHOLE}, "b", id="never one without a log"),
         pytest.param({"a": CUT, "b": WHOLE, "c": WHOLE}, None, id="a majority remembers"),
         pytest.param({"a": CUT, "b": CUT}, None, id="one did not answer"),
         pytest.param({"a": LOST, "b": LOST, "c": CUT}, None, id="two disks are lost"),
         pytest.param({}, None, id="nobody"),
     ],
 )
-def test_who_is_to_be_elected_by_all(said: dict[str, Standing], elected: str | None) -> None:
+def test_who_is_to_be_elected_by_all(said: dict[str, VoterReport], elected: str | None) -> None:
     assert successor(said, ("a", "b", "c")) == elected
 
 

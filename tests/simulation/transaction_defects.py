@@ -30,12 +30,12 @@ def write_what_is_locked(patch: Patch) -> None:
 
 
 def _careless(judge: Callable[..., None]) -> Callable[..., None]:
-    def judge_without_locks(grounds: Any, *arguments: Any) -> None:
-        guards, grounds.guards = grounds.guards, {}
+    def judge_without_locks(context: Any, *arguments: Any) -> None:
+        guards, context.guards = context.guards, {}
         try:
-            judge(grounds, *arguments)
+            judge(context, *arguments)
         finally:
-            grounds.guards = guards
+            context.guards = guards
 
     return judge_without_locks
 
@@ -89,9 +89,9 @@ def say_no_without_a_record(patch: Patch) -> None:
     """Who is asked by a leader and has not voted says no, and may say yes later."""
     judge = JUDGES[data_pb2.TRANSACTION_ASK]
 
-    def judge_question(grounds: Any, proposal: Any, session: Any, operation: data_pb2.Operation) -> None:
-        if grounds.transactions.answer(operation.key) is not None:
-            judge(grounds, proposal, session, operation)
+    def judge_question(context: Any, proposal: Any, session: Any, operation: data_pb2.Operation) -> None:
+        if context.transactions.answer(operation.key) is not None:
+            judge(context, proposal, session, operation)
             return
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.storage.rocks import RocksStore
-from node.store_watch import LEVELS, StoreCollector
+from node.store_metrics import LEVELS, StoreCollector
 from replication.ports import Family
 
 pytestmark = pytest.mark.integration

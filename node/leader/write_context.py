@@ -1,4 +1,4 @@
-"""What the judges of a partition's writes work with.
+"""The context in which a leader evaluates writes, and helpers shared by all kinds of write.
 
 Used by node.leader.judge and the modules of its features.
 """
@@ -22,8 +22,8 @@ from node.storage import keyspace
 from wire import data_pb2, log_pb2
 
 
-class Grounds:
-    """What writes of a partition are judged by."""
+class WriteContext:
+    """The parts of a leadership that are needed to evaluate a write."""
 
     __slots__ = ("cluster", "evaluator", "guards", "indexing", "pending", "state", "transactions", "writes")
 
@@ -48,32 +48,32 @@ class Grounds:
         self.guards = transactions.locks.guards
 
 
-Judge = Callable[[Grounds, Proposal, RouterSession, data_pb2.Operation], None]
+Judge = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Operation], None]
 
 
-def is_written(grounds: Grounds, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
+def is_written(context: WriteContext, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
     """Whether a decision stores something; in a global table it is made to, if a client's write changes nothing.
 
     Such a write needs a version like any other: it may have to beat one that is on its way from another region.
     """
     if decision.changes:
         return True
-    is_global = operation.table_id in grounds.state.history.outboxes
+    is_global = operation.table_id in context.state.history.outboxes
     if is_global and decision.status == OK and operation.kind in (data_pb2.UPDATE, data_pb2.DELETE):
-        decision.changes, decision.item = True, grounds.pending.newest(key)
+        decision.changes, decision.item = True, context.pending.newest(key)
     return decision.changes
 
 
 def settled_effects(
-    grounds: Grounds, draft: Draft, table_id: int, key: bytes, old: bytes, new: bytes
+    context: WriteContext, draft: Draft, table_id: int, key: bytes, old: bytes, new: bytes
 ) -> Effects | None:
     """What a write that cannot be refused any more does to indexes; an empty record is no item."""
-    indexes = grounds.state.indexes.get(table_id)
-    if indexes is None or table_id in grounds.state.dropped_tables or not (old or new):
+    indexes = context.state.indexes.get(table_id)
+    if indexes is None or table_id in context.state.dropped_tables or not (old or new):
         return None
     effects = effects_of_changes(
-        grounds.evaluator.changes(indexes, key, old or None, new or None),
-        locate=grounds.cluster.locate,
+        context.evaluator.changes(indexes, key, old or None, new or None),
+        locate=context.cluster.locate,
         collection_bytes_before=draft.collection_bytes,
         may_exceed=True,
     )

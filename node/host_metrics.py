@@ -1,7 +1,7 @@
-"""What a node's replicas look like when somebody asks: the gauges of a scrape.
+"""The metrics that are read from a node's replicas during a scrape. Counters are in node.metrics.
 
-Registered by node.process beside the counters of node.metrics. Law: nothing is read while nobody scrapes. A scrape
-has a thread of its own, and no other thread than the loop's may look at the groups: the loop reads for it.
+Registered by node.process. A scrape runs in its own thread, which must not touch the groups, so the event loop reads
+the values for it.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.storage.status import tells_of_damage
+from node.storage.damage_errors import tells_of_damage
 
 pytestmark = pytest.mark.unit
 

@@ -1,7 +1,7 @@
-"""What RocksDB looks like when somebody asks: memtables, levels, compaction, cache, stalls, log.
+"""The metrics of RocksDB: memtables, levels, compaction, cache, write stalls and the write-ahead log.
 
-Registered by node.process beside node.watch. Laws: nothing is read while nobody scrapes, and nothing here touches the
-event loop: these properties are RocksDB's own counters, which any thread may read.
+Registered by node.process. The values are read only during a scrape, and without the event loop: they are RocksDB's own
+counters, which any thread may read.
 """
 
 from __future__ import annotations

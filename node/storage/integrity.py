@@ -32,7 +32,7 @@ _COMPARATOR, _FLUSHED_BEFORE_LOG, _NEXT_FILE, _LAST_SEQUENCE, _OLDEST_NEEDED_LOG
 _LEADING_TAGS = frozenset({_COMPARATOR, _FLUSHED_BEFORE_LOG, _NEXT_FILE, _LAST_SEQUENCE, _OLDEST_NEEDED_LOG, 9, 203})
 
 
-def find_log_gap(folder: Path) -> str:
+def find_gap(folder: Path) -> str:
     """A description of the gap in the store in `folder`; empty if there is none or the files cannot be read."""
     try:
         has_gap = _has_gap(folder)

@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
-from node import watch
-from node.watch import HostCollector, read_host
+from node import host_metrics
+from node.host_metrics import HostCollector, read_host
 from replication.transport.grpc import PeerLinks
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS
@@ -35,7 +35,7 @@ def test_faults_in_force_are_told_by_what_they_do() -> None:
 def test_another_thread_than_that_of_the_scrape_reads() -> None:
     readers: list[int] = []
 
-    def read() -> watch.Families:
+    def read() -> host_metrics.Families:
         readers.append(threading.get_ident())
         return []
 
@@ -50,5 +50,5 @@ def test_another_thread_than_that_of_the_scrape_reads() -> None:
 
 
 def test_a_loop_that_stands_still_costs_a_scrape_its_gauges_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watch, "READ_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(host_metrics, "READ_TIMEOUT_S", 0.01)
     assert list(HostCollector(list, lambda _: None).collect()) == []

@@ -1,7 +1,6 @@
-"""Is there room on a node's disk for what clients write?
+"""Checks whether a node's disk has space for more writes.
 
-Asked by node.service when somebody wants to know how the node is. Law: it only tells; what ends a node is a write that
-its disk refuses.
+Used for the node's status only. A node stops when a write fails, not because of this check.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 
 from node.storage.errors import StoreError
-from node.storage.synced import kept_logs
+from node.storage.sync_mark import kept_logs
 
 _LOCK = "LOCK"
 # What makes a database; the rest (LOCK, LOG, SYNCED, marks) would be written to, or says nothing about data.
