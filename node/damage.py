@@ -53,7 +53,7 @@ def noted_damage(folder: Path) -> str:
         return ""
     except OSError as error:
         if is_bad_medium(error):
-            return f"{folder / _MARK} is there and cannot be read: {error.strerror}"
+            return f"{folder / _MARK} exists but cannot be read: {error.strerror}"
         raise StoreError(f"cannot read {folder / _MARK}: {error.strerror}") from error
 
 
@@ -72,7 +72,7 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
         _sync_folder(folder.parent)
     except OSError as error:
         raise SetAsideFailed(
-            f"{folder} cannot be moved to {aside}: {error.strerror}; it must not be a mount point itself"
+            f"cannot move {folder} to {aside}: {error.strerror}; the data directory must not be a mount point"
         ) from error
     for old in _evidence(folder)[:-DAMAGED_FOLDERS_MAX]:
         shutil.rmtree(old, ignore_errors=True)

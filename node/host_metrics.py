@@ -22,21 +22,19 @@ from wire import data_pb2
 READ_TIMEOUT_S = 2.0
 Families = list[CounterMetricFamily | GaugeMetricFamily]
 _OF_A_PARTITION = {
-    "trizone_node_proposals": "Log entries proposed here",
-    "trizone_node_applied_index": "Last index applied",
-    "trizone_node_commit_index": "Last index known committed",
-    "trizone_node_apply_lag_entries": "Committed and not yet applied",
-    "trizone_node_commit_lag_entries": "Logged, uncommitted",
+    "trizone_node_proposals": "Log entries proposed by this replica",
+    "trizone_node_applied_index": "Index of the last applied log entry",
+    "trizone_node_commit_index": "Highest log index known to be committed",
+    "trizone_node_apply_lag_entries": "Log entries committed but not yet applied",
+    "trizone_node_commit_lag_entries": "Log entries appended but not yet committed",
     "trizone_node_term": "Raft term",
-    "trizone_node_is_leader": "1 on the leader",
-    "trizone_node_rebuilding": "1 while rebuilt from its peers",
+    "trizone_node_is_leader": "1 if this replica is the leader",
+    "trizone_node_rebuilding": "1 if this replica is being rebuilt from its peers",
     "trizone_node_log_entries": "Entries kept in the log",
-    "trizone_node_queue_depth": "Operations that wait for a commit or a turn",
-    "trizone_index_backlog_records": (
-        "On the leader: changes of global indexes that their partitions have not applied"
-    ),
-    "trizone_index_lag_seconds": "On the leader: the age of the oldest of them",
-    "trizone_history_bytes": "Records of streams, before compression",
+    "trizone_node_queue_depth": "Operations waiting to be evaluated or committed",
+    "trizone_index_backlog_records": ("Global index changes not yet applied by their target partitions (leader only)"),
+    "trizone_index_lag_seconds": "Age of the oldest unapplied global index change (leader only)",
+    "trizone_history_bytes": "Size of stream records before compression",
     "trizone_history_limit_bytes": "This replica's share of streams.node_bytes_max",
 }
 
@@ -49,7 +47,7 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
     }
     follower_lag = GaugeMetricFamily(
         "trizone_node_follower_lag_entries",
-        "On the leader: entries a follower has not acknowledged",
+        "Log entries that a follower has not acknowledged (leader only)",
         labels=("partition", "follower"),
     )
     for group_id, partition in host.replicas.items():
@@ -80,22 +78,24 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
             follower_lag.add_metric((label, follower), status.last_index - acknowledged)
     peers = sum(link.is_up for link in links.links.values())
     return [
-        CounterMetricFamily("trizone_node_turns", "Loop turns that did work", value=metrics.turns),
+        CounterMetricFamily("trizone_node_turns", "Event loop turns that did work", value=metrics.turns),
         CounterMetricFamily("trizone_node_turn_seconds", "Time spent in turns", value=metrics.turn_seconds),
-        GaugeMetricFamily("trizone_node_held_messages", "Messages that wait for a sync", value=host.held_messages),
+        GaugeMetricFamily("trizone_node_held_messages", "Messages waiting for a sync", value=host.held_messages),
         GaugeMetricFamily(
-            "trizone_node_memory_used_bytes", "What requests and their answers hold", value=host.memory.used_bytes
+            "trizone_node_memory_used_bytes", "Memory used by requests and responses", value=host.memory.used_bytes
         ),
-        GaugeMetricFamily("trizone_node_memory_limit_bytes", "What they may hold", value=host.memory.bytes_max),
+        GaugeMetricFamily(
+            "trizone_node_memory_limit_bytes", "Memory limit for requests and responses", value=host.memory.bytes_max
+        ),
         CounterMetricFamily(
             "trizone_node_memory_push_backs",
-            "Requests refused or held for want of memory",
+            "Requests rejected or delayed because memory was short",
             value=host.memory.pushed_back,
         ),
         GaugeMetricFamily(
-            "trizone_node_routers", "Routers connected", value=len({one.router_id for one in host.sessions})
+            "trizone_node_routers", "Connected routers", value=len({one.router_id for one in host.sessions})
         ),
-        GaugeMetricFamily("trizone_node_peers", "Nodes connected", value=peers),
+        GaugeMetricFamily("trizone_node_peers", "Connected peer nodes", value=peers),
         _faults_in_force(faults),
         *_transactions(host),
         *by_partition.values(),
@@ -111,20 +111,26 @@ def _transactions(host: NodeHost) -> Families:
     known, held = host.transactions, open_votes(host)
     votes = CounterMetricFamily(
         "trizone_node_transaction_votes",
-        "Votes on transactions; applied: by a partition that takes part alone",
+        "Transaction votes; `applied` counts single-partition transactions",
         labels=("vote",),
     )
     for vote, word in _VOTES.items():
         votes.add_metric((word,), known.votes[vote])
     totals = {
         "trizone_node_transactions_committed": (
-            "Transactions over partitions committed, by partition",
+            "Multi-partition transactions committed, counted once per partition",
             known.committed,
         ),
-        "trizone_node_transactions_cancelled": ("The same cancelled after a yes", known.cancelled),
-        "trizone_node_transactions_recovered": ("Ended by a leader here because no router did", known.recovered),
+        "trizone_node_transactions_cancelled": (
+            "Multi-partition transactions cancelled after a yes vote, counted once per partition",
+            known.cancelled,
+        ),
+        "trizone_node_transactions_recovered": (
+            "Abandoned transactions finished by a leader on this node",
+            known.recovered,
+        ),
         "trizone_node_transaction_conflicts": (
-            "Writes and reads that met an item locked by a transaction",
+            "Reads and writes that found an item locked by a transaction",
             known.conflicts,
         ),
     }
@@ -132,16 +138,18 @@ def _transactions(host: NodeHost) -> Families:
     return [
         votes,
         *(CounterMetricFamily(name, text, value=value) for name, (text, value) in totals.items()),
-        GaugeMetricFamily("trizone_node_transactions_open", "Transactions that hold items here", value=len(held)),
+        GaugeMetricFamily("trizone_node_transactions_open", "Transactions holding locks on this node", value=len(held)),
         GaugeMetricFamily(
-            "trizone_node_transaction_oldest_open_ms", "How long the oldest of them has held them", value=oldest_ms
+            "trizone_node_transaction_oldest_open_ms",
+            "Age of the oldest transaction lock on this node",
+            value=oldest_ms,
         ),
     ]
 
 
 def _faults_in_force(faults: Iterable[str]) -> GaugeMetricFamily:
     # The words are the label, so that a chart can say what was broken. They are few, and last for minutes only.
-    family = GaugeMetricFamily("trizone_node_faults", "Injected faults in force, by what they do", labels=("fault",))
+    family = GaugeMetricFamily("trizone_node_faults", "Active injected faults, by effect", labels=("fault",))
     for fault, number in Counter(faults).items():
         family.add_metric((fault,), number)
     return family

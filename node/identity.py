@@ -72,17 +72,17 @@ def claim(
         return
     if stored["format"] not in READABLE_FORMATS:
         raise DataMismatch(
-            f"this data has storage format {stored['format']}, this program reads up to {STORAGE_FORMAT}: "
-            "use the version of Trizone that wrote it, or start with an empty data folder"
+            f"the data has storage format {stored['format']}, but this version supports up to {STORAGE_FORMAT}; "
+            "use the version of Trizone that wrote it, or start with an empty data directory"
         )
     if stored["cluster"] != cluster_id:
-        raise DataMismatch(f"this data belongs to cluster {stored['cluster']}, not to {cluster_id}")
+        raise DataMismatch(f"the data belongs to cluster {stored['cluster']}, not to {cluster_id}")
     if stored["node"] != node_id:
-        raise DataMismatch(f"this data belongs to node {stored['node']}, not to {node_id}")
+        raise DataMismatch(f"the data belongs to node {stored['node']}, not to {node_id}")
     if stored["groups"] != hosted:
         raise DataMismatch(
-            "the nodes or partitions in the settings differ from those this cluster was made with: "
-            "put cluster.yaml back as it was, or start with an empty data folder"
+            "the nodes or partitions in the settings differ from those this cluster was created with; "
+            "restore the original cluster.yaml, or start with an empty data directory"
         )
     placed = {group_id for group_id, members in partitions.items() if node_id in members}
     held = (placed - retired_groups(store)) | stored_groups(store)
@@ -92,8 +92,8 @@ def claim(
         store.sync()
     elif rebuild_nonce is not None and all(read_mark(store, group_id) is None for group_id in held):
         raise DataMismatch(
-            "this node's data is there and whole: it cannot be rebuilt over it; "
-            "start it without --rebuild, or move its data folder away first"
+            "cannot rebuild this node because its data is intact; "
+            "start it without --rebuild, or move its data directory away first"
         )
     if stored["format"] < _FIRST_FORMAT:
         store.put(Family.META, _KEY, orjson.dumps(wanted))

@@ -29,32 +29,36 @@ class NodeMetrics:
         self.turns = 0
         self.turn_seconds = 0.0
         self.sync_seconds = Histogram(
-            "trizone_node_sync_seconds", "Length of a log sync", buckets=_SECONDS, registry=registry
+            "trizone_node_sync_seconds", "Duration of log syncs", buckets=_SECONDS, registry=registry
         )
-        self.frames = Counter("trizone_node_frames", "gRPC frames", ["stream", "direction"], registry=registry)
+        self.frames = Counter(
+            "trizone_node_frames", "gRPC frames sent and received", ["stream", "direction"], registry=registry
+        )
         self.router_frames_in = self.frames.labels(stream="router", direction="in")
         self.router_frames_out = self.frames.labels(stream="router", direction="out")
         self.peer_frames_in = self.frames.labels(stream="peer", direction="in")
         self.peer_frames_out = self.frames.labels(stream="peer", direction="out")
         self.unknown_messages = Counter(
-            "trizone_node_unknown_messages", "Messages of kinds that only a newer program knows", registry=registry
+            "trizone_node_unknown_messages", "Messages of unknown kinds, sent by a newer version", registry=registry
         )
         self.frame_operations = Histogram(
-            "trizone_node_frame_operations", "Operations in a router's frame", buckets=_SIZES, registry=registry
+            "trizone_node_frame_operations", "Operations per frame from a router", buckets=_SIZES, registry=registry
         )
         self.elections = Counter(
-            "trizone_node_elections_won", "Leaderships begun here", ["partition"], registry=registry
+            "trizone_node_elections_won", "Elections won by this node", ["partition"], registry=registry
         )
         self.leader_changes = Counter(
-            "trizone_node_leader_changes", "Changes of leader seen", ["partition"], registry=registry
+            "trizone_node_leader_changes", "Leader changes observed", ["partition"], registry=registry
         )
-        self.store_damaged = Gauge("trizone_node_store_damaged", "1: damaged at this start", registry=registry)
-        self.ttl_deleted = Counter("trizone_ttl_deleted", "Expired items deleted from here", registry=registry)
+        self.store_damaged = Gauge(
+            "trizone_node_store_damaged", "1 if the store was found damaged at startup", registry=registry
+        )
+        self.ttl_deleted = Counter("trizone_ttl_deleted", "Expired items deleted by this node", registry=registry)
         self._ttl_sweep_seconds = Gauge(
-            "trizone_ttl_sweep_seconds", "Length of the last sweep for expired items", registry=registry
+            "trizone_ttl_sweep_seconds", "Duration of the last TTL sweep", registry=registry
         )
         self._ttl_last_sweep = Gauge(
-            "trizone_ttl_last_sweep_timestamp_seconds", "When that sweep ended, since 1970", registry=registry
+            "trizone_ttl_last_sweep_timestamp_seconds", "Unix time at which the last TTL sweep ended", registry=registry
         )
 
     def swept(self, took_s: float, ended_at_s: float) -> None:

@@ -263,7 +263,7 @@ class RangeReader:
         record = self._rows.get(keyspace.item_key(self._table_id, value[_SIZE.size :]))
         # Entry and item are written in one batch: one without the other is a broken store.
         if record is None:
-            raise LookupError(f"index {self._entries_id} points to an item that table {self._table_id} does not have")
+            raise LookupError(f"index {self._entries_id} points to an item that is missing from table {self._table_id}")
         return record
 
     def _reached_limit(self) -> bool:

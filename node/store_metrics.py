@@ -18,28 +18,28 @@ from replication.ports import Family
 LEVELS = 7
 # Metric -> (RocksDB's property, what it says).
 _OF_A_FAMILY = {
-    "trizone_rocksdb_memtable_bytes": ("cur-size-all-mem-tables", "Memtables, those that wait for a flush included"),
-    "trizone_rocksdb_immutable_memtables": ("num-immutable-mem-table", "Full memtables that wait for their flush"),
+    "trizone_rocksdb_memtable_bytes": ("cur-size-all-mem-tables", "Size of memtables, including immutable ones"),
+    "trizone_rocksdb_immutable_memtables": ("num-immutable-mem-table", "Full memtables waiting to be flushed"),
     "trizone_rocksdb_pending_compaction_bytes": (
         "estimate-pending-compaction-bytes",
-        "What compaction has to rewrite until all levels have their size",
+        "Estimated bytes that compaction must rewrite to bring all levels to their target size",
     ),
-    "trizone_rocksdb_table_bytes": ("live-sst-files-size", "Table files in use"),
-    "trizone_rocksdb_keys": ("estimate-num-keys", "Keys, as RocksDB estimates them"),
+    "trizone_rocksdb_table_bytes": ("live-sst-files-size", "Size of live table files"),
+    "trizone_rocksdb_keys": ("estimate-num-keys", "Estimated number of keys"),
 }
 # These are the whole database's; every family gives the same answer.
 _OF_THE_STORE = {
-    "trizone_rocksdb_flushes_running": ("num-running-flushes", "Flushes under way"),
-    "trizone_rocksdb_compactions_running": ("num-running-compactions", "Compactions under way"),
-    "trizone_rocksdb_writes_stopped": ("is-write-stopped", "1 while writes wait for flushes or compaction"),
+    "trizone_rocksdb_flushes_running": ("num-running-flushes", "Flushes in progress"),
+    "trizone_rocksdb_compactions_running": ("num-running-compactions", "Compactions in progress"),
+    "trizone_rocksdb_writes_stopped": ("is-write-stopped", "1 if writes are waiting for a flush or compaction"),
     "trizone_rocksdb_delayed_write_bytes_per_second": (
         "actual-delayed-write-rate",
-        "What writes are slowed down to; 0: not slowed down",
+        "Rate to which writes are throttled, or 0 if they are not throttled",
     ),
-    "trizone_rocksdb_block_cache_bytes": ("block-cache-usage", "Blocks in the cache"),
-    "trizone_rocksdb_block_cache_limit_bytes": ("block-cache-capacity", "storage.block_cache_bytes"),
-    "trizone_rocksdb_block_cache_pinned_bytes": ("block-cache-pinned-usage", "Blocks that cannot be dropped"),
-    "trizone_rocksdb_background_errors": ("background-errors", "Flushes and compactions that failed since the start"),
+    "trizone_rocksdb_block_cache_bytes": ("block-cache-usage", "Size of the blocks in the cache"),
+    "trizone_rocksdb_block_cache_limit_bytes": ("block-cache-capacity", "Capacity of the block cache"),
+    "trizone_rocksdb_block_cache_pinned_bytes": ("block-cache-pinned-usage", "Size of blocks that cannot be evicted"),
+    "trizone_rocksdb_background_errors": ("background-errors", "Flushes and compactions that failed since startup"),
 }
 _STALLS = "cf-write-stall-stats"
 _STALL = re.compile(r"total-(delays|stops): (\d+)")
@@ -73,7 +73,7 @@ class StoreCollector(Collector):
         yield self._levels()
         yield self._stalls()
         yield GaugeMetricFamily(
-            "trizone_rocksdb_log_bytes", "Files of the write-ahead log", value=self._store.log_bytes()
+            "trizone_rocksdb_log_bytes", "Size of the write-ahead log files", value=self._store.log_bytes()
         )
 
     def _number(self, family: Family, name: str) -> int:
@@ -88,7 +88,7 @@ class StoreCollector(Collector):
 
     def _stalls(self) -> CounterMetricFamily:
         stalls = CounterMetricFamily(
-            "trizone_rocksdb_write_stalls", "Times that writes were slowed down or stopped", labels=("family", "kind")
+            "trizone_rocksdb_write_stalls", "Number of write slowdowns and stops", labels=("family", "kind")
         )
         for family in Family:
             for kind, count in _STALL.findall(self._store.property_text(family, _STALLS)):

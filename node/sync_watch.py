@@ -47,7 +47,7 @@ class SyncWatch:
         """
         waited_s = self.waited_s(now)
         if waited_s > SYNC_STUCK_S:
-            raise TimeoutError(f"a sync has not ended for {waited_s:.0f} s")
+            raise TimeoutError(f"a disk sync has not completed after {waited_s:.0f} s")
         if waited_s > overdue_s and not self.is_overdue:
             log.error("sync_overdue", waited_s=round(waited_s, 1), led=led())
             self.is_overdue = True

@@ -65,7 +65,7 @@ class FollowingReplica(RevivingReplica):
             self.send(node, Message(Kind.STALE_TERM, self.term, sent_at=message.sent_at), durable=True)
             return
         if self.is_leader and term == self.term:
-            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} also leads term {term}")
+            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} is a second leader in term {term}")
         was_leader = self.is_leader
         if term == self.term and not message.entries:
             # Alive, but no statement about the log: the answer proper may wait for a sync, and a slow disk must not
@@ -199,7 +199,7 @@ class FollowingReplica(RevivingReplica):
             return
         was_leader = self.is_leader
         if was_leader and message.term == self.term:
-            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} also leads term {message.term}")
+            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} is a second leader in term {message.term}")
         self._follow(message.sent_at)
         self._refresh_leader(node, message.term, commit_index=0)
         if was_leader:
@@ -214,7 +214,7 @@ class FollowingReplica(RevivingReplica):
         self.send(node, answer, durable=False)
         if installer is not None:
             if message.membership is None:
-                raise RaftInvariantBroken(f"group {self.group_id}: a snapshot of {node.id} does not name its members")
+                raise RaftInvariantBroken(f"group {self.group_id}: the snapshot from {node.id} has no membership")
             installer.commit(message.index)
             self.journal.reset(message.index, message.log_term, message.membership)
             self.adopt_membership()
@@ -256,7 +256,7 @@ class FollowingReplica(RevivingReplica):
             super().engine_says(node, message)
             return
         if not message["success"]:
-            raise RaftInvariantBroken(f"group {self.group_id}: the engine rejects what the guard passed: {message}")
+            raise RaftInvariantBroken(f"group {self.group_id}: the engine rejected a validated append: {message}")
         self._acknowledge(node, self.term, message["next_node_idx"] - 1, self._sent_at_echo)
 
     # ------------------------------------------------------------------ being rebuilt

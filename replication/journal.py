@@ -101,7 +101,7 @@ class GroupJournal(Journal):
             if index <= last:
                 continue  # below the base: a truncation whose range deletion was not written yet
             if index != last + 1:
-                raise JournalCorrupt(f"group {group_id}: entry {index} follows {last}")
+                raise JournalCorrupt(f"group {group_id}: gap in the log: entry {index} follows {last}")
             self.entries.append((command, index, term))
             self.payload_bytes += len(command)
             if command[0] == MEMBERSHIP:
@@ -151,7 +151,7 @@ class GroupJournal(Journal):
         try:
             self._memberships.append(from_entry(command[1:], index))
         except DecodeError as error:
-            raise JournalCorrupt(f"group {self._group_id}: entry {index} does not say who the members are") from error
+            raise JournalCorrupt(f"group {self._group_id}: entry {index} has an invalid membership") from error
 
     def _fold_memberships(self, membership: Membership) -> None:
         """The base moves to where `membership` counts."""

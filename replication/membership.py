@@ -39,15 +39,15 @@ class MembershipChange:
 class Refusal(enum.StrEnum):
     """Why a change was not begun; nothing happened."""
 
-    NOT_LEADER = "this replica does not lead, or has committed nothing in its term yet"
-    UNDER_WAY = "the change before it is not committed"
-    IS_MEMBER = "the node is a member already"
+    NOT_LEADER = "this replica is not the leader, or has not yet committed an entry in its term"
+    UNDER_WAY = "the previous membership change is not committed"
+    IS_MEMBER = "the node is already a member"
     NOT_LEARNER = "the node is not a learner"
     NOT_MEMBER = "the node is not a member"
-    LEADS = "the node leads: hand the leadership over first"
-    BEHIND = "the node has not caught up, or is being rebuilt, or is not heard"
-    TOO_FEW = f"a group has {VOTERS_MIN} voters at least"
-    NO_MAJORITY = "too few of the voters that would be left are heard and whole"
+    LEADS = "the node is the leader; transfer the leadership first"
+    BEHIND = "the node has not caught up, is being rebuilt or is unreachable"
+    TOO_FEW = f"a group needs at least {VOTERS_MIN} voters"
+    NO_MAJORITY = "too few of the remaining voters are reachable and intact"
 
 
 @dataclass(frozen=True, slots=True)

@@ -215,19 +215,19 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
         terms = source.entry_terms
         if terms:
             if len(terms) != len(payloads):
-                raise CorruptMessage("as many terms as entries are needed")
+                raise CorruptMessage("the number of terms differs from the number of entries")
             message.entries = [(payload, first + i, terms[i]) for i, payload in enumerate(payloads)]
         else:
             message.entries = [(payload, first + i, term) for i, payload in enumerate(payloads)]
     if kind in _WITH_CHUNK:
         message.chunk = source.chunk
         if message.chunk and zlib.crc32(message.chunk) != source.checksum:
-            raise CorruptMessage(f"the chunk of a {kind.name} fails its checksum")
+            raise CorruptMessage(f"checksum mismatch in the chunk of a {kind.name} message")
         if kind in _SHARED:
             _check_shared(message)
     if kind is Kind.SNAPSHOT_CHUNK and message.flag:
         if not source.HasField("membership"):
-            raise CorruptMessage("a snapshot without the members of its group")
+            raise CorruptMessage("the snapshot does not list the members of its group")
         message.membership = from_wire(source.membership)
     return message
 
@@ -239,7 +239,7 @@ def _check_shared(message: Message) -> None:
     else:
         is_whole = len(message.chunk) == len(message.payloads) * SHARED_APPEND.size and all(message.payloads)
     if not is_whole:
-        raise CorruptMessage(f"an {message.kind.name} does not say the same of each group")
+        raise CorruptMessage(f"an {message.kind.name} message has an incomplete record for a group")
 
 
 def _decode_other(source: replication_pb2.RaftMessage) -> PartitionMessage:

@@ -63,7 +63,7 @@ def read_mark(store: StoreReader, group_id: int) -> int | None:
         return None
     version, nonce = _MARK.unpack(record)
     if version != MARK_VERSION:
-        raise MarkUnreadable(f"group {group_id}: rebuild mark version {version}, this program reads {MARK_VERSION}")
+        raise MarkUnreadable(f"group {group_id}: unsupported rebuild mark version {version}; expected {MARK_VERSION}")
     return int(nonce)
 
 

@@ -94,10 +94,10 @@ def unseal(key: bytes, record: bytes) -> bytes:
     if version == UNSEALED_VERSION:
         return record[1:]
     if version != RECORD_VERSION or len(record) < _SEAL.size:
-        raise JournalCorrupt(f"record {key.hex()}: version {version}, this program reads {RECORD_VERSION}")
+        raise JournalCorrupt(f"record {key.hex()}: unsupported version {version}; expected {RECORD_VERSION}")
     content = record[_SEAL.size :]
     if zlib.crc32(content, zlib.crc32(key)) != _SEAL.unpack_from(record)[1]:
-        raise JournalCorrupt(f"record {key.hex()}: its checksum does not fit")
+        raise JournalCorrupt(f"record {key.hex()}: checksum mismatch")
     return content
 
 

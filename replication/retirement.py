@@ -49,7 +49,7 @@ def read_membership(store: StoreReader, group_id: int) -> Membership | None:
     try:
         return from_wire(replication_pb2.Membership.FromString(content[1:]))
     except DecodeError as error:
-        raise JournalCorrupt(f"group {group_id}: the record of its members cannot be read") from error
+        raise JournalCorrupt(f"group {group_id}: cannot read the membership record") from error
 
 
 def put_membership(store: Store, group_id: int, membership: Membership) -> None:

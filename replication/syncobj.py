@@ -48,7 +48,7 @@ def check_engine(version: str = ENGINE_VERSION, sha256: str = ENGINE_SHA256) -> 
     with open(inspect.getfile(engine), "rb") as source:
         digest = hashlib.sha256(source.read()).hexdigest()
     if (VERSION, digest) != (version, sha256):
-        raise RaftInvariantBroken(f"pysyncobj {VERSION} ({digest[:12]}) is not the engine this adapter was proven with")
+        raise RaftInvariantBroken(f"pysyncobj {VERSION} ({digest[:12]}) is not the build that Trizone was tested with")
 
 
 class _Time:
@@ -183,7 +183,7 @@ class EngineReplica(engine.SyncObj):
         if not journal.first_index <= applied <= journal.last_index:
             # One that is left behind by a lost log file, not by what this process did: damage, which a rebuild mends.
             raise JournalCorrupt(
-                f"applied index {applied} lies outside the log {journal.first_index}..{journal.last_index}"
+                f"applied index {applied} is outside the log {journal.first_index}..{journal.last_index}"
             )
         # A commit index stored apart from the log can outlive it; what is applied was committed.
         self.applied_index = self.commit_index = applied

@@ -110,7 +110,7 @@ class ReplicaDaemon:
 
     def _transfer(self, move: MoveProgress, group: RaftReplica, step: TransferLeadership, now: float) -> str | None:
         if not step.targets:
-            return "no replica that stays has caught up and could lead"
+            return "none of the remaining replicas has caught up enough to become leader"
         if now - move.transferred_at >= TRANSFER_RETRY_S:
             move.transferred_at = now
             log.info("leadership_hand_over", partition=group.group_id, target=step.targets[0])

@@ -230,7 +230,7 @@ class TableDaemon:
         catalog = self._host.catalog
         alive = self._book.alive(self._clock.monotonic())
         return (
-            list(processes_behind(catalog, alive, LEVEL, without)) if catalog is not None else ["there is no catalog"]
+            list(processes_behind(catalog, alive, LEVEL, without)) if catalog is not None else ["no catalog exists yet"]
         )
 
     def _leads_catalog(self) -> bool:

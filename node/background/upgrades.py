@@ -24,12 +24,12 @@ def processes_behind(
     for node in catalog.nodes:
         if node.id not in said:
             if node.id not in without:
-                yield f"node {node.id} is silent"
+                yield f"node {node.id} is not reporting"
         elif said[node.id].level < level:
-            yield f"node {node.id} runs an older program"
+            yield f"node {node.id} runs an older version"
     routers = {router.router_id for report in said.values() for router in report.routers if router.level < level}
     for router_id in sorted(routers):
-        yield f"router {router_id} runs an older program"
+        yield f"router {router_id} runs an older version"
 
 
 @dataclass(slots=True)

@@ -133,7 +133,7 @@ class FaultyLinks:
                     await self._pass_once(LinkEnd(False, peer, Direction.IN))
                     return answer
             except (TimeoutError, LinkBroken) as error:
-                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, f"a fault rule: {error}") from error
+                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, f"injected by a fault rule: {error}") from error
 
         return shaped
 

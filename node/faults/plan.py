@@ -78,10 +78,10 @@ class Plan:
             check_rule(rule)
         ids = {rule.id for rule in wanted}
         if len(ids) != len(wanted):
-            raise InvalidRule("two rules have the same id: give each its own")
+            raise InvalidRule("two rules have the same id; rule ids must be unique")
         kept = {name: active for name, active in self._active.items() if keep and name not in ids}
         if len(kept) + len(wanted) > RULES_MAX:
-            raise InvalidRule(f"more than {RULES_MAX} rules on one node: clear some first")
+            raise InvalidRule(f"a node accepts at most {RULES_MAX} rules; clear some first")
         new = [rule for rule in wanted if rule.id not in self._active]
         self._active = kept | {rule.id: Active(rule, now + rule.ttl_ms / 1000) for rule in wanted}
         return new
@@ -155,14 +155,14 @@ def check_rule(rule: pb.FaultRule) -> None:
     elif rule.HasField("machine"):
         _check_machine(rule.id, rule.machine)
     else:
-        raise InvalidRule(f"rule {rule.id!r} has neither `link` nor `machine`: one of them says what is broken")
+        raise InvalidRule(f"rule {rule.id!r} has neither `link` nor `machine`; set one of them")
 
 
 def _check_link(name: str, fault: pb.LinkFault) -> None:
     if not fault.peer and not fault.router:
-        raise InvalidRule(f"rule {name!r} names no other end: set `peer` or `router` to an id or to {ANY!r}")
+        raise InvalidRule(f"rule {name!r} has no remote end; set `peer` or `router` to an id or to {ANY!r}")
     if fault.direction not in pb.FaultDirection.values():
-        raise InvalidRule(f"rule {name!r}: direction {fault.direction} is not known")
+        raise InvalidRule(f"rule {name!r}: unknown direction {fault.direction}")
     _within(name, "latency_ms", fault.latency_ms, 0, LATENCY_MS_MAX)
     _within(name, "jitter_ms", fault.jitter_ms, 0, LATENCY_MS_MAX)
     # Written so that NaN is refused too.
@@ -171,7 +171,7 @@ def _check_link(name: str, fault: pb.LinkFault) -> None:
     shaped = (fault.latency_ms, fault.jitter_ms, fault.loss_percent, fault.bytes_per_s)
     if not fault.cut and not fault.reset and not any(shaped):
         raise InvalidRule(
-            f"rule {name!r} does nothing to its link: set cut, latency_ms, loss_percent or another effect"
+            f"rule {name!r} has no effect on the link; set cut, latency_ms, loss_percent or another effect"
         )
 
 
@@ -182,7 +182,9 @@ def _check_machine(name: str, fault: pb.MachineFault) -> None:
     _within(name, "clock_offset_ms", fault.clock_offset_ms, -CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX)
     _within(name, "clock_drift_ppm", fault.clock_drift_ppm, -CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
     if fault == pb.MachineFault():
-        raise InvalidRule(f"rule {name!r} does nothing to its machine: set sync_delay_ms, sync_fails or another effect")
+        raise InvalidRule(
+            f"rule {name!r} has no effect on the machine; set sync_delay_ms, sync_fails or another effect"
+        )
 
 
 def _within(rule: str, field: str, value: int, least: int, most: int) -> None:

@@ -43,7 +43,7 @@ class FaultService:
         given = next((value for key, value in metadata if key == services.FAULT_TOKEN_METADATA), "")
         if not hmac.compare_digest(str(given).encode(), self._token):
             log.warning("fault_call_refused", peer=context.peer())
-            await context.abort(grpc.StatusCode.UNAUTHENTICATED, "the fault token is missing or wrong")
+            await context.abort(grpc.StatusCode.UNAUTHENTICATED, "the fault token is missing or invalid")
 
     async def set_rules(
         self, request: pb.SetFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]

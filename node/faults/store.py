@@ -51,7 +51,7 @@ class FaultyStore:
     def write_batch(self) -> bool:
         """As the inner store's. Raises InjectedError (ENOSPC) while the disk is full."""
         if self._effects.disk_full:
-            raise InjectedError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} (a fault rule)")
+            raise InjectedError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} (injected by a fault rule)")
         return self._store.write_batch()
 
     def sync(self) -> None:
@@ -61,5 +61,5 @@ class FaultyStore:
             while (left_s := started_at + self._effects.sync_delay_s - self._clock.monotonic()) > 0:
                 self._changed.wait(left_s)
             if self._effects.sync_fails:
-                raise InjectedError(errno.EIO, f"{os.strerror(errno.EIO)} in a sync (a fault rule)")
+                raise InjectedError(errno.EIO, f"{os.strerror(errno.EIO)} during a sync (injected by a fault rule)")
         self._store.sync()

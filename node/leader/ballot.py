@@ -115,6 +115,6 @@ class Ballot:
             return decision, None
         self._changes_bytes += effects.size
         if self._changes_bytes > CHANGES_BYTES_MAX:
-            return Decision(data_pb2.VALIDATION_FAILED, message="Too many changes of indexes in one transaction"), None
+            return Decision(data_pb2.VALIDATION_FAILED, message="Too many index changes in one transaction"), None
         self._draft.add(effects)
         return decision, effects

@@ -185,5 +185,5 @@ def decode_applied(record: bytes | None) -> Applied:
         return Applied(1, 0, 1)
     version, index, hybrid_time, generation = _APPLIED.unpack(record)
     if version != APPLIED_VERSION:
-        raise ValueError(f"applied record version {version}, this program reads {APPLIED_VERSION}")
+        raise ValueError(f"unsupported applied record version {version}; expected {APPLIED_VERSION}")
     return Applied(index, hybrid_time, generation)

@@ -147,7 +147,7 @@ class RocksStore(_Reading):
         try:
             folder.mkdir(parents=True, exist_ok=True)
         except OSError as refusal:
-            raise StoreError(f"cannot make the data folder {folder}: {refusal.strerror}") from refusal
+            raise StoreError(f"cannot create the data directory {folder}: {refusal.strerror}") from refusal
         self._folder = folder
         self.on_damage = lambda _: None
         self._largest_slots = slots or FlushSlots(memtable_bytes)
@@ -181,9 +181,9 @@ class RocksStore(_Reading):
         self.cut = ""
         if recovered < self._mark.sequence:
             self.cut = (
-                f"the write-ahead log in {folder} ends at {recovered}, but all up to {self._mark.sequence} was synced: "
-                "either syncs of this machine do not reach its disk, or a damaged or missing log file hides writes "
-                f"that were acknowledged (it is kept in {logs.folder})"
+                f"the write-ahead log in {folder} ends at {recovered}, but it was synced up to {self._mark.sequence}: "
+                "either syncs on this machine do not reach the disk, or acknowledged writes are in a damaged or "
+                f"missing log file (the log is kept in {logs.folder})"
             )
             if not takes_cut:
                 self._mark.close()
@@ -364,8 +364,8 @@ class RocksView(_Reading):
             if recovered >= synced:
                 return
             self.findings.append(
-                f"the write-ahead log ends at {recovered}, but all up to {synced} was synced: damaged records hide the "
-                "rest; what can be read behind them is shown, too"
+                f"the write-ahead log ends at {recovered}, but it was synced up to {synced}: damaged records hide the "
+                "rest; readable records after them are also shown"
             )
             self._db.close()
         else:
@@ -380,10 +380,10 @@ class RocksView(_Reading):
         try:
             rocksdict.Rdict.repair(str(self._links.path), rocksdict.Options(raw_mode=True))
         except Exception as failure:
-            raise _translated(failure, f"nothing can be read in {self._folder}") from failure
+            raise _translated(failure, f"cannot read any data in {self._folder}") from failure
         error = self._try_open(rocksdict.DBRecoveryMode.skip_any_corrupted_record(), is_repaired=True)
         if error is not None:
-            raise _translated(error, f"nothing can be read in {self._folder}") from error
+            raise _translated(error, f"cannot read any data in {self._folder}") from error
 
     def _try_open(
         self, mode: rocksdict.DBRecoveryMode, *, is_strict: bool = True, is_repaired: bool = False
@@ -405,7 +405,7 @@ class RocksView(_Reading):
         self._lost = [family for family in Family if _NAMES[family] not in names]
         lost = [_NAMES[family] for family in self._lost]
         if lost:
-            self.findings.append(f"nothing is left of what was in {', '.join(lost)}")
+            self.findings.append(f"all data in these column families is lost: {', '.join(lost)}")
         self._families = [
             self._db.get_column_family(_NAMES[family] if _NAMES[family] in names else "default") for family in Family
         ]

@@ -221,7 +221,7 @@ class PeerLink:
             if ended.done():
                 raise ConnectionError("the stream ended")
             if self._overflowed:
-                raise ConnectionError("the peer does not read")
+                raise ConnectionError("the peer is not reading from the stream")
             frame = self._take_frame()
             count = len(frame.messages)
             if not count:
@@ -291,7 +291,7 @@ class PeerService:
         if hello.node_id not in self._peers:
             return f"node {hello.node_id} is not part of the cluster"
         if hello.epoch <= self._epochs.get(hello.node_id, 0):
-            return f"epoch {hello.epoch} is older than the one seen"
+            return f"epoch {hello.epoch} is not newer than the last one seen"
         return refusal(hello.level, self._cluster_level())
 
     async def pipe(

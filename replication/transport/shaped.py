@@ -74,7 +74,7 @@ class ShapedPipe(Generic[Frame]):
             if self._reset:
                 raise LinkBroken("reset by a fault rule")
             if shaper.breaks_at <= now:
-                raise LinkBroken("silent for longer than keepalive waits, by a fault rule")
+                raise LinkBroken("keepalive timed out because of a fault rule")
             frame = shaper.pop(now)
             if frame is not None:
                 if shaper.queued_bytes <= PIPE_BYTES_MAX:

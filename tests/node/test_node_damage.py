@@ -240,7 +240,7 @@ def test_evidence_is_bounded_and_the_newest_is_kept(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_cannot_be_moved_is_said(tmp_path: Path) -> None:
-    with pytest.raises(SetAsideFailed, match="cannot be moved to"):
+    with pytest.raises(SetAsideFailed, match=r"cannot move .* to"):
         set_aside(tmp_path / "missing", "block 7", 0)
 
 

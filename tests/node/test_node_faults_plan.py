@@ -101,7 +101,7 @@ def test_a_rule_that_cannot_be_is_refused_and_changes_nothing(rule: pb.FaultRule
 
 
 def test_the_number_of_rules_is_bounded() -> None:
-    with pytest.raises(InvalidRule, match="more than 256 rules"):
+    with pytest.raises(InvalidRule, match="at most 256 rules"):
         plan(*(machine_rule(for_s=1, sync_fails=True) for _ in range(257)))
 
 

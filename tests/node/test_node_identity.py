@@ -47,7 +47,7 @@ def test_a_folder_of_another_format_is_refused_with_both_numbers(store: MemorySt
     del identity["format"]
     store.put(Family.META, b"identity", orjson.dumps(identity))
     store.write_batch()
-    with pytest.raises(DataMismatch, match=f"storage format 1, this program reads up to {STORAGE_FORMAT}"):
+    with pytest.raises(DataMismatch, match=f"storage format 1, but this version supports up to {STORAGE_FORMAT}"):
         claim(store, **OWN)  # type: ignore[arg-type]
 
 
@@ -61,7 +61,7 @@ def test_a_node_that_lost_its_disk_marks_every_replica_it_holds_in_the_write_tha
 
 
 def test_data_that_is_whole_is_not_rebuilt_over(store: MemoryStore) -> None:
-    with pytest.raises(DataMismatch, match="there and whole"):
+    with pytest.raises(DataMismatch, match="its data is intact"):
         claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     assert read_mark(store, 0) is None
 
@@ -80,7 +80,7 @@ def test_a_mark_of_a_group_that_never_came_does_not_make_whole_data_look_like_a_
     clear_mark(store, 0)
     store.write_batch()
     assert read_mark(store, 1) == 5
-    with pytest.raises(DataMismatch, match="there and whole"):
+    with pytest.raises(DataMismatch, match="its data is intact"):
         claim(store, **OWN, rebuild_nonce=6)  # type: ignore[arg-type]
 
 

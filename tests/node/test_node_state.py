@@ -103,7 +103,7 @@ def test_entries_without_effect_move_the_applied_index() -> None:
 
 def test_an_entry_of_a_newer_program_stops_this_one() -> None:
     state = open_state(MemoryStore())
-    with pytest.raises(UnreadableEntry, match="partition 4 index 2: entry version 9"):
+    with pytest.raises(UnreadableEntry, match="partition 4 index 2: unsupported entry version 9"):
         state.apply(2, log_pb2.LogEntry(version=9).SerializeToString())
 
 

@@ -231,7 +231,7 @@ def test_rocks_refuses_a_folder_that_another_store_has_open(tmp_path: Path) -> N
 
 def test_rocks_says_why_a_folder_cannot_be_made(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
-    with pytest.raises(StoreError, match="cannot make the data folder"):
+    with pytest.raises(StoreError, match="cannot create the data directory"):
         open_rocks(tmp_path / "file" / "store")
 
 

@@ -26,9 +26,9 @@ ALL = [report("n1", r1=LEVEL), report("n2", r1=LEVEL), report("n3")]
     ("reports", "without", "behind"),
     [
         pytest.param(ALL, (), [], id="all read it"),
-        pytest.param(ALL[:2], (), ["node n3 is silent"], id="one is silent"),
+        pytest.param(ALL[:2], (), ["node n3 is not reporting"], id="one is silent"),
         pytest.param(ALL[:2], ("n3",), [], id="one is lost, and that is said"),
-        pytest.param([*ALL[:2], report("n3", 0)], ("n3",), ["node n3 runs an older program"], id="one is older"),
+        pytest.param([*ALL[:2], report("n3", 0)], ("n3",), ["node n3 runs an older version"], id="one is older"),
         pytest.param([report("n1", r1=0, r2=0), *ALL[1:]], (), ["r1", "r2"], id="routers are older"),
     ],
 )

@@ -172,8 +172,8 @@ async def say_hello(call: grpc.aio.StreamStreamCall, **changed: object) -> repli
         pytest.param({"cluster_id": "c9"}, "belongs to cluster c1, not c9", id="another cluster"),
         pytest.param({"target": "n3"}, "this node is n2, not n3", id="meant for another node"),
         pytest.param({"node_id": "n7"}, "n7 is not part of the cluster", id="a stranger"),
-        pytest.param({"epoch": 4}, "epoch 4 is older", id="an older epoch"),
-        pytest.param({"epoch": 5}, "epoch 5 is older", id="an epoch that was used"),
+        pytest.param({"epoch": 4}, "epoch 4 is not newer", id="an older epoch"),
+        pytest.param({"epoch": 5}, "epoch 5 is not newer", id="an epoch that was used"),
     ],
 )
 def test_a_hello_that_must_not_be_accepted_is_refused_with_the_reason(changed: dict[str, object], reason: str) -> None:

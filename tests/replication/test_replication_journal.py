@@ -242,12 +242,12 @@ def test_every_flipped_bit_of_a_record_is_noticed(family: Family, key: bytes) ->
         flipped[bit // 8] ^= 1 << bit % 8
         store.put(family, key, bytes(flipped))
         store.write_batch()
-        with pytest.raises(JournalCorrupt, match=r"its checksum does not fit|version"):
+        with pytest.raises(JournalCorrupt, match=r"checksum mismatch|version"):
             open_journal(store)
     for cut in range(len(whole)):
         store.put(family, key, whole[:cut])
         store.write_batch()
-        with pytest.raises(JournalCorrupt, match=r"its checksum does not fit|version"):
+        with pytest.raises(JournalCorrupt, match=r"checksum mismatch|version"):
             open_journal(store)
 
 
@@ -256,7 +256,7 @@ def test_an_entry_under_another_index_is_noticed() -> None:
     filled(store, 4)
     store.put(Family.LOG, log_key(3), store.get(Family.LOG, log_key(4)) or b"")
     store.write_batch()
-    with pytest.raises(JournalCorrupt, match="its checksum does not fit"):
+    with pytest.raises(JournalCorrupt, match="checksum mismatch"):
         open_journal(store)
 
 

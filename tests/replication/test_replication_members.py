@@ -146,7 +146,7 @@ def test_what_placement_says_is_for_a_group_that_nothing_is_stored_of() -> None:
 def test_an_entry_that_says_nothing_stops_the_start() -> None:
     store = MemoryStore()
     journal = open_journal(store)
-    with pytest.raises(JournalCorrupt, match="entry 2 does not say who the members are"):
+    with pytest.raises(JournalCorrupt, match="entry 2 has an invalid membership"):
         journal.add(MEMBERSHIP_TYPE + b"\xff", 2, 1)
 
 

@@ -63,7 +63,7 @@ def test_a_message_arrives_as_it_was_sent(group: int, message: Message) -> None:
 
 def test_a_snapshot_does_not_end_without_its_members() -> None:
     raw = carried(1, Message(Kind.SNAPSHOT_CHUNK, 3, flag=True, chunk=b"c"))
-    with pytest.raises(CorruptMessage, match="without the members"):
+    with pytest.raises(CorruptMessage, match="does not list the members"):
         decode(raw)
 
 

@@ -46,7 +46,7 @@ def test_a_state_ahead_of_its_log_is_damage(lone: Lone) -> None:
     """As an invariant that broke it ended the node at each start, and nobody rebuilt it."""
     machine = ListMachine()
     machine.applied_index = 9
-    with pytest.raises(JournalCorrupt, match=r"applied index 9 lies outside the log 1\.\.1"):
+    with pytest.raises(JournalCorrupt, match=r"applied index 9 is outside the log 1\.\.1"):
         lone.make_replica(machine)
 
 
@@ -144,7 +144,7 @@ def test_a_leader_that_hears_no_quorum_steps_down(lone: Lone) -> None:
 
 def test_two_leaders_of_one_term_stop_the_process(lone: Lone) -> None:
     term = lone.elect()
-    with pytest.raises(RaftInvariantBroken, match="n2 also leads term"):
+    with pytest.raises(RaftInvariantBroken, match="n2 is a second leader in term"):
         lone.receive(Kind.APPEND, term, index=1)
 
 

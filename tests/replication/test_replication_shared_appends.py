@@ -196,5 +196,5 @@ def test_what_does_not_say_the_same_of_each_group_ends_the_stream(
     kind: Kind, chunk: bytes, payloads: list[bytes]
 ) -> None:
     """Found in a group it would end the process."""
-    with pytest.raises(CorruptMessage, match="each group"):
+    with pytest.raises(CorruptMessage, match="incomplete record for a group"):
         over_the_wire(Message(kind, 0, chunk=chunk, payloads=payloads))
