@@ -34,7 +34,7 @@ def test_a_folder_can_be_claimed_again_by_its_owner(store: MemoryStore) -> None:
     [
         pytest.param({"cluster_id": "d"}, "belongs to cluster c", id="another cluster"),
         pytest.param({"node_id": "n2"}, "belongs to node n1", id="another node"),
-        pytest.param({"partitions": {0: ("n1", "n2", "n4")}}, "put cluster.yaml back", id="other members"),
+        pytest.param({"partitions": {0: ("n1", "n2", "n4")}}, "restore the original cluster.yaml", id="other members"),
     ],
 )
 def test_anybody_else_is_refused(store: MemoryStore, other: dict[str, object], reason: str) -> None:

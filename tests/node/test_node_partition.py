@@ -349,7 +349,8 @@ def test_a_store_that_cannot_be_read_stops_the_node_and_answers_nothing(
     def unreadable(*_: object) -> None:
         raise StoreDamaged("a bad block")
 
-    monkeypatch.setattr(process.host, "stop_process", stopped.append)
+    for entry_points in (process.host, process.host._turns):
+        monkeypatch.setattr(entry_points, "stop_process", stopped.append)
     for read in ("get", "scan", "scan_back"):
         monkeypatch.setattr(process.host.replicas[GROUP].state._store, read, unreadable)
     asker = cluster.asker(process)

@@ -274,7 +274,7 @@ def test_a_batch_that_is_written_early_is_whole_for_the_other_partitions() -> No
     other.apply(other.applied_index + 1, write.SerializeToString())
     command = log_pb2.LogEntry(version=STREAM_ENTRY_VERSION, stream_commands=[{"stream_id": STREAM, "open": OPEN}])
     opening.apply(opening.applied_index + 1, command.SerializeToString())
-    assert PartitionState(other.store, 2, HybridClock(ManualClock())).applied_index == other.applied_index
+    assert PartitionState(other._store, 2, HybridClock(ManualClock())).applied_index == other.applied_index
 
 
 def test_opening_a_stream_does_not_search_the_store() -> None:
