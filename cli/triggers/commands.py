@@ -52,13 +52,10 @@ def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: Js
 def add(
     table: Annotated[str, typer.Argument(help="Table name. A stream is enabled if the table has none.")],
     function: Annotated[
-        str,
-        typer.Argument(help="file.py:handler, module.handler, a URL, or a name under `functions:` in cluster.yaml."),
+        str, typer.Argument(help="file.py:handler, module.handler, a URL, or a function named in cluster.yaml.")
     ],
     name: Annotated[str, typer.Option(help="Function name (default: derived from the file or URL).")] = "",
-    from_start: Annotated[
-        bool, typer.Option("--from-start", help="Start at the oldest record instead of the latest.")
-    ] = False,
+    from_start: Annotated[bool, typer.Option("--from-start", help="Start at the oldest stream record.")] = False,
     batch_size: Annotated[int, typer.Option(min=1, max=10_000, help="Maximum records per invocation.")] = 100,
     window: Annotated[int, typer.Option(min=0, max=300, help="Seconds to wait for a batch to fill.")] = 0,
     lanes: Annotated[int, typer.Option(min=1, max=10, help="Concurrent batches per shard.")] = 1,
@@ -70,18 +67,10 @@ def add(
         typer.Option(min=60, max=604_800, help="Age in seconds at which records are discarded (default: unlimited)."),
     ] = None,
     bisect: Annotated[bool, typer.Option("--bisect", help="Split a failed batch in half and retry.")] = False,
-    partial: Annotated[
-        bool, typer.Option("--partial", help="Accept partial batch responses (batchItemFailures).")
-    ] = False,
-    filters: Annotated[
-        list[str] | None, typer.Option("--filter", help="Event filter pattern. Repeatable up to five times.")
-    ] = None,
-    on_failure: Annotated[
-        str, typer.Option(help="Destination for discarded batches: a directory, URL or configured name.")
-    ] = "",
-    timeout: Annotated[
-        int | None, typer.Option(min=1, max=900, help="Invocation timeout in seconds (default 30).")
-    ] = None,
+    partial: Annotated[bool, typer.Option("--partial", help="Honor batchItemFailures in responses.")] = False,
+    filters: Annotated[list[str] | None, typer.Option("--filter", help="Event pattern (up to five).")] = None,
+    on_failure: Annotated[str, typer.Option(help="Directory, URL or configured name for discarded batches.")] = "",
+    timeout: Annotated[int | None, typer.Option(min=1, max=900, help="Timeout in seconds (default 30).")] = None,
     tumbling: Annotated[
         int, typer.Option("--tumbling-window", min=0, max=900, help="Tumbling window length in seconds.")
     ] = 0,

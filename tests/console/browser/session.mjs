@@ -69,7 +69,7 @@ async function breakByKeyboard() {
   await buttonsOf(zone).getByRole("button", { name: "Cut" }).focus();
   await page.keyboard.press("Enter");
   await page.locator('.zone[data-state="cut"]').waitFor();
-  await page.getByText(/cannot reach/).first().waitFor();
+  await page.getByText(/cannot reach n\d/).first().waitFor();
   // Long enough for the followers that are cut off to be behind.
   await page.locator("#map .replica.behind").first().waitFor();
   await shot("console_az_cut_off");
