@@ -218,7 +218,7 @@ class GoalRuns:
         return verdicts
 
     def _lone(self, usual: Target) -> list[Verdict]:
-        runs = self._in_turn({"lone client": usual}, ["put", "strong"], connections=1)
+        runs = self._in_turn({"single client": usual}, ["put", "strong"], connections=1)
         return [
             verdict(
                 f"lone-{operation}",
@@ -238,7 +238,7 @@ class GoalRuns:
             verdicts.append(
                 verdict(name, share, f"{rate(both):,.0f}/s and {rate(one):,.0f}/s", errors=errors(both, one))
             )
-        lone = self._in_turn({"lone client": usual}, ["transact"], connections=1)["lone client", "transact"]
+        lone = self._in_turn({"single client": usual}, ["transact"], connections=1)["single client", "transact"]
         detail = f"p99 {median(lone, _p99):.2f} ms, {rate(lone):,.0f}/s"
         return [*verdicts, verdict("lone-transact", median(lone, _p50), detail, errors=errors(lone))]
 

@@ -111,7 +111,7 @@ def shares(results: Sequence[Measured]) -> list[str]:
         if found:
             text.append(f"{title}: of the rate of {OPERATIONS[single].title} {', '.join(found)}")
         if (name, 1) in by_run:
-            text.append(f"{title}: p50 of a lone client {by_run[name, 1].p50_ms:.2f} ms")
+            text.append(f"{title}: p50 with a single client {by_run[name, 1].p50_ms:.2f} ms")
     return text
 
 

@@ -144,7 +144,7 @@ class Bench:
         self._streamed_puts += len(seen_s)
         waits_ms = sorted(max(0.0, seen.result() - answered_s[key]) * 1000 for key, seen in seen_s.items())
         say(
-            f"from answer to record at {run.operations_per_s:,.0f} puts/s: p50 {percentile(waits_ms, 0.5):.0f} ms,"
+            f"from response to record at {run.operations_per_s:,.0f} puts/s: p50 {percentile(waits_ms, 0.5):.0f} ms,"
             f" p99 {percentile(waits_ms, 0.99):.0f} ms of {len(waits_ms):,} timed puts"
         )
 

@@ -49,7 +49,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     assert "moto" not in text
     assert "2 cores of Some CPU at 3 GHz" in text
     assert "3 rounds of 5 s.\netcd failed after 2 of them.\n\n" in text
-    assert "| BatchWriteItem of 25 | at least 40,000 items/s | 41,687 | reached |" in text
+    assert "| BatchWriteItem of 25 items | at least 40,000 items/s | 41,687 | reached |" in text
     page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
     assert [row.split(" | ")[1].partition(" (")[0] for row in repeated(page)] == [
         "4,000, 4,000 and 4,000 per second",

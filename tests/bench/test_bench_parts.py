@@ -112,7 +112,7 @@ def test_a_transaction_is_compared_with_the_same_done_to_one_item() -> None:
     runs = [measured("put", 64, 8000), measured("transact", 1, 300), measured("transact", 64, 3000)]
     assert shares(runs) == [
         "TransactWrite 2: of the rate of PutItem 0.38 at 64 connections",
-        "TransactWrite 2: p50 of a lone client 3.25 ms",
+        "TransactWrite 2: p50 with a single client 3.25 ms",
     ]
     assert shares(runs[:1]) == []
 

@@ -154,7 +154,7 @@ def test_every_goal_is_in_the_report_once() -> None:
     verdicts = [one for group in GROUPS for one in unmeasured(group, "the machine is gone")]
     assert [one.goal.name for one in verdicts] == list(GOALS)
     text = report([verdict("batch", 41_234.0, "x"), verdict("lone-put", 2.25), *verdicts])
-    assert " ".join(text[0].split()) == "reached BatchWriteItem of 25 at least 40,000 items/s 41,234 x"
+    assert " ".join(text[0].split()) == "reached BatchWriteItem of 25 items at least 40,000 items/s 41,234 x"
     assert text[1].split()[-1] == "2.25"
     assert all(row.endswith("the machine is gone") for row in text[2:])
     assert json.dumps([one.to_json() for one in verdicts])
