@@ -31,7 +31,7 @@ LOOK_INTERVAL_S = 0.2
 LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
 
-upgrade = typer.Typer(help="Upgrade all processes to this version, one at a time, while the cluster keeps serving.")
+upgrade = typer.Typer()
 DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
 
 

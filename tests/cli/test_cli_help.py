@@ -86,6 +86,13 @@ def test_a_flag_is_shown_without_a_value(path: str) -> None:
 
 
 @pytest.mark.unit
+def test_the_help_of_upgrade_explains_how_to_roll_back() -> None:
+    shown = " ".join(run_trizone("upgrade", "--help").out.split())
+    assert "you can roll back" in shown
+    assert "Example: trizone upgrade finish" in shown
+
+
+@pytest.mark.unit
 def test_groups_say_what_they_are_for() -> None:
     found = [
         f"`trizone {path}`: give its typer.Typer a help text and no_args_is_help=True"
