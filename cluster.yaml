@@ -1,125 +1,133 @@
 # A Trizone cluster: three storage nodes in three availability zones (AZs) and one router.
-# `trizone up` reads this file; what is left out has the default shown in the comments.
+# `trizone up` reads this file. Omitted settings use the defaults shown in the comments.
 
 cluster:
   name: trizone
 
-# Every partition has three replicas, one in each AZ: at least three AZs are needed. `port` is the node's gRPC endpoint, for
-# routers and other nodes; `metrics_port` serves Prometheus. `data` is relative to the --data folder (default nodes/<id>).
+# Each partition has three replicas in different AZs, so at least three AZs are required. `port` is the gRPC port for
+# routers and other nodes. `metrics_port` serves Prometheus metrics. `data` is relative to --data (default nodes/<id>).
 nodes:
   - {id: n1, az: az-a, host: 127.0.0.1, port: 7101, metrics_port: 7201}
   - {id: n2, az: az-b, host: 127.0.0.1, port: 7102, metrics_port: 7202}
   - {id: n3, az: az-c, host: 127.0.0.1, port: 7103, metrics_port: 7203}
 
-# Routers answer DynamoDB clients: over HTTP, and over gRPC for the SDK (client/). A router reads from replicas in its own AZ
-# first. `metrics_port` serves Prometheus (/metrics) and the console, a web page at /.
+# Routers serve DynamoDB clients over HTTP and the SDK (client/) over gRPC. A router prefers replicas in its own AZ for
+# reads. `metrics_port` serves Prometheus metrics at /metrics and the web console at /.
 routers:
   - {id: r1, az: az-a, http_host: 127.0.0.1, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
 
-# How many Raft groups share the data. Fewer, fuller groups are faster on few cores. Fixed when the data folder is made.
+# `count` is the number of partitions (Raft groups). With few cores, fewer partitions are faster. `count` and `leaders`
+# cannot be changed after the data directory has been created.
 partitions:
   count: 6
   replicas: 3
-  # Which nodes lead partitions when all are well. Fixed, too. spread: each its part. one_az: those in the first router's AZ,
-  # faster where nodes share cores. auto: one_az when all nodes are on a machine with fewer cores than nodes, else spread.
+  # Placement of leaders in a healthy cluster. `spread` distributes them over all nodes. `one_az` places them in the
+  # first router's AZ, which is faster when nodes share cores. `auto` selects `one_az` if all nodes run on one machine
+  # with fewer cores than nodes, and `spread` otherwise.
   leaders: auto
 
-# sync: a write is acknowledged once it is on the disks of a majority.
-# os:   once the operating systems have it (faster; a power cut in two AZs may lose acknowledged writes).
+# sync: a write is acknowledged once a majority of replicas have it on disk.
+# os:   a write is acknowledged once they have passed it to the operating system. This is faster, but a power failure in
+#       two AZs can lose acknowledged writes.
 durability: sync
 
 replication:
   heartbeat_ms: 100
-  election_timeout_min_ms: 500 # more than three heartbeats
-  election_timeout_max_ms: 1000 # a random time between the two starts an election
-  # append_bytes_max: 262144        # bytes of log entries in one message
-  # append_window_entries: 4096     # entries under way to one follower
-  # log_entries_kept: 20000         # a follower further behind is sent a snapshot
+  election_timeout_min_ms: 500 # must be longer than three heartbeats
+  election_timeout_max_ms: 1000 # the election timeout is a random time between min and max
+  # append_bytes_max: 262144        # maximum size of the log entries in one message
+  # append_window_entries: 4096     # maximum number of entries in flight to one follower
+  # log_entries_kept: 20000         # a follower that is further behind receives a snapshot
   # log_bytes_kept: 16777216
   # snapshot_chunk_bytes: 262144
-  # read_lease: auto                # strong reads by lease instead of a quorum round: where all nodes read one clock
-  # pacing_us: 0                    # pause between frames of a busy node's streams, to bundle more; 0: none
-  # replica_delay_ms: 0             # plain reads see a write only when it is so old, to test against stale replicas;
-                                    # `trizone replica delay` changes it while the cluster runs
+  # read_lease: auto                # strong reads use a lease, not a quorum round; auto: if all nodes share a clock
+  # pacing_us: 0                    # pause between a busy node's frames, for larger batches; 0 disables it
+  # replica_delay_ms: 0             # delay before eventually consistent reads see a write, to test stale reads;
+                                    # `trizone replica delay` overrides it at run time
 
 storage:
   # memtable_bytes: 67108864
   # block_cache_bytes: 134217728
   # wal_recycle_files: 1
-  # on_damage: rebuild              # a damaged store is set aside and rebuilt from its peers; stop: the node ends instead
+  # on_damage: rebuild              # move a damaged store aside and rebuild it from other nodes; stop: exit instead
 
 timeouts:
   operation_ms: 3000 # longer than an election, so that clients wait for the new leader instead of failing
   # connect_ms: 1000
-  # drain_ms: 5000                  # a stopping process transfers leaderships and ends within this time
-  # table_activation_ms: 2000       # how long CreateTable waits for every router and node before it goes ACTIVE
-  # index_wait_ms: 0                # how long the answer to a write waits for its entries in global indexes; then it comes
-                                    # all the same. 0: not at all. `trizone index wait` changes it while the cluster runs
+  # drain_ms: 5000                  # time that a stopping process has to transfer leadership and exit
+  # table_activation_ms: 2000       # time that CreateTable waits for every router and node before the table is ACTIVE
+  # index_wait_ms: 0                # maximum time that a write's response waits for global indexes; 0 disables waiting;
+                                    # `trizone index wait` overrides it at run time
 
 limits:
   # request_body_bytes_max: 16777216
-  # operations_in_flight_max: 8192  # for each router-node stream
-  # proposals_in_flight_max: 4096   # for each partition
-  # connections_max: 4096           # for each router
-  # tables_max: 2500                # for each region
-  # node_memory_bytes: 0            # what one node may use; 0: what the machine, its control group or ulimit allow
-  # router_memory_bytes: 0          # the same for a router
+  # operations_in_flight_max: 8192  # per stream between a router and a node
+  # proposals_in_flight_max: 4096   # per partition
+  # connections_max: 4096           # per router
+  # tables_max: 2500                # per region
+  # node_memory_bytes: 0            # per node; 0 uses the limit of the machine, the control group or ulimit
+  # router_memory_bytes: 0          # per router; 0 has the same meaning
 
 background:
-  # ttl_sweep_interval_ms: 60000    # how often expired items are looked for (at least 100); until then they are visible
+  # ttl_sweep_interval_ms: 60000    # scan interval for expired items (at least 100); they are visible until deleted
 
 streams:
-  # retention_ms: 86400000          # how long records can be read; `trizone stream retention` changes it while the cluster runs
-  # delay_ms: 0                     # readers see a record only when it is so old; `trizone stream delay`
-  # shard_ms: 14400000              # a shard is closed after so long, and a child goes on
-  # node_bytes_max: 8589934592      # records on one node, before compression
-  # when_full: throttle             # writes to tables with a stream are refused; trim: the oldest records go instead
+  # retention_ms: 86400000          # retention of records; `trizone stream retention` overrides it at run time
+  # delay_ms: 0                     # delay before readers see a record; `trizone stream delay` overrides it
+  # shard_ms: 14400000              # time after which a shard is closed and a child shard takes over
+  # node_bytes_max: 8589934592      # maximum uncompressed size of the records on one node
+  # when_full: throttle             # reject writes to tables with a stream; trim: delete the oldest records instead
 
-# What the names in event source mappings mean (docs/guides/functions.md). `trizone trigger add` needs no entry here.
+# Functions that event source mappings refer to by name (docs/guides/functions.md). `trizone trigger add` does not need
+# an entry here.
 functions:
   # - {name: totals, target: "totals.py:handler", timeout_ms: 30000}
   # - {name: orders, target: app.orders.handler, python: .venv/bin/python, env: {STAGE: dev}}
   # - {name: audit, target: "http://127.0.0.1:9000"}
 
 failure_destinations:
-  # - {name: failed-orders, target: failed} # a folder or a URL
+  # - {name: failed-orders, target: failed} # a directory or a URL
 
 kinesis:
-  # endpoint: http://127.0.0.1:4567 # where Kinesis streaming destinations are sent
+  # endpoint: http://127.0.0.1:4567 # server that receives the records of Kinesis streaming destinations
   # access_key_id: local
   # secret_access_key: local
-  # record_bytes_max: 1048576       # larger records are left out
+  # record_bytes_max: 1048576       # larger records are skipped
 
 archive:
-  # url: backups                    # a folder or s3://bucket/prefix; without it, archive in the data folder
-  # ship_interval_ms: 60000         # how often changes go there, for point-in-time recovery
-  # check_interval_ms: 86400000     # how often damaged and lost objects are looked for
-  # base_interval_ms: 86400000      # the least time between two whole copies of a table, for point-in-time recovery
-  # latest_lag_ms: 0                # the latest restorable time lies so far behind now
-  # copy_bytes_per_s: 8388608       # how fast a backup reads its table
+  # url: backups                    # a directory or s3://bucket/prefix (default: archive in the data directory)
+  # ship_interval_ms: 60000         # interval at which changes are archived for point-in-time recovery
+  # check_interval_ms: 86400000     # interval between checks for damaged and missing objects
+  # base_interval_ms: 86400000      # minimum time between two full copies of a table for point-in-time recovery
+  # latest_lag_ms: 0                # lag of the latest restorable time behind the current time
+  # copy_bytes_per_s: 8388608       # rate at which a backup reads its table
   # incremental_export_ms_min: 900000
 
 s3:
-  # buckets_folder: buckets         # the S3Bucket of an export or import is a folder in it; without it, buckets in the data folder
-  # endpoint: http://127.0.0.1:9000 # or a bucket of this S3-compatible server
+  # buckets_folder: buckets         # each S3Bucket of an export or import is a subdirectory of this directory
+                                    # (default: buckets in the data directory)
+  # endpoint: http://127.0.0.1:9000 # use the buckets of this S3-compatible server instead
   # region: us-east-1
   # access_key_id: local
   # secret_access_key: local
-  # credential_chain: false         # true: credentials from the environment, ~/.aws or a role, instead of these keys
-  # import_encoding: cp1252         # the encoding of imported files that are not Unicode; without it, they are errors
+  # credential_chain: false         # true: use credentials from the environment, ~/.aws or a role instead of these keys
+  # import_encoding: cp1252         # encoding of imported non-Unicode files; if unset, non-ASCII records in them fail
 
-# Regions that are other clusters, for global tables (docs/guides/regions.md). `trizone up --regions` needs no entry here.
+# Regions that run as separate clusters, for global tables (docs/guides/regions.md). `trizone up --regions` does not
+# need an entry here.
 regions:
   # own: us-east-1
-  # token: ""                       # the same secret in all regions, as of `openssl rand -hex 32`
+  # token: ""                       # secret shared by all regions; generate one with `openssl rand -hex 32`
   # others: [{name: us-west-1, routers: ["west.example:8100"], endpoint: "http://west.example:8000"}]
-  # clock_ahead_max_ms: 900000      # writes of another region wait while their time is further ahead
-  # horizon_interval_ms: 3600000    # how often replicas agree on which versions to forget
-  # leave_wait_ms: 30000            # a removed replica that is out of reach for this long is given up
-  # source_protection_ms: 0         # a table cannot be deleted for so long after a replica was made from it
+  # clock_ahead_max_ms: 900000      # a write from another region waits while its timestamp is further ahead than this
+  # horizon_interval_ms: 3600000    # interval at which replicas agree on which versions to discard
+  # leave_wait_ms: 30000            # a removed replica is abandoned after being unreachable for this long
+  # source_protection_ms: 0         # a table cannot be deleted for this long after a replica was created from it
 
+# Allows `trizone fault` and chaos runs to inject faults into nodes (docs/guides/breaking.md). Never enable it on a
+# cluster that holds important data.
 fault_injection:
-  enabled: false # true lets `trizone fault` and chaos runs break nodes (docs/guides/breaking.md); never where data matters
+  enabled: false
 
 logging:
   level: info # debug, info, warning, error

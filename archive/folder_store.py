@@ -144,7 +144,7 @@ class FolderStore:
         if self._is_object(name):
             with self._unless_missing():
                 return (self._root / name).open("rb", buffering=0)
-        raise ObjectMissing(f"there is no {name} in {self}")
+        raise ObjectMissing(f"{name} does not exist in {self}")
 
     def _rename(self, partial: Path, name: str) -> None:
         for attempts_left in reversed(range(_RENAME_ATTEMPTS_MAX)):
@@ -160,7 +160,7 @@ class FolderStore:
                     raise
             except (NotADirectoryError, IsADirectoryError) as error:
                 partial.stat()
-                raise BadName(f"{name!r} needs a file and a folder of the same name in {self}") from error
+                raise BadName(f"{name!r} would require a file and a directory with the same name in {self}") from error
 
     def _sync_folders(self, name: str) -> None:
         """All up to the root: another writer may have made one and not synced it yet."""
@@ -211,7 +211,7 @@ class FolderStore:
         try:
             yield
         except OSError as error:
-            reason = f"the folder {self} cannot be used: {error.strerror or error}"
+            reason = f"the directory {self} cannot be used: {error.strerror or error}"
             if error.errno in _DENIED:
                 raise StoreRefused("AccessDenied", reason) from error
             raise StoreUnavailable(reason) from error
@@ -222,7 +222,7 @@ def _check_parts(name: str) -> None:
     if "" in parts[:-1]:
         raise BadName(f"{name!r} must neither begin with / nor contain //")
     if any(len(part.encode()) > _FILE_NAME_BYTES_MAX for part in parts):
-        raise BadName(f"{name!r} has a part of more than {_FILE_NAME_BYTES_MAX} bytes")
+        raise BadName(f"{name!r} has a path component longer than {_FILE_NAME_BYTES_MAX} bytes")
     if any(part.startswith(PARTIAL_PREFIX) for part in parts):
         raise BadName(f"names that begin with {PARTIAL_PREFIX} are reserved")
 

@@ -43,7 +43,7 @@ def _folder_at(path: str, base_folder: Path) -> Path:
 
 def _store_at(url: str, server: S3Server, base_folder: Path, seen_file: Path | None = None) -> ObjectStore:
     if not is_store_url(url):
-        raise BadName(f"{url!r} is neither a folder nor s3://bucket/prefix")
+        raise BadName(f"{url!r} is not a valid location; expected a directory or s3://bucket/prefix")
     if not url.startswith(S3_SCHEME):
         return FolderStore(_folder_at(url, base_folder), seen_file)
     bucket, _, prefix = url.removeprefix(S3_SCHEME).rstrip("/").partition("/")
@@ -60,15 +60,15 @@ class _ClusterStores:
 
     def bucket(self, name: str, options: BucketOptions = NO_OPTIONS, *, create: bool = False) -> ObjectStore:
         if not BUCKET_NAME.fullmatch(name):
-            raise BadName(f"{name!r} is not the name of a bucket")
+            raise BadName(f"{name!r} is not a valid bucket name")
         if endpoint := self._server.settings.endpoint:
             bucket = S3Store(self._server, name, options=options)
             if not bucket.exists():
-                raise BucketMissing(f"there is no bucket {name} at {endpoint}")
+                raise BucketMissing(f"bucket {name} does not exist at {endpoint}")
             return bucket
         folder = FolderStore(self._buckets_folder / name)
         if create:
             folder.create()
         elif not folder.exists():
-            raise BucketMissing(f"there is no bucket {name}: it would be the folder {folder}")
+            raise BucketMissing(f"bucket {name} does not exist; expected the directory {folder}")
         return folder

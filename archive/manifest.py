@@ -90,7 +90,7 @@ def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
     try:
         whole = orjson.loads(store.get(name))
         if whole["format"] > FORMAT:
-            raise Damaged(f"{name} has format {whole['format']}: it needs a newer version of Trizone")
+            raise Damaged(f"{name} has format {whole['format']}, which requires a newer version of Trizone")
         manifest = Manifest.from_json(whole["backup"])
         if whole["sha256"] == _digest(whole["backup"]) and manifest.backup_id == backup_id:
             return manifest

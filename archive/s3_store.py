@@ -191,7 +191,7 @@ class S3Store:
             raise self._not_s3()
 
     def _not_s3(self) -> StoreUnavailable:
-        return StoreUnavailable(f"{self._server.settings.endpoint} does not answer as S3 does: check s3.endpoint")
+        return StoreUnavailable(f"{self._server.settings.endpoint} did not send a valid S3 response; check s3.endpoint")
 
     def _address(self, name: str) -> dict[str, str]:
         check_name(self._prefix + name)
@@ -208,8 +208,8 @@ class S3Store:
         except exceptions.ClientError as error:
             code, message = (error.response.get("Error", {}).get(key, "") for key in ("Code", "Message"))
             if code == "NoSuchKey" and name:
-                raise ObjectMissing(f"there is no {name} in {self}") from error
-            reason = f"{where} refuses{f' {name}' if name else ''}: {code}: {message}"
+                raise ObjectMissing(f"{name} does not exist in {self}") from error
+            reason = f"{where} rejected the request{f' for {name}' if name else ''}: {code}: {message}"
             if code in _BAD_NAME_CODES:
                 raise BadName(reason) from error
             if lasting := _lasting_code(error.response["ResponseMetadata"]["HTTPStatusCode"], code):

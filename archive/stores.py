@@ -102,17 +102,17 @@ def check_prefix(prefix: str) -> None:
     except UnicodeEncodeError:
         raise BadName(f"{prefix!r} is not valid Unicode") from None
     if size_bytes > NAME_BYTES_MAX:
-        raise BadName(f"the name of an object has at most {NAME_BYTES_MAX} bytes, not {size_bytes}")
+        raise BadName(f"an object name must have at most {NAME_BYTES_MAX} bytes, not {size_bytes}")
     # Also for S3: a proxy in front of it may resolve dots, and so reach another bucket.
     if "\0" in prefix or {".", ".."} & set(prefix.split("/")[:-1]):
-        raise BadName(f"{prefix!r} must contain no NUL, and neither . nor .. as a folder")
+        raise BadName(f"{prefix!r} must not contain NUL, or . or .. as a directory name")
 
 
 def check_name(name: str) -> None:
     """Raises BadName unless an object may be called so."""
     check_prefix(name)
     if name.rpartition("/")[2] in ("", ".", ".."):
-        raise BadName(f"{name!r} is not the name of an object")
+        raise BadName(f"{name!r} is not a valid object name")
 
 
 class Source(Protocol):

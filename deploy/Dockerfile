@@ -1,21 +1,21 @@
-# The image of every Trizone process: node, router and the `trizone` command. Build it from the root of the repository:
+# One image for nodes, routers and the `trizone` command. Build it from the repository root:
 #   docker build --file deploy/Dockerfile --tag trizone:dev .
-# Plain instructions only: it builds with BuildKit and with the builder of old engines.
+# This file uses only basic instructions, so it works with both BuildKit and the legacy builder.
 #
-# BASE has Python 3.11 to 3.14 as python3, with venv. Where no registry can be reached, deploy/image.py makes one from
-# Debian packages.
+# BASE must provide Python 3.11 to 3.14 as python3, including venv. If no registry is reachable, deploy/image.py builds
+# a base image from Debian packages.
 ARG BASE=python:3.11-slim-bookworm
-# The same with a C compiler, where builds cannot fetch one.
+# BASE plus a C compiler, for builds that cannot download one.
 ARG BUILDER=${BASE}
 
 FROM ${BUILDER} AS build
 WORKDIR /source
 RUN python3 -m venv /opt/trizone && python3 -m venv /opt/build
 RUN command -v cc || { apt-get -qq update && apt-get -qq install --yes --no-install-recommends gcc libc6-dev; } || \
-    echo "No C compiler can be had: this image will run interpreted."
+    echo "No C compiler is available, so this image will run interpreted."
 
-# What we depend on changes seldom: a layer of its own, kept while only our code changes. Wheels that lie in
-# deploy/wheelhouse are used instead of the package index (see there).
+# Dependencies rarely change, so they have their own layer, which stays cached when only the source changes. If
+# deploy/wheelhouse contains wheels, they are used instead of the package index (see its README.md).
 COPY deploy/wheelhouse /wheelhouse
 COPY pyproject.toml requirements.lock ./
 RUN set -eu; \
@@ -25,14 +25,15 @@ RUN set -eu; \
     if ls /wheelhouse/*.whl > /dev/null 2>&1; then options="$options --no-index"; fi; \
     /opt/trizone/bin/pip install $options --requirement /run.txt && \
     /opt/build/bin/pip install $options --requirement /run.txt --requirement /build.txt || { \
-        echo "If pip saw no versions at all, builds cannot reach the package index: \
-use \`make up-compose\`, which brings the wheels along."; \
+        echo "If pip found no versions at all, the build cannot reach the package index. \
+Use \`make up-compose\`, which downloads the wheels first."; \
         exit 1; \
     }
 
-# Exit status 3: there is no compiler. botocore keeps all its service models, since functions may call any service.
-# Nobody else's modules are in this image: the last file lets `python -m node`, by which containers start their processes, find
-# ours and their extensions (trizone_server/path.py). amazon.ion brings numpy along for a JSON encoder that we do not use.
+# scripts.compile exits with status 3 if there is no compiler. botocore keeps all its service models, because functions
+# may call any service. The .pth file puts Trizone's modules and extensions on the import path, so that containers can
+# run `python -m node` (see trizone_server/path.py). This is safe because the image contains no other project whose
+# module names could conflict. amazon.ion pulls in numpy for a JSON encoder that Trizone does not use.
 COPY . .
 RUN set -eu; \
     /opt/build/bin/python -m scripts.compile || [ $? = 3 ]; \
@@ -45,15 +46,15 @@ RUN set -eu; \
     $pip uninstall --quiet --yes jsonconversion numpy setuptools pip
 
 FROM ${BASE}
-# The ids are part of the volumes' files: fixed, and nobody's on a usual host.
+# The user and group ids are fixed because they own the files in the volumes. They are unused on a typical host.
 RUN groupadd --gid 10001 trizone \
     && useradd --uid 10001 --gid trizone --no-create-home --home-dir /var/lib/trizone --shell /usr/sbin/nologin trizone \
     && mkdir -p /var/lib/trizone/data/archive /var/lib/trizone/data/buckets /var/lib/trizone/nodes \
     && chown -R trizone:trizone /var/lib/trizone
 COPY --from=build /opt/trizone /opt/trizone
-# The root file system is read-only in use: Python must not try to write its caches.
+# The root file system is read-only at run time, so Python must not write bytecode caches.
 ENV PATH=/opt/trizone/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-# `trizone status` without --data finds the cluster's folder here.
+# Without --data, `trizone status` finds the cluster's data directory here.
 WORKDIR /var/lib/trizone
 USER 10001:10001
 STOPSIGNAL SIGTERM

@@ -39,7 +39,7 @@ def published_image(service: str) -> str:
     text: str = yaml.safe_load(FILE.read_text(encoding="utf-8"))["services"][service]["image"]
     found = re.fullmatch(r"\$\{\w+:-(.+)\}", text)
     if found is None:
-        raise ValueError(f"{FILE}: the image of {service} cannot be chosen: {text}")
+        raise ValueError(f"{FILE}: the image of {service} is not configurable by a variable: {text}")
     return found[1]
 
 

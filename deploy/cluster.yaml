@@ -1,11 +1,12 @@
-# The cluster of compose.yaml: one node in each of three AZs, a router in two of them. As ../cluster.yaml, where every setting is
-# explained; what differs is said here.
+# Cluster settings for compose.yaml: one node in each of three AZs, and a router in two of them. ../cluster.yaml
+# explains the settings. The comments here cover only the differences.
 
 cluster:
   name: trizone
 
-# Hosts are the names that the networks of compose.yaml give: `n2.az-b` is found by the way into az-b only, so whoever is
-# disconnected from it reaches n2 no more. A name's address changes when its network is connected again, so all listen everywhere.
+# The hosts are network aliases from compose.yaml. From other AZs, `n2.az-b` resolves only on the network `into-b`, so a
+# container that is disconnected from it cannot reach n2. A container's address changes when it is reconnected to a
+# network, so every process listens on all interfaces.
 nodes:
   - {id: n1, az: az-a, host: n1.az-a, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/n1}
   - {id: n2, az: az-b, host: n2.az-b, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/n2}

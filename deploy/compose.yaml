@@ -1,42 +1,45 @@
-# Three nodes in three availability zones (AZs), two routers behind one port, Prometheus and Grafana:
-# `docker compose -f deploy/compose.yaml up` (where no image registry answers: `make up-compose`), then
+# Three nodes in three availability zones (AZs), two routers behind one port, Prometheus and Grafana.
+# Start them with `docker compose -f deploy/compose.yaml up`, or with `make up-compose` if no image registry is
+# reachable. Then try:
 #   aws dynamodb list-tables --region us-east-1 --endpoint-url http://127.0.0.1:8000
 #   docker compose -f deploy/compose.yaml exec r1 trizone status
-#   a browser at http://127.0.0.1:7211 (console) and http://127.0.0.1:3000 (dashboards)
-# Works with Compose v2 and docker-compose 1.29. What can be set is in the ${...}; deploy/OVERVIEW.md explains the rest.
+# The console is at http://127.0.0.1:7211 and the dashboards are at http://127.0.0.1:3000.
+# This file works with Compose v2 and docker-compose 1.29. Configure it with the ${...} variables, which are described
+# in deploy/OVERVIEW.md.
 
 x-process: &process
   image: ${TRIZONE_IMAGE:-trizone:dev}
-  # A first process that reaps and forwards signals: Python as process 1 would ignore SIGTERM until its handlers are set.
+  # An init process reaps children and forwards signals. As PID 1, Python ignores SIGTERM until it installs handlers.
   init: true
   read_only: true
   tmpfs: ["/tmp:size=16m,mode=1777"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # A node that ended by itself had a reason, and killing one is what people do here: nothing is restarted behind their back.
+  # Processes are not restarted automatically: a node exits only for a reason, and users kill nodes here on purpose.
   restart: "no"
   depends_on:
     init: {condition: service_completed_successfully}
-  # Connections (limits.connections_max for each router) and RocksDB's files; an engine's own default may be 1024.
+  # Covers connections (limits.connections_max per router) and RocksDB's files. Docker's default can be as low as 1024.
   ulimits:
     nofile: ${TRIZONE_OPEN_FILES:-16384}
   logging:
     driver: json-file
     options: {max-size: 64m, max-file: "2"}
   environment: &environment
-    # Fault injection is on when the settings say so; then this is its secret (empty: the file made by `trizone init`).
+    # Secret for fault injection, if the settings enable it. If empty, the file created by `trizone init` is used.
     TRIZONE_FAULT_TOKEN: ${TRIZONE_FAULT_TOKEN:-}
 
-# A router is healthy when every partition takes writes through it; a node when it answers, whatever became of the others: an
-# engine that replaces what is unhealthy must not end the nodes that a majority waits for.
+# A router is healthy when it can write to every partition. A node is healthy when it responds, regardless of the other
+# nodes. Otherwise, an engine that replaces unhealthy containers would stop the nodes that are needed to regain a
+# majority.
 x-health: &health
   interval: 10s
   timeout: 15s
   retries: 3
   start_period: 30s
 
-# Asked by bash: `trizone health` starts a Python, which takes half a minute where the cores are busy, and keeps them so.
-# A node's gauges are read on its loop, and missing when that hangs.
+# The checks use bash because `trizone health` starts Python, which can take half a minute on busy cores and adds to the
+# load. A node's gauges are read on its event loop, so they are missing if the loop hangs.
 x-node-health: &node-health
   <<: *health
   test:
@@ -55,10 +58,10 @@ x-router-health: &router-health
 
 x-node: &node
   <<: *process
-  # Longer than timeouts.drain_ms: a stopping node hands its leaderships over first.
+  # Longer than timeouts.drain_ms, because a stopping node first transfers leadership.
   stop_grace_period: 15s
   mem_limit: ${TRIZONE_NODE_MEMORY:-2g}
-  # 0: as many as there are. An engine refuses to start a container that may use more than the machine has.
+  # 0 means all cores. Docker refuses to start a container whose limit exceeds the machine's core count.
   cpus: ${TRIZONE_NODE_CPUS:-0}
   pids_limit: 512
 
@@ -70,11 +73,11 @@ x-router: &router
   pids_limit: 512
   volumes:
     - cluster:/var/lib/trizone/data:ro
-    # Backups, and exports and imports: the same for all routers. A folder of the host outlives `down --volumes`.
+    # All routers share these volumes for backups, exports and imports. A host directory survives `down --volumes`.
     - &archive ${TRIZONE_ARCHIVE:-archive}:/var/lib/trizone/data/archive
     - &buckets ${TRIZONE_BUCKETS:-buckets}:/var/lib/trizone/data/buckets
 
-# What is not Trizone: never cut off with an AZ, and the cluster does without it.
+# Supporting services. They stay connected when an AZ is isolated, and the cluster works without them.
 x-beside: &beside
   read_only: true
   tmpfs: ["/tmp:size=16m,mode=1777"]
@@ -87,7 +90,7 @@ x-beside: &beside
     options: {max-size: 16m, max-file: "2"}
 
 services:
-  # Writes the settings and the cluster's id where the others read them, and ends. Again with the next `up`, it keeps the id.
+  # Writes the settings and the cluster id to the shared volume, then exits. It runs on every `up` and keeps the id.
   init:
     image: ${TRIZONE_IMAGE:-trizone:dev}
     build:
@@ -104,7 +107,7 @@ services:
     volumes:
       - ${TRIZONE_SETTINGS:-./cluster.yaml}:/etc/trizone/cluster.yaml:ro
       - cluster:/var/lib/trizone/data
-      # So that their mount points are made: routers cannot write to the volume around them.
+      # Mounted here to create the mount points, because routers cannot write to the enclosing volume.
       - *archive
       - *buckets
 
@@ -148,14 +151,14 @@ services:
     <<: *router
     command: [python, -m, router, --config, data/cluster.yaml, --id, r1]
     healthcheck: *router-health
-    # The second is the console's.
+    # The second port serves the console.
     ports:
       - ${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_R1_PORT:-8001}:8000
       - 127.0.0.1:${TRIZONE_R1_CONSOLE_PORT:-7211}:7201
     networks:
       az-a: {aliases: [r1.az-a]}
       into-b: {}
-      # Also the way on which `trizone status` in one router finds the other.
+      # `trizone status` in one router also uses this network to reach the other router.
       into-c: {aliases: [r1.az-a]}
 
   r2:
@@ -170,20 +173,20 @@ services:
       into-a: {}
       into-c: {aliases: [r2.az-b]}
 
-  # The one address for clients: connections go to whichever router answers.
+  # The single address for clients. It forwards connections to any router that responds.
   balancer:
     <<: *beside
     image: ${TRIZONE_BALANCER_IMAGE:-haproxy:3.0-bookworm}
     entrypoint: [haproxy]
     command: ["-db", "-f", /etc/trizone/haproxy.cfg]
     user: "10001:10001"
-    # By its own signal it would wait for every client to go.
+    # With the image's default stop signal, HAProxy would wait for every client to disconnect.
     stop_signal: SIGTERM
     mem_limit: ${TRIZONE_BALANCER_MEMORY:-256m}
     cpus: ${TRIZONE_BALANCER_CPUS:-1.0}
     ulimits:
       nofile: ${TRIZONE_OPEN_FILES:-16384}
-    # The image has no program that speaks HTTP.
+    # The image has no HTTP client.
     healthcheck:
       <<: *health
       interval: 5s
@@ -192,7 +195,7 @@ services:
         - bash
         - -c
         - "exec 3<>/dev/tcp/127.0.0.1/8404 && printf 'GET /health HTTP/1.0\r\n\r\n' >&3 && grep -q ' 200 ' <&3"
-    # DynamoDB's HTTP, and gRPC for the SDK.
+    # The DynamoDB HTTP API, and gRPC for the SDK.
     ports:
       - ${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_BALANCER_PORT:-8000}:8000
       - ${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_GRPC_PORT:-8100}:8100
@@ -216,7 +219,7 @@ services:
     networks: {az-a: {}, az-b: {}, az-c: {}}
     volumes: ["./monitoring/prometheus.yml:/etc/trizone/prometheus.yml:ro", "prometheus:/prometheus"]
 
-  # Anybody who reaches its port may look; to change things, log in as admin.
+  # Anyone who can reach the port can view the dashboards. Log in as admin to make changes.
   grafana:
     <<: *beside
     image: ${TRIZONE_GRAFANA_IMAGE:-grafana/grafana:12.2.0}
@@ -226,7 +229,7 @@ services:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/trizone/dashboards/cluster.json
-      # It works without a network: nothing is reported, looked up or fetched.
+      # Disable usage reports, update checks and downloads, so that Grafana works offline.
       GF_ANALYTICS_REPORTING_ENABLED: "false"
       GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
       GF_ANALYTICS_CHECK_FOR_PLUGIN_UPDATES: "false"
@@ -236,16 +239,16 @@ services:
     cpus: ${TRIZONE_GRAFANA_CPUS:-1.0}
     healthcheck: {<<: *health, test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:3000/api/health"]}
     ports: ["127.0.0.1:${TRIZONE_GRAFANA_PORT:-3000}:3000"]
-    # Where it finds Prometheus.
+    # Grafana reaches Prometheus on this network.
     networks: {az-a: {}}
     volumes:
       - ./monitoring/grafana:/etc/grafana/provisioning:ro
       - ./monitoring/dashboards:/etc/trizone/dashboards:ro
       - grafana:/var/lib/grafana
 
-# `az-x` is what is inside an AZ, and the way of its ports to the host. `into-x` is the way into it from the others: its node
-# is found there under its name, and everybody else who wants to reach it is connected. To cut an AZ off, disconnect its
-# members from all `into-*`; to cut one direction, disconnect one node from one of them.
+# `az-x` carries the traffic within an AZ and its published ports. `into-x` carries traffic from other AZs into AZ x:
+# the AZ's node has its alias there, and every process in another AZ is connected to it. To isolate an AZ, disconnect
+# its members from all `into-*` networks. To cut one direction, disconnect one node from one of these networks.
 networks:
   az-a: {}
   az-b: {}

@@ -47,12 +47,12 @@ def run(
             env=None if environment is None else {**os.environ, **environment},
         )
     except FileNotFoundError:
-        raise EngineError(f"there is no command {command[0]!r} on this machine") from None
+        raise EngineError(f"command {command[0]!r} not found") from None
     except subprocess.TimeoutExpired:
-        raise EngineError(f"`{' '.join(command)}` did not end within {timeout_s:g} s") from None
+        raise EngineError(f"`{' '.join(command)}` did not finish within {timeout_s:g} s") from None
     if done.returncode != 0:
         said = (done.stdout if merged else done.stderr or done.stdout).strip().splitlines()[-LINES_SHOWN:]
-        raise EngineError(f"`{' '.join(command)}` failed with {done.returncode}: " + "\n".join(said))
+        raise EngineError(f"`{' '.join(command)}` failed with status {done.returncode}: " + "\n".join(said))
     return done.stdout
 
 
@@ -64,11 +64,11 @@ def docker(*arguments: str, timeout_s: float = CALL_TIMEOUT_S, merged: bool = Fa
 def reason_without_engine(which: Which = shutil.which) -> str:
     """Why no docker engine can be used now; empty when one answers."""
     if which("docker") is None:
-        return "there is no `docker` command (Debian: apt-get install docker.io docker-compose)"
+        return "the `docker` command is not installed (Debian: apt-get install docker.io docker-compose)"
     try:
         docker("version", "--format", "{{.Server.Version}}", timeout_s=PROBE_TIMEOUT_S)
     except EngineError as error:
-        return f"no docker engine answers: {error}"
+        return f"cannot connect to a Docker engine: {error}"
     return ""
 
 
@@ -79,7 +79,7 @@ def compose_command(which: Which = shutil.which) -> tuple[str, ...]:
     except EngineError as error:
         if which("docker-compose") is None:
             raise EngineError(
-                "there is neither `docker compose` nor `docker-compose` (Debian: apt-get install docker-compose)"
+                "neither `docker compose` nor `docker-compose` is installed (Debian: apt-get install docker-compose)"
             ) from error
         return ("docker-compose",)
     return ("docker", "compose")

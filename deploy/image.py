@@ -48,7 +48,7 @@ def source_files(root: Path = ROOT) -> list[Path]:
     try:
         project = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8"))
     except OSError as error:
-        raise EngineError(f"the image is built from the source tree, and {root} is none: {error.strerror}") from error
+        raise EngineError(f"cannot build the image: {root} is not a source tree: {error.strerror}") from error
     packages: list[str] = project["tool"]["hatch"]["build"]["targets"]["wheel"]["only-include"]
     found = [Path("pyproject.toml"), Path("requirements.lock"), Path("cluster.yaml")]
     # The build needs its scripts, and the compiler reads the type stubs of the engines.
@@ -82,8 +82,8 @@ def ensure_image(say: Say, cache: Path | None = None) -> str:
     if wheels is None and base == OWN_BASE:
         wanted, own = ".".join(map(str, OWN_BASE_PYTHON)), ".".join(map(str, sys.version_info[:2]))
         raise EngineError(
-            f"the base image has Python {wanted} and this is {own}: wheels fetched here would not fit."
-            f" Set this tree up with Python {wanted} (make clean setup PYTHON=python{wanted})"
+            f"the base image has Python {wanted} but this is Python {own}, so downloaded wheels would be incompatible."
+            f" Set up this source tree with Python {wanted} (make clean setup PYTHON=python{wanted})"
         )
     if base == OWN_BASE and not has_image(OWN_BUILDER):
         import_debian(OWN_BUILDER, ("python3-venv", "python3-dev", "gcc", "libc6-dev"), say, cache)
@@ -143,7 +143,7 @@ def ensure_base(say: Say, cache: Path) -> str:
             pull(REGISTRY_BASE)
             return REGISTRY_BASE
         except EngineError as error:
-            say(f"no image from a registry: {str(error).splitlines()[-1]}")
+            say(f"cannot pull the image from a registry: {str(error).splitlines()[-1]}")
     import_debian(OWN_BASE, ("python3", "python3-venv"), say, cache)
     return OWN_BASE
 
@@ -168,10 +168,10 @@ def import_debian(
 
 def _make_debian(name: str, packages: Sequence[str], say: Say, archive: Path, prepare: Callable[[Path], None]) -> None:
     if os.geteuid() != 0:
-        raise EngineError(f"{name} can be made from Debian packages by root only (debootstrap)")
+        raise EngineError(f"building {name} from Debian packages requires root (debootstrap)")
     if shutil.which("debootstrap") is None:
         raise EngineError(f"{name} needs debootstrap (Debian: apt-get install debootstrap)")
-    say(f"making {name} from Debian packages")
+    say(f"building {name} from Debian packages")
     archive.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="debian-", dir=archive.parent) as folder:
         root = Path(folder) / "root"

@@ -1,5 +1,5 @@
-# Beside compose.yaml where the balancer has no image (`make up-compose` adds it): the first router takes its ports, so that
-# clients find the cluster where they always do.
+# Override for compose.yaml that `make up-compose` adds if the load balancer's image is unavailable. The first router
+# publishes the load balancer's ports, so clients can use the usual address.
 services:
   r1:
     ports:

@@ -37,13 +37,13 @@ def compile_pattern(text: str) -> Test:
 
 def _members(pattern: Any) -> list[tuple[str, Any]]:
     if not isinstance(pattern, dict) or not pattern:
-        raise ValueError("an object or a list of rules is expected, and neither may be empty")
+        raise ValueError("expected a non-empty object or a non-empty list of rules")
     return list(pattern.items())
 
 
 def _object(members: list[tuple[str, Any]], depth: int) -> Test:
     if depth > DEPTH_MAX:
-        raise ValueError(f"more than {DEPTH_MAX} levels")
+        raise ValueError(f"the pattern is nested more than {DEPTH_MAX} levels deep")
     # Of two spellings of one path the last counts, as of two equal keys.
     leaves: dict[str, Test] = {}
     nested: dict[str, list[tuple[str, Any]]] = {}
@@ -119,7 +119,7 @@ def _rule(rule: Any) -> Test:
             return _cidr(block)
         case [(kind, operand)]:
             return _text(kind, operand)
-    raise ValueError("a rule has exactly one key")
+    raise ValueError("a rule must have exactly one key")
 
 
 def _equal(wanted: Any) -> Test:

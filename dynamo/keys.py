@@ -177,7 +177,7 @@ def _read_delimited(kind: KeyType, encoded: bytes, start: int) -> tuple[Attribut
     while end >= 0 and encoded[end : end + 2] == _ESCAPED_ZERO:
         end = encoded.find(b"\x00", end + 2)
     if end < 0 or encoded[end : end + 2] != _END:
-        raise ValueError(f"a key value without end: {encoded[start:].hex()}")
+        raise ValueError(f"unterminated key value: {encoded[start:].hex()}")
     return _value_of(kind, encoded[start:end].replace(_ESCAPED_ZERO, b"\x00")), end + len(_END)
 
 

@@ -107,7 +107,7 @@ def from_sort_bytes(encoded: bytes, start: int = 0) -> tuple[str, int]:
     end = encoded.find(_COMPLEMENT[_POSITIVE_END] if negative else _POSITIVE_END, start + 2)
     plain = encoded[start:end].translate(_COMPLEMENT) if negative else encoded[start:end]
     if end < 0 or len(plain) < 3 or plain[0] != _POSITIVE or max(plain[2:]) > len(_PAIR_BYTE):
-        raise ValueError(f"no number: {encoded[start:].hex()}")
+        raise ValueError(f"invalid encoded number: {encoded[start:].hex()}")
     digits = "".join([f"{pair - 1:02d}" for pair in plain[2:]])
     exponent = plain[1] + NUMBER_EXPONENT_MIN
     text = _plain(digits.rstrip("0"), exponent - len(digits.rstrip("0")) + 1)

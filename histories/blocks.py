@@ -152,7 +152,7 @@ def _violation(order: _Order, state: _State) -> Judgement:
             return Judgement(
                 verdict=Verdict.VIOLATED,
                 method=_METHOD,
-                reason="calls that belong to two writes overlap so that neither write can come first",
+                reason="the calls that depend on two writes overlap in such a way that neither write can come first",
                 calls=tuple(_unique(shown)),
                 around=around(every, shown),
             )
@@ -160,8 +160,8 @@ def _violation(order: _Order, state: _State) -> Judgement:
     return Judgement(
         verdict=Verdict.VIOLATED,
         method=_METHOD,
-        reason="in every order of the writes a call cannot be placed; in the order that goes furthest there is "
-        f"{'a value' if state.has_value else 'nothing'} where it has to take effect",
+        reason="no order of the writes fits all calls; in the longest valid order, the key holds "
+        f"{'a value' if state.has_value else 'nothing'} at the point where this call must take effect",
         calls=tuple(_unique(shown)),
         around=around(every, shown),
     )

@@ -64,7 +64,7 @@ def make_blocks(calls: Sequence[Call]) -> list[Block]:
     for call in kept:
         does_need, needed = needs(call)
         if call.action is Action.SWAP_IF and call.failed and call.observed == call.expected:
-            raise Impossible("a swap failed although it saw what it expected", [call])
+            raise Impossible("a swap failed although it saw the expected value", [call])
         writes = call.value is not None and not call.failed and call.action is not Action.READ
         if not does_need or needed is None:
             if writes:
@@ -74,18 +74,20 @@ def make_blocks(calls: Sequence[Call]) -> list[Block]:
                 is_open = call.is_open
                 blocks.append(_bounded(Block([call], does_need, True, is_optional=is_open)))
         elif needed not in writers:
-            raise Impossible(f"a call saw {needed!r}, which nobody wrote", [call])
+            raise Impossible(f"a call saw {needed!r}, which was never written", [call])
         elif is_observer(call):
             readings.observers.setdefault(needed, []).append(call)
         elif needed in readings.changers:
-            raise Impossible(f"two calls replaced the same {needed!r}", [readings.changers[needed], call])
+            raise Impossible(f"two calls replaced the same value {needed!r}", [readings.changers[needed], call])
         else:
             readings.changers[needed] = call
     blocks += [_chain(start, readings) for start in starts]
     in_blocks = sum(len(block.calls) for block in blocks)
     if in_blocks != len(kept):
         placed = {id(call) for block in blocks for call in block.calls}
-        raise Impossible("these swaps need each other's values", [one for one in kept if id(one) not in placed][:10])
+        raise Impossible(
+            "these swaps depend on each other's values in a cycle", [one for one in kept if id(one) not in placed][:10]
+        )
     return blocks
 
 
@@ -120,7 +122,9 @@ def _chain(start: Call, readings: _Readings) -> Block:
         for call in stage:
             before = latest if call is changer or (latest and latest.invoked_at > changer.invoked_at) else changer
             if before is not None and call.returned_at < before.invoked_at:
-                raise Impossible("the second call returned before the first was invoked, but saw it", [before, call])
+                raise Impossible(
+                    "the second call returned before the first was invoked, but saw its effect", [before, call]
+                )
         block.calls += stage
         latest = max([*stage, latest or changer], key=lambda call: call.invoked_at)
         block.leaves_nothing = value is None

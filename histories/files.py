@@ -158,7 +158,7 @@ def history_in(path: Path, lines: Iterable[tuple[int, str]]) -> History:
             continue
         try:
             if is_complete:
-                raise HistoryError("there is something after the end")
+                raise HistoryError("unexpected data after the end marker")
             document = _json(line)
             if not isinstance(document, dict):
                 raise HistoryError("not a JSON object")
@@ -191,16 +191,16 @@ def decode(document: Mapping[str, Any]) -> Call:
     """The call in a line's object; raises HistoryError."""
     missing = _REQUIRED - document.keys()
     if missing:
-        raise HistoryError(f"a call without {', '.join(sorted(missing))}")
+        raise HistoryError(f"the call is missing {', '.join(sorted(missing))}")
     for name, value in document.items():
         _check(name, value)
     call = Call(**{**document, "action": _ACTIONS[document["action"]]})
     if call.returned_at < call.invoked_at:
         raise HistoryError(f"the call returned at {call.returned_at}, before it was invoked at {call.invoked_at}")
     if call.is_open and (call.failed or call.observed is not None):
-        raise HistoryError("the call never returned, but has an answer")
+        raise HistoryError("the call never returned, but has a response")
     if call.action in (Action.PUT, Action.SWAP_IF, Action.APPEND, Action.INSERT) and call.value is None:
-        raise HistoryError(f"a {call.action.value} without a value")
+        raise HistoryError(f"the {call.action.value} call has no value")
     return call
 
 
@@ -216,9 +216,9 @@ def _check(name: str, value: object) -> None:
     elif name in ("invoked_at", "returned_at"):
         fits = isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
     else:
-        raise HistoryError(f"a call has no {name!r}")
+        raise HistoryError(f"unknown call field {name!r}")
     if not fits:
-        raise HistoryError(f"{name} cannot be {value!r}")
+        raise HistoryError(f"invalid value {value!r} for {name}")
 
 
 def _header(document: Mapping[str, Any]) -> Header:
@@ -226,7 +226,7 @@ def _header(document: Mapping[str, Any]) -> Header:
     if version is None:
         raise HistoryError(f"not a history: the first line has no {MARK!r}")
     if version != FORMAT:
-        raise HistoryError(f"a history of format {version!r}; this program reads format {FORMAT}")
+        raise HistoryError(f"unsupported history format {version!r}; expected format {FORMAT}")
     seed, totals = document.get("seed"), document.get("totals", {})
     is_sound = (
         (seed is None or isinstance(seed, int))
@@ -241,7 +241,7 @@ def _header(document: Mapping[str, Any]) -> Header:
 
 def _is_end(document: Mapping[str, Any], calls: int) -> bool:
     if document != {"calls": calls}:
-        raise HistoryError(f"the end says {document.get('calls')} calls, but there are {calls}")
+        raise HistoryError(f"the end marker counts {document.get('calls')} calls, but the file has {calls}")
     return True
 
 
@@ -252,7 +252,7 @@ def _json(line: str) -> object:
     except orjson.JSONDecodeError:
         if line.endswith("\n"):
             raise
-        raise HistoryError("the line is cut off, or longer than LINE_CHARACTERS_MAX") from None
+        raise HistoryError("the line is truncated or longer than LINE_CHARACTERS_MAX") from None
 
 
 @contextmanager

@@ -36,7 +36,7 @@ class Judgement:
         lines = [self.reason] if self.reason else []
         lines += [f"  {call.describe()}" for call in self.calls]
         if self.around:
-            lines.append("  around it:")
+            lines.append("  surrounding calls:")
             lines += [f"    {call.describe()}" for call in self.around]
         return "\n".join(lines)
 

@@ -25,7 +25,7 @@ def step(value: str | None, call: Call) -> tuple[bool, str | None]:
         longer = f"{value} {call.value}" if value else call.value
         return call.is_open or not call.sees_new or call.observed == longer, longer
     if action is Action.INSERT:
-        raise ValueError("insertions into sets are not judged by an order of calls")
+        raise ValueError("insertions into sets cannot be checked by ordering calls")
     fits = call.is_open or not call.sees_old or call.observed == value
     return fits, call.value if action is Action.PUT else None
 

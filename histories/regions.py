@@ -105,15 +105,15 @@ class _Item:
             for call in filter(_observes, calls):
                 sources = self._sources(call)
                 if not sources:
-                    yield f"{region} shows what nobody had written: {call.describe()}"
+                    yield f"{region} returned a value that had not been written: {call.describe()}"
                 elif not call.is_eventual and all(self._replacement(w, region, call.invoked_at) for w in sources[::-1]):
-                    yield f"what {region} had replaced came back: {call.describe()}"
+                    yield f"a value that {region} had replaced reappeared: {call.describe()}"
 
     def _problems_of_end(self, value: str | None, lost: Collection[str], clock_error_s: float) -> Iterator[str]:
         kept = [region for region in self._calls if region not in lost]
         done = (call for region in kept for call in self._calls[region] if _writes(call) and call.outcome is Outcome.OK)
         last = max(done, key=_invoked_at, default=None)
-        why = "which nobody wrote"
+        why = "which was never written"
         for write in self._writers[value]:
             later = next(filter(None, (self._replacement(write, region, math.inf) for region in kept)), None)
             if later is None and last is not None and last.invoked_at - write.returned_at > clock_error_s:
@@ -121,4 +121,4 @@ class _Item:
             if later is None:
                 return
             why = f"which is superseded by {later.describe()}"
-        yield f"it ends as {'nothing' if value is None else repr(value)}, {why}"
+        yield f"the final value is {'nothing' if value is None else repr(value)}, {why}"

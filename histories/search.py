@@ -201,8 +201,8 @@ def _violation(plan: _Plan, furthest: State, states: int) -> Judgement:
     return Judgement(
         verdict=Verdict.VIOLATED,
         method="search",
-        reason=f"in every order a call cannot be placed; in the order that goes furthest the value is {shown} and this "
-        "call does not fit before it returns",
+        reason=f"no order fits all calls; in the longest valid order, the value is {shown} and this "
+        "call cannot take effect before it returns",
         calls=(stuck,),
         around=tuple(others[:AROUND_MAX]) or around(plan.calls, [stuck]),
         states=states,

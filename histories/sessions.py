@@ -156,7 +156,7 @@ class _Written:
         """Why nobody can have written what the read saw; empty: somebody can."""
         if read.observed is None or self.invoked_at.get(read.observed, math.inf) <= read.returned_at:
             return ""
-        return "written later" if read.observed in self.invoked_at else "written by nobody"
+        return "written later" if read.observed in self.invoked_at else "never written"
 
     def limit(self, read: Call) -> float:
         """When what the read saw was known; of deletions the last one that it may have seen."""
@@ -219,7 +219,7 @@ class _Counted:
             ]
             return f"{strange[0]!r} was not appended" if strange else ""
         tried = bisect.bisect_right(self.attempts, read.returned_at)
-        return f"only {tried} additions had been tried" if int(read.observed or "0") > tried else ""
+        return f"only {tried} additions had been attempted" if int(read.observed or "0") > tried else ""
 
     def limit(self, read: Call) -> float:
         """The number itself."""

@@ -43,7 +43,7 @@ class SetReport:
         named = {"lost": self.lost, "resurrected": self.resurrected, "phantom": self.phantoms}
         lines = [f"{name}: {', '.join(elements[:20])}" for name, elements in named.items() if elements]
         if self.unread:
-            lines.append(f"{self.unread} acknowledged after the last strong read began: not judged")
+            lines.append(f"{self.unread} acknowledged after the last strong read began (not checked)")
         return "\n".join(lines)
 
 

@@ -53,14 +53,14 @@ def counter_stages(calls: Sequence[Call]) -> Stages:
             continue
         stage = int(call.observed or "0")
         if not 0 <= stage <= attempts or (call.observed == "0"):
-            raise Impossible(f"a call saw {stage}, of {attempts} additions that were tried", [call])
+            raise Impossible(f"a call saw {stage}, which cannot result from {attempts} attempted additions", [call])
         stages.reach(stage)
         if call.action is Action.READ:
             stages.observers[stage].append(call)
             continue
         other = stages.adders[stage]
         if other is not None or stage == 0:
-            raise Impossible(f"two additions made the same sum {stage}", [one for one in (other, call) if one])
+            raise Impossible(f"two additions produced the same sum {stage}", [one for one in (other, call) if one])
         stages.adders[stage] = call
     return stages
 
@@ -78,7 +78,7 @@ def list_stages(calls: Sequence[Call]) -> Stages:
         adder = appended.pop(element, None)
         if adder is None:
             assert longest is not None
-            why = "is twice in a list" if element in elements[: number - 1] else "was appended by nobody"
+            why = "appears twice in a list" if element in elements[: number - 1] else "was never appended"
             raise Impossible(f"the element {element!r} {why}", [longest])
         stages.adders[number] = adder
     # Lengths of the texts of all prefixes, to find the stage of what a call saw without taking it apart.
@@ -88,7 +88,7 @@ def list_stages(calls: Sequence[Call]) -> Stages:
         stage = bisect.bisect_left(lengths, len(text) + 1) if text else 0
         if not whole.startswith(text) or (text and (stage >= len(lengths) or lengths[stage] != len(text) + 1)):
             assert longest is not None
-            raise Impossible("two calls saw lists of which neither begins with the other", [call, longest])
+            raise Impossible("two calls saw different lists, and neither is a prefix of the other", [call, longest])
         if call.action is Action.READ:
             stages.observers[stage].append(call)
         elif stages.adders[stage] is not call:
@@ -110,7 +110,7 @@ def check_stages(stages: Stages) -> None:
             before = current if adder is None or call is adder else _later(current, adder)
             if before is not None and call.returned_at < before.invoked_at:
                 raise Impossible(
-                    f"the second call returned before the first was invoked, but took effect after it: it is of stage "
+                    f"the second call returned before the first was invoked, but took effect after it, at stage "
                     f"{stage}",
                     [before, call],
                 )
@@ -148,7 +148,7 @@ def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
             heapq.heappush(ready, (call.returned_at, call.invoked_at, next(number), call))
         if not ready:
             raise Impossible(
-                f"no addition can have made the sum {stage}: fewer were invoked before this call returned",
+                f"the sum {stage} is impossible: fewer additions were invoked before this call returned",
                 [deadline] if deadline is not None else [],
             )
         _check_not_late(heapq.heappop(ready)[3], latest[stage])
@@ -159,4 +159,4 @@ def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
 
 def _check_not_late(call: Call, before: Call | None) -> None:
     if before is not None and call.returned_at < before.invoked_at:
-        raise Impossible("an addition returned and a call that was invoked later did not see it", [call, before])
+        raise Impossible("a call did not see an addition that had returned before the call was invoked", [call, before])

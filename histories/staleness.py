@@ -101,7 +101,7 @@ def bucket_names() -> list[str]:
 
 def to_text(report: SessionReport) -> str:
     """The report for a terminal."""
-    lines = [_line("all", report.total)] if report.total.reads else ["no eventual reads"]
+    lines = [_line("all", report.total)] if report.total.reads else ["no eventually consistent reads"]
     if report.total.stale:
         most = max(report.total.histogram)
         for name, count in zip(bucket_names(), report.total.histogram, strict=True):
@@ -110,9 +110,9 @@ def to_text(report: SessionReport) -> str:
         most_behind = report.total.versions_behind[:12]
         lines.append("  versions behind: " + ", ".join(f"{behind}: {count}" for behind, count in most_behind))
     for row in report.by_az:
-        lines.append(_line(f"router in {row.router_az or '?'}, answered from {row.served_az or '?'}", row))
+        lines.append(_line(f"router in {row.router_az or '?'}, served from {row.served_az or '?'}", row))
     if report.unjudged:
-        lines.append(f"{report.unjudged} reads of keys whose versions have no order: not judged")
+        lines.append(f"{report.unjudged} reads of keys whose versions have no order (not checked)")
     lines += [f"PHANTOM: {phantom}" for phantom in report.phantoms[:PHANTOMS_SHOWN_MAX]]
     return "\n".join(lines)
 

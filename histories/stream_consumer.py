@@ -169,5 +169,5 @@ class StreamConsumer:
         reply = await self._ask(action, request)
         expected = (_TRIMMED, _EXPIRED, _NOT_FOUND) if self._last_trimmed else (_TRIMMED, _EXPIRED)
         if reply.error and not reply.error.startswith(expected):
-            self.problems.append(f"{action} {request} was answered {reply.error}")
+            self.problems.append(f"{action} {request} failed with {reply.error}")
         return reply

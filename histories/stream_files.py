@@ -44,7 +44,7 @@ def _changes(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[Change]:
                 document, end = decoder.raw_decode(text, start.start())
                 yield from (change_of(record, number) for record in _records(document))
         except json.JSONDecodeError as error:
-            reason = "the JSON is cut off" if error.pos >= len(text.rstrip()) else f"not JSON: {error.msg}"
+            reason = "the JSON is truncated" if error.pos >= len(text.rstrip()) else f"not JSON: {error.msg}"
             raise HistoryError(f"{path}, line {number + error.lineno - 1}: {reason}") from error
         except RecursionError:
             raise HistoryError(f"{path}, line {number}: the JSON is nested too deeply") from None
@@ -61,7 +61,7 @@ def _balanced(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[in
         run.append(line)
         characters += len(line)
         if len(line) >= LINE_CHARACTERS_MAX or characters > DOCUMENT_CHARACTERS_MAX:
-            raise HistoryError(f"{path}, line {first}: the JSON is too long or never ends; save one record a line")
+            raise HistoryError(f"{path}, line {first}: the JSON is too long or unterminated; save one record per line")
         bare = _STRING.sub("", line)
         depth += bare.count("{") + bare.count("[") - bare.count("}") - bare.count("]")
         if depth <= 0:

@@ -52,13 +52,13 @@ class Change:
 def change_of(record: object, line: int = 0) -> Change:
     """Raises NotARecord."""
     if not isinstance(record, dict) or not isinstance(body := record.get("dynamodb"), dict):
-        raise NotARecord('not a record of a stream: it has no object "dynamodb"')
+        raise NotARecord('not a stream record: the "dynamodb" object is missing')
     number, key = body.get("SequenceNumber"), _item(body, "Keys")
     # As a JSON number it would have been rounded by most programs on its way.
     if not isinstance(number, str) or not _SEQUENCE_NUMBER.fullmatch(number):
         raise NotARecord(f"SequenceNumber must be a string of digits, not {_shown(number)}")
     if key is None:
-        raise NotARecord("a record without Keys")
+        raise NotARecord("the record has no Keys")
     # One function may be called for several streams.
     if source := record.get("eventSourceARN"):
         key += f" of {json.dumps(source)}"

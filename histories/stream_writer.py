@@ -56,7 +56,7 @@ class StreamWriter:
         async def checked(action: str, request: Json) -> Reply:
             reply = await ask(action, request)
             if reply.error:
-                self.problems.append(f"{action} {request} was answered {reply.error}")
+                self.problems.append(f"{action} {request} failed with {reply.error}")
             return reply
 
         kinds = (self._put, self._update, self._delete, self._put_same, self._batch, self._transact)

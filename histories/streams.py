@@ -49,7 +49,7 @@ def check_chains(changes: Iterable[Change], *, began_empty: bool = False) -> lis
     problems = []
     for key, chain in by_item(changes).items():
         if began_empty and chain[0].event != "INSERT":
-            problems.append(f"{shortened(key)}: {chain[0]} is the first record of an item that was not there")
+            problems.append(f"{shortened(key)}: {chain[0]} is the first record of an item that did not exist")
         problems += [f"{shortened(key)}: {problem}" for problem in _of_chain(chain)]
     return problems
 
@@ -58,7 +58,7 @@ def _of_chain(chain: Sequence[Change]) -> Iterator[str]:
     once: dict[int, Change] = {}
     for change in chain:
         if change.sequence in once:
-            yield f"{change} is doubled: its sequence number came before"
+            yield f"{change} is a duplicate: its sequence number appeared earlier"
         else:
             once[change.sequence] = change
             yield from _of_record(change)
@@ -73,7 +73,7 @@ def _of_chain(chain: Sequence[Change]) -> Iterator[str]:
             left, found = _difference(before.new, change.old)
             yield f"the chain is broken: {before} left {left}, but {change} found {found}"
         elif (change.new and change.new == before.new) or (change.old and change.old == before.old):
-            yield f"{before} and {change} have the same image: one is no change"
+            yield f"{before} and {change} have the same image, so one of them changes nothing"
 
 
 def _of_record(change: Change) -> Iterator[str]:
@@ -84,7 +84,7 @@ def _of_record(change: Change) -> Iterator[str]:
         if (image is not None) != is_due:
             yield f"{change} must have {'its' if is_due else 'no'} {name} in the view {change.view}"
     if change.new is not None and change.new == change.old:
-        yield f"{change} is no change: its images are equal"
+        yield f"{change} changes nothing: its images are equal"
 
 
 def _difference(one: str | None, other: str | None) -> tuple[str, str]:
@@ -119,10 +119,10 @@ def _of_new_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator
             continue
         write = makers.get(change.new)
         if write is None or write.outcome is Outcome.FAILED:
-            yield f"{change} shows {change.new}, which {'was refused' if write else 'nobody wrote'}"
+            yield f"{change} shows {change.new}, which {'was rejected' if write else 'was never written'}"
             continue
         if change.new in seen:
-            yield f"{change} is doubled: {change.new} was written once"
+            yield f"{change} is a duplicate: {change.new} was written only once"
         elif write.returned_at < last_invoked_at:
             yield f"{change} is out of order: it was acknowledged before the write of an earlier record began"
         seen.add(change.new)
@@ -176,8 +176,8 @@ def judge_saved(changes: Sequence[Change]) -> Finding:
         verdict, details = Verdict.VIOLATED, "\n".join(problems[:PROBLEMS_SHOWN_MAX])
         summary += f": {len(problems)} wrong"
     elif not changes:
-        verdict, details = Verdict.UNDECIDED, "there is nothing to judge"
+        verdict, details = Verdict.UNDECIDED, "there are no records to check"
     elif not all(change.has_new and change.has_old for change in changes):
         verdict = Verdict.UNDECIDED
-        details = "none is doubled or out of order, but a lost record shows only in the view NEW_AND_OLD_IMAGES"
+        details = "no record is duplicated or out of order, but detecting lost records requires NEW_AND_OLD_IMAGES"
     return Finding(checker="chain of images", verdict=verdict, summary=summary, details=details)

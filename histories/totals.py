@@ -28,7 +28,7 @@ def check_total(calls: Sequence[Call], total: int) -> list[str]:
         try:
             amounts = amounts_of(call.observed)
         except ValueError:
-            problems.append(f"not a snapshot of a bank: {call.describe()}")
+            problems.append(f"not a valid snapshot of the bank's accounts: {call.describe()}")
             continue
         if sum(amounts.values()) != total:
             problems.append(f"the total is {sum(amounts.values())} instead of {total}: {call.describe()}")
@@ -51,7 +51,7 @@ def check_bounds(calls: Sequence[Call]) -> list[str]:
         least = bisect.bisect_left(acknowledged, call.invoked_at)
         most = bisect.bisect_right(attempted, call.returned_at)
         if call.is_strong and value < least:
-            problems.append(f"{least} additions were acknowledged before: {call.describe()}")
+            problems.append(f"{least} additions were acknowledged before this read: {call.describe()}")
         elif value > most:
-            problems.append(f"only {most} additions had been tried: {call.describe()}")
+            problems.append(f"only {most} additions had been attempted: {call.describe()}")
     return problems[:PROBLEMS_MAX]

@@ -72,7 +72,7 @@ def _wrong_lists(writers: Mapping[tuple[str, str], Transaction], final: Mapping[
     for key, elements in final.items():
         unknown = [element for element in elements if (key, element) not in writers]
         if unknown:
-            return f"{key} holds what nobody appended: {unknown}"
+            return f"{key} holds elements that were never appended: {unknown}"
         twice = sorted({element for element in elements if elements.count(element) > 1})
         if twice:
             return f"{key} holds {twice} more than once: {writers[key, twice[0]].describe()}"
@@ -83,9 +83,9 @@ def _wrong_writes(calls: Iterable[Transaction], final: Mapping[str, Elements]) -
     for call in calls:
         missing = [key for key, element in call.appends.items() if element not in final.get(key, ())]
         if missing and call.returned_at < math.inf:
-            return f"lost at {missing}, though it was answered: {call.describe()}"
+            return f"lost at {missing}, although it was acknowledged: {call.describe()}"
         if missing and len(missing) < len(call.appends):
-            return f"half a transaction, it is missing at {missing}: {call.describe()}"
+            return f"partially applied transaction, missing at {missing}: {call.describe()}"
     return ""
 
 
@@ -93,7 +93,7 @@ def _wrong_reads(calls: Iterable[Transaction], final: Mapping[str, Elements]) ->
     for call in calls:
         for key, seen in call.reads.items():
             if list(seen) != list(final.get(key, ())[: len(seen)]):
-                return f"{key} never was {list(seen)}, for it ends as {list(final.get(key, ()))}: {call.describe()}"
+                return f"{key} was read as {list(seen)}, not a prefix of {list(final.get(key, ()))}: {call.describe()}"
             if call.appends.get(key) in seen:
                 return f"{key} had the element before it was appended: {call.describe()}"
     return ""
@@ -129,7 +129,7 @@ class _Order:
     def _add_appends(self, writers: Mapping[tuple[str, str], Transaction], final: Mapping[str, Elements]) -> None:
         for key, elements in final.items():
             for one, other in itertools.pairwise(elements):
-                self._add(writers[key, one], writers[key, other], f"in {key}, {one} stands before {other}")
+                self._add(writers[key, one], writers[key, other], f"in {key}, {one} precedes {other}")
 
     def _add_reads(self, writers: Mapping[tuple[str, str], Transaction], final: Mapping[str, Elements]) -> None:
         for call in self.calls:
@@ -138,7 +138,7 @@ class _Order:
                 if count:
                     self._add(writers[key, seen[-1]], call, f"{seen[-1]} was seen in {key}")
                 if count < len(elements):
-                    self._add(call, writers[key, elements[count]], f"{elements[count]} was not yet there in {key}")
+                    self._add(call, writers[key, elements[count]], f"{elements[count]} was not yet in {key}")
 
     def _add_times(self) -> None:
         """Who had returned before another one was invoked comes before it: by way of moments, or there would be as many
@@ -179,12 +179,12 @@ def _cycle(order: _Order) -> str:
     ways = [way for way in (_way_back(order.later, start, left) for start in starts) if way]
     if not ways:
         return ""
-    lines = ["no serial order: each of these comes before the next, and the last before the first"]
+    lines = ["no serial order: each of these transactions must precede the next, and the last the first"]
     shortest = min(ways, key=lambda way: sum(node < len(order.calls) for node in way))
     shown = [node for node in shortest if node < len(order.calls)]
     for node, following in zip(shown, [*shown[1:], shown[0]], strict=True):
         why = order.later[node].get(following) or "it had returned before the next was invoked"
-        lines += [f"  {order.calls[node].describe()}", f"    before the next, for {why}"]
+        lines += [f"  {order.calls[node].describe()}", f"    precedes the next because {why}"]
     return "\n".join(lines)
 
 

@@ -49,7 +49,7 @@ class SkewedClock:
     def skew(self, *, offset_ms: int, rate: float) -> None:
         """From now on the wall clock is `offset_ms` off and a second lasts 1/`rate` seconds (`rate` > 0)."""
         if rate <= 0:
-            raise ValueError("time does not stand still")
+            raise ValueError("the clock rate must be positive")
         now = self._clock.monotonic()
         self._origin += (now - self._since) * self._rate
         self._since, self._rate, self._offset_ms = now, rate, offset_ms
@@ -86,5 +86,5 @@ class ManualClock:
     def advance(self, seconds: float) -> None:
         """Move time forward by `seconds` (>= 0)."""
         if seconds < 0:
-            raise ValueError("time does not go back")
+            raise ValueError("the clock cannot move backwards")
         self.now_s += seconds

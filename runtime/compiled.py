@@ -89,9 +89,9 @@ def describe() -> str:
     if form_of_children() == COMPILED:
         return COMPILED
     if os.environ.get(VARIABLE) == "0":
-        return f"{INTERPRETED}, as {VARIABLE}=0 asks"
+        return f"{INTERPRETED}, because {VARIABLE}=0 is set"
     if not (ROOT / "Makefile").exists():
         return f"{INTERPRETED}; `make wheel` in a clone builds a compiled wheel, which is faster"
     if (folder_of(ROOT) / MANIFEST).exists():
         return f"{INTERPRETED}: sources have changed since `make compile`"
-    return f"{INTERPRETED}; `make compile` makes it faster (some minutes, needs a C compiler)"
+    return f"{INTERPRETED}; `make compile` makes it faster (takes a few minutes, needs a C compiler)"

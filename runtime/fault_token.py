@@ -30,8 +30,8 @@ def read_token(folder: Path) -> str:
             token = path.read_text(encoding="utf-8").strip()
         except (OSError, UnicodeDecodeError) as error:
             raise NoToken(
-                f"fault injection is enabled, but {path} cannot be read ({error}) and {TOKEN_VARIABLE} is not set: "
-                "start with `trizone up`, which makes the token, or set the variable"
+                f"fault injection is enabled, but {path} cannot be read ({error}) and {TOKEN_VARIABLE} is not set; "
+                "start with `trizone up`, which creates the token, or set the variable"
             ) from error
     if len(token) < TOKEN_CHARACTERS_MIN or not token.isascii():
         raise NoToken(f"the fault token in {source} must be at least {TOKEN_CHARACTERS_MIN} ASCII characters")

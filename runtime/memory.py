@@ -36,7 +36,7 @@ def process_memory_bytes(processes: int, *, proc: Path = _PROC, cgroups: Path = 
 def _machine_bytes(proc: Path) -> int:
     found = _MEMORY_TOTAL.search((proc / "meminfo").read_text())
     if found is None:
-        raise ValueError(f"{proc}/meminfo does not say how much memory there is")
+        raise ValueError(f"{proc}/meminfo does not report the total memory")
     return int(found[1]) * 1024
 
 

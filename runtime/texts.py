@@ -78,7 +78,7 @@ def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Itera
                 raise NotText(number, undecoded_reason(encoding, ord(undecoded[0]) - _UNDECODED_FIRST))
             yield line
     except UnicodeDecodeError as error:
-        raise NotText(number + 1, f"not a text in {encoding.upper()}: {error.reason}") from error
+        raise NotText(number + 1, f"not valid {encoding.upper()}: {error.reason}") from error
 
 
 def codec_name(name: str) -> str:
@@ -94,7 +94,7 @@ def codec_name(name: str) -> str:
 
 def undecoded_reason(encoding: str, byte: int) -> str:
     """What people are told of a byte that does not belong to the encoding."""
-    return f"not a text in {encoding.upper()}: byte 0x{byte:02x}; save the file as UTF-8"
+    return f"not valid {encoding.upper()}: byte 0x{byte:02x}; save the file as UTF-8"
 
 
 def encoding_of(head: bytes) -> tuple[str, int]:

@@ -1,7 +1,7 @@
-"""What the table of API support says of single operations: kept by hand, checked with real requests.
+"""Limitations of individual operations for the API support page. Maintained by hand and tested with real requests.
 
-Read by tools.generate_api_support and by the test of docs/reference/api_support.md. Law: an operation without a remark
-does all that its request can ask for.
+Used by scripts.generate_api_support and by the test of docs/reference/api_support.md. Invariant: an operation without a
+remark supports every request parameter.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """What an operation lacks. `refused`: parameter -> a value that is refused by name with a ValidationException."""
+    """An operation's limitations. `refused` maps each rejected parameter to a value that causes the rejection."""
 
     text: str
     refused: Mapping[str, Any] = field(default_factory=dict)
@@ -59,12 +59,12 @@ _VECTOR_INDEX: Final = {
     "Dimensions": 8,
     "DistanceFunction": "COSINE",
 }
-_NOT_SCALED: Final = "auto scaling is stored and shown, and changes no capacity"
+_NOT_SCALED: Final = "Auto scaling settings are stored and returned, but do not change capacity."
 
-# Operations that are served and lack something.
+# Operations that are supported with limitations.
 REMARKS: Final[Mapping[str, Remark]] = {
     "CreateTable": Remark(
-        "capacity is stored and shown, and throttles nothing",
+        "Capacity settings are stored and returned, but do not throttle requests.",
         {
             "SSESpecification": _KMS,
             "VectorIndexes": [_VECTOR_INDEX],
@@ -73,21 +73,25 @@ REMARKS: Final[Mapping[str, Remark]] = {
         },
     ),
     "UpdateTable": Remark(
-        "capacity is stored and shown, and throttles nothing",
+        "Capacity settings are stored and returned, but do not throttle requests.",
         {
             "SSESpecification": _KMS,
             "VectorIndexUpdates": [{"Create": _VECTOR_INDEX}],
         },
     ),
-    "PutResourcePolicy": Remark("the policy is stored and not enforced"),
-    "EnableKinesisStreamingDestination": Remark("needs `kinesis.endpoint`; that the stream exists is not checked"),
-    "RestoreTableFromBackup": Remark("no `SSESpecificationOverride` with a key, no `VectorIndexOverride`"),
-    "RestoreTableToPointInTime": Remark("no `SSESpecificationOverride` with a key, no `VectorIndexOverride`"),
-    "ExportTableToPointInTime": Remark("a bucket that is a folder is not encrypted, and has no owner"),
-    "ImportTable": Remark("no `SSESpecification` with a key"),
-    "StartBulkPutItems": Remark("output to a folder is not encrypted; not on a global table"),
-    "DescribeContributorInsights": Remark("always `DISABLED`"),
-    "ListContributorInsights": Remark("there can be none, and it says so"),
+    "PutResourcePolicy": Remark("The policy is stored but not enforced."),
+    "EnableKinesisStreamingDestination": Remark("Requires `kinesis.endpoint`. Does not check that the stream exists."),
+    "RestoreTableFromBackup": Remark(
+        "`SSESpecificationOverride` with a key and `VectorIndexOverride` are not supported."
+    ),
+    "RestoreTableToPointInTime": Remark(
+        "`SSESpecificationOverride` with a key and `VectorIndexOverride` are not supported."
+    ),
+    "ExportTableToPointInTime": Remark("A bucket that is a local directory is not encrypted and has no owner."),
+    "ImportTable": Remark("`SSESpecification` with a key is not supported."),
+    "StartBulkPutItems": Remark("Output to a local directory is not encrypted. Global tables are not supported."),
+    "DescribeContributorInsights": Remark("The status is always `DISABLED`."),
+    "ListContributorInsights": Remark("The list is always empty."),
     "UpdateTableReplicaAutoScaling": Remark(_NOT_SCALED),
     "UpdateGlobalTableSettings": Remark(_NOT_SCALED),
 }

@@ -76,7 +76,7 @@ def run_many(options: argparse.Namespace) -> int:
             totals.add(outcome)
             last = outcome.seed
             if not outcome.is_good:
-                why = outcome.violation or "a history grew too large to be judged"
+                why = outcome.violation or "a history was too large to check"
                 kind = kind_of(outcome.seed, options.only)
                 shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind)}")
             shown.advance(totals.seeds, totals.violations, monotonic() - started_at)
@@ -84,7 +84,7 @@ def run_many(options: argparse.Namespace) -> int:
     if options.only == MIXED:
         kinds = Counter(kind_of(seed, MIXED) for seed in range(first, first + totals.seeds))
         write("seeds by kind: " + ", ".join(f"{kinds[kind]} {kind or 'ordinary'}" for kind in (ORDINARY, *SPECIAL)))
-    left_out = f" of {count} (the time was up)" if seconds and options.seeds and totals.seeds < count else ""
+    left_out = f" of {count} (time limit reached)" if seconds and options.seeds and totals.seeds < count else ""
     write(
         f"{counted(totals.seeds, 'seed')}{left_out} ({first} to {last}), {counted(totals.violations, 'violation')}, "
         f"{elapsed_s:.1f} s on {counted(options.processes, 'process', 'processes')}, "
@@ -93,33 +93,37 @@ def run_many(options: argparse.Namespace) -> int:
     )
     # What proves nothing must not look like a proof.
     if options.only == MIXED and totals.seeds < len(ROTATION):
-        write(f"too few seeds: it takes {len(ROTATION)} to cover every kind of run")
+        write(f"too few seeds: at least {len(ROTATION)} are needed to cover every kind of run")
         return EXIT_FAILURE
     return 0 if totals.seeds and totals.good == totals.seeds else EXIT_FAILURE
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:
     """The options; exits with status 2 when they are wrong."""
-    parser = argparse.ArgumentParser(prog="python -m simulation", description="A seeded cluster in virtual time.")
-    parser.add_argument("--seed", type=int, help="run only this seed, here, and tell its story")
-    parser.add_argument("--key", help="with --seed: only the story of this key")
-    parser.add_argument("--group", type=int, help="with --seed: only the story of this group")
-    parser.add_argument("--seeds", type=int, help="how many seeds to run (100, or with --seconds as many as fit)")
-    parser.add_argument("--first", type=int, default=1, help="the first of them")
-    parser.add_argument("--seconds", type=float, help="begin no seed after this time")
+    parser = argparse.ArgumentParser(
+        prog="python -m simulation", description="Run seeded simulations of a cluster in virtual time."
+    )
+    parser.add_argument("--seed", type=int, help="single seed to run in this process, printing its event trace")
+    parser.add_argument("--key", help="key to limit the trace to (requires --seed)")
+    parser.add_argument("--group", type=int, help="Raft group to limit the trace to (requires --seed)")
+    parser.add_argument("--seeds", type=int, help="number of seeds (default 100, or unlimited with --seconds)")
+    parser.add_argument("--first", type=int, default=1, help="first seed (default 1)")
+    parser.add_argument("--seconds", type=float, help="seconds after which no new seed starts (default: no limit)")
     only = parser.add_mutually_exclusive_group()
-    for name, about in (SPECIAL | {MIXED: "ordinary runs and all of the kinds above, in turn"}).items():
+    for name, about in (SPECIAL | {MIXED: "alternate between ordinary runs and all the kinds above"}).items():
         only.add_argument(f"--{name}", dest="only", action="store_const", const=name, default="", help=about)
-    parser.add_argument("--processes", type=int, default=usable_cores(), help="one a core by default")
+    parser.add_argument(
+        "--processes", type=int, default=usable_cores(), help="number of worker processes (default: one per core)"
+    )
     options = parser.parse_args(arguments)
     if options.seed is None and (options.key is not None or options.group is not None):
-        parser.error("--key and --group narrow the story of --seed")
+        parser.error("--key and --group require --seed")
     if options.processes < 1:
         parser.error("--processes must be at least 1")
     if options.seeds is not None and options.seeds < 1:
         parser.error("--seeds must be at least 1")
     if options.seconds is not None and not options.seconds > 0:
-        parser.error("--seconds must be more than 0")
+        parser.error("--seconds must be greater than 0")
     return options
 
 

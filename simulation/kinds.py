@@ -10,11 +10,11 @@ ORDINARY = ""
 MIXED = "mixed"
 # The other kinds by name, which is also that of their command-line option.
 SPECIAL = {
-    "transactions": "shorter runs with nothing but transactions",
-    "streams": "runs with nothing but streams",
-    "backups": "runs with nothing but backups",
-    "regions": "three clusters with a global table",
-    "everything": "two clusters with one table that has every feature at once",
+    "transactions": "simulate only transactions, in shorter runs",
+    "streams": "simulate only streams",
+    "backups": "simulate only backups",
+    "regions": "simulate three clusters with a global table",
+    "everything": "simulate two clusters with one table that uses every feature at once",
 }
 # Every second seed is ordinary. Any ten consecutive seeds cover all kinds.
 ROTATION = tuple(kind for special in SPECIAL for kind in (ORDINARY, special))

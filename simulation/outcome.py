@@ -63,7 +63,7 @@ def describe(outcome: Outcome) -> str:
     counts = ", ".join(f"{count} {name}" for name, count in outcome.counts.items())
     faults = " ".join(f"{name}={count}" for name, count in outcome.faults.items())
     head = f"seed {outcome.seed}: {verdict}; {outcome.virtual_s:.1f} s virtual, {counts}"
-    return f"{head}; {faults or 'no fault'}; digest {outcome.digest}"
+    return f"{head}; {faults or 'no faults'}; digest {outcome.digest}"
 
 
 class Totals:

@@ -31,7 +31,7 @@ def is_store_url(text: str) -> bool:
 class ArchiveSettings(Section):
     """Where backups and the changes for point-in-time recovery are kept, and at what pace."""
 
-    url: Annotated[str, must_be(lambda text: not text or is_store_url(text), "a folder or s3://bucket/prefix")] = ""
+    url: Annotated[str, must_be(lambda text: not text or is_store_url(text), "a directory or s3://bucket/prefix")] = ""
     ship_interval_ms: Annotated[int, Field(ge=100, le=3_600_000)] = 60_000
     check_interval_ms: Annotated[int, Field(ge=100, le=35 * _DAY_MS)] = _DAY_MS
     base_interval_ms: Annotated[int, Field(ge=100, le=35 * _DAY_MS)] = _DAY_MS
@@ -47,7 +47,7 @@ class S3Settings(Section):
     region: Annotated[str, must_be(_REGION.fullmatch, "a name such as us-east-1")] = "us-east-1"
     access_key_id: Credential = "local"
     secret_access_key: Credential = Field(default="local", repr=False)
-    buckets_folder: Annotated[str, must_be(lambda text: not text or is_path(text), "a folder")] = ""
+    buckets_folder: Annotated[str, must_be(lambda text: not text or is_path(text), "a directory")] = ""
     credential_chain: bool = False
     import_encoding: Annotated[
         str, must_be(lambda text: not text or codec_name(text), "an encoding such as cp1252")

@@ -45,7 +45,7 @@ def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
         best = best_informed(replicas)
         voters = set(best.voters) if best is not None else set()
         if voters and 2 * len(voters - full) <= len(voters):
-            return f"finds no majority with room for a write: disk full on {', '.join(sorted(voters & full))}"
+            return f"has no majority with free disk space: disk full on {', '.join(sorted(voters & full))}"
     return ""
 
 
@@ -95,6 +95,6 @@ class Figures:
         data = sum(1 for partition in self.leaders if partition != CATALOG_PARTITION)
         catalog = f"led by {self.catalog_leader}" if self.catalog_leader else "without a leader"
         return (
-            f"{self.nodes_up} of {self.nodes} nodes up, {self.routers_serving} of {self.routers} routers serve,"
+            f"{self.nodes_up} of {self.nodes} nodes up, {self.routers_serving} of {self.routers} routers serving,"
             f" {self.with_leader} of {data} partitions have a leader, catalog {catalog}"
         )

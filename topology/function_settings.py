@@ -87,7 +87,7 @@ def must_be(accepts: Callable[[str], object], what: str) -> AfterValidator:
     return AfterValidator(check)
 
 
-_NAME_CHARACTERS: Final = "letters, digits, _ . and -, and not begin with a dot"
+_NAME_CHARACTERS: Final = "letters, digits, _ . and -, and must not begin with a dot"
 OptionalPath = Annotated[str, must_be(lambda text: not text or is_path(text), "a path")]
 Credential = Annotated[str, must_be(re.compile(r"[!-~]+").fullmatch, "ASCII without spaces")]
 Endpoint = Annotated[str, must_be(lambda text: not text or is_url(text), "a URL")]
@@ -120,7 +120,7 @@ class DestinationSettings(Section):
     """What the name of a queue, topic or bucket means as a failure destination."""
 
     name: Annotated[str, must_be(NAME.fullmatch, f"1 to 256 {_NAME_CHARACTERS}")]
-    target: Annotated[str, must_be(lambda text: is_url(text) or is_path(text), "a folder or a URL")]
+    target: Annotated[str, must_be(lambda text: is_url(text) or is_path(text), "a directory or a URL")]
 
 
 class KinesisSettings(Section):

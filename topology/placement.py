@@ -62,7 +62,7 @@ def fair_shares(nodes: Sequence[PlacementNode], partition_count: int) -> dict[st
         weights[node.az] = weights.get(node.az, 0.0) + node.weight
     if len(weights) < REPLICAS:
         raise PlacementError(
-            f"{REPLICAS} replicas need {REPLICAS} AZs, and there are {len(weights)}: {sorted(weights)}"
+            f"{REPLICAS} replicas need {REPLICAS} AZs, but there are only {len(weights)}: {sorted(weights)}"
         )
     zones: dict[str, float] = {}
     open_zones = dict(weights)
@@ -192,7 +192,7 @@ def place(
     """
     members = sorted(nodes, key=lambda node: node.id)
     if len({node.id for node in members}) != len(members):
-        raise ValueError("a node is named twice")
+        raise ValueError("duplicate node id")
     if any(not (node.weight > 0 and math.isfinite(node.weight)) for node in members):
         raise ValueError("a node's weight must be positive")
     planner = _Planner(sorted(set(partitions)), members)

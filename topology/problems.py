@@ -66,7 +66,7 @@ def backup_problems(report: Json, time_text: Callable[[int], str]) -> Iterator[P
     ]
     for what, one in work:
         if one["problem"]:
-            yield Problem("waiting", f"{what} of {table_of(one)} waits", one["problem"])
+            yield Problem("waiting", f"{what} of {table_of(one)} is waiting", one["problem"])
     if report.get("archive_problem"):
         yield Problem("waiting", "backups cannot be checked or deleted", report["archive_problem"])
 
@@ -100,7 +100,7 @@ def trigger_problems(report: Json) -> Iterator[Problem]:
             reason = one.get("problem") or one["result"].removeprefix("PROBLEM: ")
             yield Problem(f"failing {one['kind']}", f"{what} on {one['table']} is failing", reason)
         elif one["state"] == "Enabled" and not one["worker"]:
-            yield Problem("no worker", f"{what} on {one['table']} is not running", "no worker has taken it")
+            yield Problem("no worker", f"{what} on {one['table']} is not running", "no worker has claimed it")
 
 
 def region_problems(report: Json) -> Iterator[Problem]:
@@ -113,7 +113,7 @@ def region_problems(report: Json) -> Iterator[Problem]:
         if link["is_paused"]:
             yield Problem("paused", f"{name} is paused")
         if link["is_uneven"]:
-            yield Problem("uneven", f"{name} is set differently at its two ends", "repeat the last change")
+            yield Problem("uneven", f"{name} has different settings at its two ends", "repeat the last change")
     delays_ms = {frozenset((link["first"], link["second"])): link["delay_ms"] for link in report["links"]}
     for table in report["tables"]:
         for pair in table["pairs"]:

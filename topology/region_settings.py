@@ -25,7 +25,7 @@ _DAY_MS: Final = 24 * 3600 * 1000
 def _token(given: object) -> object:
     if isinstance(given, str) and _TOKEN.fullmatch(given):
         return given
-    raise PydanticCustomError("text_form", "must be a text of 16 to 256 ASCII characters without spaces")
+    raise PydanticCustomError("text_form", "must be a string of 16 to 256 ASCII characters without spaces")
 
 
 def _is_address(text: str) -> bool:

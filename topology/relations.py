@@ -71,22 +71,22 @@ def _unique_names(settings: ClusterSettings) -> Iterator[Finding]:
 
 def _s3(settings: ClusterSettings) -> Iterator[Finding]:
     if settings.archive.url.startswith(S3_SCHEME) and not settings.s3.endpoint:
-        yield Finding(("archive", "url"), "a bucket needs s3.endpoint, the URL of its server")
+        yield Finding(("archive", "url"), "an S3 bucket requires s3.endpoint, the URL of the S3 server")
     if settings.s3.credential_chain and (settings.s3.access_key_id, settings.s3.secret_access_key) != (
         "local",
         "local",
     ):
-        yield Finding(("s3", "credential_chain"), "must not be given with access_key_id or secret_access_key")
+        yield Finding(("s3", "credential_chain"), "cannot be combined with access_key_id or secret_access_key")
     if settings.s3.buckets_folder and settings.s3.endpoint:
-        yield Finding(("s3", "buckets_folder"), "must not be given with an endpoint: buckets are those of that server")
+        yield Finding(("s3", "buckets_folder"), "cannot be combined with s3.endpoint, whose server holds the buckets")
 
 
 def _regions(settings: ClusterSettings) -> Iterator[Finding]:
     regions = settings.regions
     if regions.others and not regions.own:
-        yield Finding(("regions", "others"), "needs regions.own, the name by which they know this cluster")
+        yield Finding(("regions", "others"), "requires regions.own, the region name of this cluster")
     if regions.others and not regions.token:
-        yield Finding(("regions", "others"), "needs regions.token, the same secret in all regions")
+        yield Finding(("regions", "others"), "requires regions.token, a secret shared by all regions")
     names = {regions.own: "this cluster (regions.own)"}
     for number, other in enumerate(regions.others):
         path: Path = ("regions", "others", number)
@@ -121,7 +121,7 @@ def _data_folders(settings: ClusterSettings) -> Iterator[Finding]:
             yield Finding(("nodes", number, "data"), f"{node.data!r} must not contain '..'")
         # Two nodes of one id share a folder as well; that mistake is reported by itself.
         if seen.get(folder, node.id) != node.id:
-            yield Finding(("nodes", number, "data"), f"{folder!r} is already the data folder of {seen[folder]}")
+            yield Finding(("nodes", number, "data"), f"{folder!r} is already the data directory of {seen[folder]}")
         seen.setdefault(folder, node.id)
 
 
@@ -130,8 +130,8 @@ def _zones(settings: ClusterSettings) -> Iterator[Finding]:
     if replicas != REPLICAS:
         yield Finding(
             ("partitions", "replicas"),
-            f"must be {REPLICAS}, not {replicas}: one replica in each of three AZs is what survives the loss of any one"
-            " of them; a single replica would lose data and more would slow every write",
+            f"must be {REPLICAS}, not {replicas}: with one replica in each of three AZs, data survives the loss of"
+            " any AZ; a single replica would lose data, and more replicas would slow every write",
         )
     counts: dict[str, int] = {}
     for node in settings.nodes:
@@ -141,7 +141,7 @@ def _zones(settings: ClusterSettings) -> Iterator[Finding]:
         yield Finding(
             ("nodes",),
             f"two replicas of a partition would share AZ {fullest}: {REPLICAS} replicas need nodes in {REPLICAS} AZs,"
-            f" and these nodes stand in {len(counts)} ({', '.join(sorted(counts))})",
+            f" but the nodes span only {len(counts)} ({', '.join(sorted(counts))})",
         )
 
 
@@ -151,7 +151,7 @@ def _replication(settings: ClusterSettings) -> Iterator[Finding]:
     if timing.election_timeout_min_ms <= shortest_ms:
         yield Finding(
             ("replication", "election_timeout_min_ms"),
-            f"{timing.election_timeout_min_ms} ms is impossible with heartbeat_ms {timing.heartbeat_ms}: it must be"
+            f"{timing.election_timeout_min_ms} ms is too short for heartbeat_ms {timing.heartbeat_ms}: it must be"
             f" more than {shortest_ms} ms ({HEARTBEATS_PER_ELECTION_TIMEOUT_MIN} heartbeats), or one late heartbeat"
             " starts an election",
         )
@@ -159,7 +159,7 @@ def _replication(settings: ClusterSettings) -> Iterator[Finding]:
         yield Finding(
             ("replication", "election_timeout_max_ms"),
             f"{timing.election_timeout_max_ms} ms must be greater than election_timeout_min_ms"
-            f" ({timing.election_timeout_min_ms} ms): the random part between them is what keeps two candidates apart",
+            f" ({timing.election_timeout_min_ms} ms): a random timeout in this range prevents simultaneous elections",
         )
     if timing.log_entries_kept < timing.append_window_entries:
         yield Finding(
@@ -176,26 +176,26 @@ def _timeouts(settings: ClusterSettings) -> Iterator[Finding]:
         yield Finding(
             ("timeouts", "operation_ms"),
             f"{operation_ms} ms must be greater than replication.election_timeout_max_ms ({election_ms} ms): every"
-            " operation that meets an election would fail instead of waiting for the new leader",
+            " operation during an election would fail instead of waiting for the new leader",
         )
     longest_ms = REQUEST_MEMORY_MS // OPERATIONS_PER_REQUEST_MEMORY_MIN
     if operation_ms > longest_ms:
         yield Finding(
             ("timeouts", "operation_ms"),
-            f"{operation_ms} ms must not be greater than {longest_ms} ms: a write whose answer was lost is repeated"
-            f" until then, and partitions remember for {REQUEST_MEMORY_MS} ms what they have applied",
+            f"{operation_ms} ms must not be greater than {longest_ms} ms: a write whose response was lost is"
+            f" retried until this timeout, and partitions detect duplicates for only {REQUEST_MEMORY_MS} ms",
         )
     if settings.timeouts.index_wait_ms >= operation_ms:
         yield Finding(
             ("timeouts", "index_wait_ms"),
-            f"{settings.timeouts.index_wait_ms} ms must be less than operation_ms ({operation_ms} ms): nobody waits"
-            " longer for the answer to a write",
+            f"{settings.timeouts.index_wait_ms} ms must be less than operation_ms ({operation_ms} ms): the"
+            " write would time out while waiting for its indexes",
         )
     if settings.timeouts.connect_ms > operation_ms:
         yield Finding(
             ("timeouts", "connect_ms"),
-            f"{settings.timeouts.connect_ms} ms must not be greater than operation_ms ({operation_ms} ms): nobody waits"
-            " for such a connection any more",
+            f"{settings.timeouts.connect_ms} ms must not be greater than operation_ms ({operation_ms} ms): the"
+            " request would time out before the connection attempt does",
         )
 
 
@@ -205,6 +205,6 @@ def _memory(settings: ClusterSettings) -> Iterator[Finding]:
         if 0 < given < PROCESS_MEMORY_BYTES_MIN:
             yield Finding(
                 ("limits", name),
-                f"{given} bytes are not enough: a process needs {PROCESS_MEMORY_BYTES_MIN} to serve anything; 0 means"
-                " what the machine allows",
+                f"{given} bytes is too little: a process needs at least {PROCESS_MEMORY_BYTES_MIN}; set 0 to use"
+                " the machine's limit",
             )

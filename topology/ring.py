@@ -21,7 +21,7 @@ def initial_boundaries(count: int) -> list[bytes]:
     Raises ValueError for a count below 1.
     """
     if count < 1:
-        raise ValueError(f"a ring has at least one partition, not {count}")
+        raise ValueError(f"a ring must have at least one partition, not {count}")
     return [(number * RING_SIZE // count).to_bytes(HASH_BYTES, "big") for number in range(count)]
 
 
@@ -37,11 +37,11 @@ class PartitionRing:
         if boundaries[0] != bytes(HASH_BYTES):
             raise ValueError("the first partition must begin at hash zero, or low hashes would have no owner")
         if any(len(boundary) != HASH_BYTES for boundary in boundaries):
-            raise ValueError(f"a boundary is {HASH_BYTES} bytes")
+            raise ValueError(f"a boundary must be {HASH_BYTES} bytes")
         if any(low >= high for low, high in pairwise(boundaries)):
             raise ValueError("boundaries must ascend strictly")
         if len(set(ids)) != len(ids):
-            raise ValueError("a partition owns one slice of the ring")
+            raise ValueError("a partition must own exactly one slice of the ring")
         self._boundaries = tuple(boundaries)
         self._ids = tuple(ids)
 

@@ -369,7 +369,7 @@ def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) 
     if document.value is None:
         raise SettingsError(source, document.problems)
     if not isinstance(document.value, dict):
-        problem = Problem(document.line_of(()), (), "a mapping of settings is expected, such as `nodes: ...`")
+        problem = Problem(document.line_of(()), (), "expected a mapping of settings, such as `nodes: ...`")
         raise SettingsError(source, [problem])
     # An empty section (`limits:` with every line commented out) means its defaults.
     optional = _SECTIONS | {"functions", "failure_destinations"}
@@ -405,7 +405,7 @@ def _problem(document: Document, details: ErrorDetails) -> Problem:
     if details["type"] == "extra_forbidden":
         reason = "unknown key" + _suggestion(path)
     elif details["type"] == "missing":
-        reason = "required, but not given"
+        reason = "required key is missing"
     else:
         reason = reason_of(details)
     return Problem(document.line_of(path), path, reason)
@@ -421,18 +421,18 @@ def reason_of(details: ErrorDetails) -> str:
     kind, given = details["type"], details["input"]
     limits = details.get("ctx", {})
     if given is None:
-        return "no value is given"
+        return "value is missing"
     if kind == "string_pattern_mismatch" and (name := _NAME_PATTERN.fullmatch(limits["pattern"])):
         begin = int(name["begin"] is not None)
         length = f"{begin + int(name['least'])} to {begin + int(name['most'])}"
-        rule = f"must be {length} characters of a-z, 0-9 and -" + begin * ", and not begin with -"
+        rule = f"must be {length} characters of a-z, 0-9 and -" + begin * ", and must not begin with -"
         return f"{given!r} {rule}"
     if kind == "literal_error":
         return f"{given!r} is not one of: {limits['expected']}"
     if kind == "too_short":
         return "must have at least one entry"
     if kind == "string_pattern_mismatch" and details["loc"][-1] == "data":
-        return f"{given!r} is not a folder's path"
+        return f"{given!r} is not a valid directory path"
     if kind in _WORDS:
         shown = repr(given) if isinstance(given, str | int | float | bool) else f"a {_YAML_NAMES.get(type(given), '?')}"
         return f"{_WORDS[kind].format(**limits)}, not {shown}"
@@ -466,7 +466,7 @@ def _suggestion(path: Path) -> str:
     homes = [name for name in sorted(_SECTIONS) if key in _fields((name,))]
     if homes:
         return f'; it belongs under "{homes[0]}"'
-    return f"; known here: {', '.join(section)}"
+    return f"; valid keys: {', '.join(section)}"
 
 
 def _fields(path: Path) -> list[str]:

@@ -41,6 +41,6 @@ def partial_read_warning(table: str, unread: int, open_shards: int) -> str:
     if not 0 < unread < open_shards:
         return ""
     return (
-        f"nobody reads {unread} of the {open_shards} open shards of {table}. A consumer that skips shards misses"
-        " records: read all of them, or use a cluster with partitions.count: 1"
+        f"no consumer reads {unread} of the {open_shards} open shards of {table}. A consumer that skips shards misses"
+        " records. Read all shards, or use a cluster with partitions.count: 1"
     )

@@ -115,8 +115,8 @@ class TransactionsView:
     def summary(self) -> str:
         """One line."""
         stalled = f"{self.stalled} stalled" if self.stalled else "none stalled"
-        by_leaders = f"{self.recovered} ended by leaders in place of a router"
-        return f"{len(self.open)} open, {stalled}; since the nodes started {self.conflicts} conflicts, {by_leaders}"
+        by_leaders = f"{self.recovered} recovered by leaders"
+        return f"{len(self.open)} open, {stalled}; since the nodes started: {self.conflicts} conflicts, {by_leaders}"
 
     def to_json(self) -> dict[str, Any]:
         """Everything as JSON values."""

@@ -21,7 +21,7 @@ TOKEN_MS: Final = 10 * 60 * 1000
 def new_id(begun: int, random_bytes: bytes) -> bytes:
     """The id of a transaction that begins when its router has heard of the hybrid time `begun`."""
     if len(random_bytes) != ID_BYTES - _TIME_BYTES:
-        raise ValueError(f"the random part of a transaction's id is {ID_BYTES - _TIME_BYTES} bytes")
+        raise ValueError(f"the random part of a transaction id must be {ID_BYTES - _TIME_BYTES} bytes")
     return begun.to_bytes(_TIME_BYTES, "big") + random_bytes
 
 

@@ -90,7 +90,7 @@ def parse(source: str | bytes) -> Document:
         document.problems.append(Problem(line, (), f"not valid YAML: {reason}"))
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        reason = f"not valid YAML: the control character U+{ord(text[error.position]):04X} cannot be in it"
+        reason = f"not valid YAML: the control character U+{ord(text[error.position]):04X} is not allowed"
         document.problems.append(Problem(line, (), reason))
     except yaml.YAMLError as error:
         document.problems.append(Problem(1, (), f"not valid YAML: {' '.join(str(error).split())}"))
@@ -103,7 +103,7 @@ def _unseen(text: str, line: int) -> str:
     """What nobody sees in the lines up to a mistake and YAML takes for letters: copied examples are full of it."""
     for number, one in enumerate(text.splitlines()[:line], start=1):
         for character in _UNSEEN.findall(one.partition("#")[0]):
-            return f"; line {number} has the invisible character U+{ord(character):04X}: type a space or delete it"
+            return f"; line {number} has the invisible character U+{ord(character):04X}; delete it or use a space"
     return ""
 
 
@@ -155,7 +155,7 @@ class _Reader:
             here = (*path, key)
             if key in values:
                 first = self._document.lines[here]
-                self._document.problems.append(Problem(line, here, f"duplicate key, first given on line {first}"))
+                self._document.problems.append(Problem(line, here, f"duplicate key, first defined on line {first}"))
                 continue
             self._document.lines[here] = line
             values[key] = self._value(value_node, here)
@@ -178,6 +178,6 @@ class _Reader:
             self._document.problems.append(Problem(line, path, f"not a valid value: {error}"))
             return None
         if isinstance(value, int | float) and _AMBIGUOUS.fullmatch(node.value):
-            reason = f"{node.value} can be read in two ways, YAML reads {value:g}: write the digits alone"
+            reason = f"{node.value} is ambiguous (YAML reads it as {value:g}); use digits only, with no leading zero"
             self._document.problems.append(Problem(line, path, reason))
         return value

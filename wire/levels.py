@@ -78,6 +78,6 @@ def refusal(program_level: int, cluster_level: int) -> str:
     if program_level >= cluster_level:
         return ""
     return (
-        f"the cluster is at level {cluster_level}, this program reads {program_level}: "
-        "start it with the version of Trizone that the others run"
+        f"the cluster is at level {cluster_level}, but this program supports only up to level {program_level}; "
+        "start it with the version of Trizone that the rest of the cluster runs"
     )

@@ -16,7 +16,7 @@ from wire.services import ADMIN_TRANSACTIONS
 
 # For people: why a node says nothing.
 _REASONS = {
-    grpc.StatusCode.UNIMPLEMENTED: "runs a version that knows no transactions",
+    grpc.StatusCode.UNIMPLEMENTED: "runs a version that does not support transactions",
     grpc.StatusCode.UNAVAILABLE: "no connection",
     grpc.StatusCode.DEADLINE_EXCEEDED: "timed out",
 }

@@ -1,10 +1,12 @@
-# The cluster of kustomization.yaml. As ../../cluster.yaml, where every setting is explained; what differs is said here.
+# Cluster settings for kustomization.yaml. ../../cluster.yaml explains the settings. The comments here cover only the
+# differences.
 
 cluster:
   name: trizone
 
-# A process is called like its pod, and found at POD.SERVICE. The address behind it changes with every start, so all listen
-# everywhere. Another node in an AZ: one more line here and one more replica of that AZ's StatefulSet.
+# Each process is named after its pod and is reachable at POD.SERVICE. A pod's address changes on every start, so every
+# process listens on all interfaces. For an additional node in an AZ, add a line here and a replica to that AZ's
+# StatefulSet.
 nodes:
   - {id: node-a-0, az: az-a, host: node-a-0.node, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/node-a-0}
   - {id: node-b-0, az: az-b, host: node-b-0.node, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/node-b-0}

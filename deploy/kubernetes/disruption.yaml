@@ -1,4 +1,4 @@
-# Machines may be drained one AZ after the other: with two nodes gone, partitions have no majority.
+# Machines must be drained one AZ at a time, because partitions lose their majority when two nodes are down.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: trizone
   labels:
-    # Nothing here needs more than the strictest level gives.
+    # All pods meet the strictest Pod Security Standard.
     pod-security.kubernetes.io/enforce: restricted

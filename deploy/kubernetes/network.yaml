@@ -1,4 +1,5 @@
-# The nodes' gRPC is neither encrypted nor authenticated: only nodes and routers may speak to it. Anybody may read metrics.
+# The nodes' gRPC port is neither encrypted nor authenticated, so only nodes and routers may connect to it. The metrics
+# port is open to all.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

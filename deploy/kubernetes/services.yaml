@@ -1,17 +1,17 @@
-# For clients, from any namespace: http://trizone.trizone:8000, and trizone.trizone:8100 for the SDK.
+# Clients in any namespace connect to http://trizone.trizone:8000. The SDK connects to trizone.trizone:8100.
 apiVersion: v1
 kind: Service
 metadata:
   name: trizone
 spec:
   selector: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: router}
-  # To the router in the client's own zone, as long as there is one.
+  # Prefer the router in the client's zone while it is available.
   trafficDistribution: PreferClose
   ports:
     - {name: http, port: 8000, targetPort: http}
     - {name: grpc, port: 8100, targetPort: grpc}
 ---
-# Stable names of the nodes. They must find each other before any of them is ready.
+# Stable DNS names for the nodes, which must reach each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,7 +24,7 @@ spec:
     - {name: grpc, port: 7101, targetPort: grpc}
     - {name: metrics, port: 7201, targetPort: metrics}
 ---
-# Stable names of the routers, for `trizone status` and Prometheus.
+# Stable DNS names for the routers, used by `trizone status` and Prometheus.
 apiVersion: v1
 kind: Service
 metadata:

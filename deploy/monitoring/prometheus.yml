@@ -1,4 +1,4 @@
-# Whom Prometheus asks. Each process is called by its name in cluster.yaml (`process`), as the dashboards expect it.
+# Scrape targets. The dashboards expect the `process` label to hold the name of each process in cluster.yaml.
 global:
   scrape_interval: 5s
   scrape_timeout: 4s

@@ -1,8 +1,8 @@
-# Two regions for global tables, each of three nodes and a router (docs/guides/regions.md):
+# Two regions for global tables, each with three nodes and a router (docs/guides/regions.md):
 #   docker compose -f deploy/regions/compose.yaml up
 #   aws dynamodb list-tables --region us-east-1 --endpoint-url http://127.0.0.1:8000
 #   aws dynamodb list-tables --region us-west-1 --endpoint-url http://127.0.0.1:8001
-# Containers are confined and checked as in ../compose.yaml, which says why.
+# The security options and health checks are the same as in ../compose.yaml, which explains them.
 
 x-confined: &confined
   image: ${TRIZONE_IMAGE:-trizone:dev}
@@ -130,7 +130,7 @@ services:
     networks: [west, between]
     volumes: ["west:/var/lib/trizone/data:ro", *west-archive, *buckets]
 
-# Only routers are in `between`: disconnect one, and both regions go on alone.
+# Only the routers are on the network `between`. If you disconnect one, both regions continue independently.
 networks:
   east: {}
   west: {}

@@ -1,4 +1,4 @@
-# The region us-west-1 of compose.yaml. ../../cluster.yaml explains every setting.
+# Settings of the region us-west-1 in compose.yaml. ../../cluster.yaml explains the settings.
 
 nodes:
   - {id: n1, az: az-a, host: west-n1, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/n1}
@@ -10,7 +10,7 @@ routers:
 
 regions:
   own: us-west-1
-  # No secret: put one of your own into both files before other machines can reach the ports.
+  # This token is public. Replace it in both east.yaml and west.yaml before exposing the ports to other machines.
   token: for-trying-on-one-machine-only
   others:
     - {name: us-east-1, routers: ["east-r1:8100"], endpoint: "http://127.0.0.1:8000", console: "http://127.0.0.1:7211/"}

@@ -62,7 +62,7 @@ def read_condition(text: str, parameter: str) -> tuple[ConditionNode, tuple[Path
     paths = []
     try:
         if not lines:
-            raise ValueError("a condition without conditions")
+            raise ValueError("expected at least one condition")
         for line in lines:
             operator, name, *values = line.split()
             path = Path((name,))

@@ -79,7 +79,7 @@ class Expiry(Feature):
             left = [item for item in items if (_expires_s(item) or soon_s) < soon_s]
             problems += [f"{region} still has the expired item {item_text(item)}" for item in left]
             missing = set(map(item_text, self._acknowledged)) - expired - self.table.texts(items).keys()
-            problems += [f"{region} lacks {key}, which did not expire" for key in sorted(missing)]
+            problems += [f"{region} is missing {key}, which did not expire" for key in sorted(missing)]
         return Finding("only expired items are deleted", problems, len(expired), "expired item")
 
     def _expiries(self) -> Iterator[tuple[str, Json]]:

@@ -36,6 +36,8 @@ def delivery_problems(stream: Iterable[Change], received: Iterable[Change]) -> l
     for key in sorted(expected.keys() | found.keys()):
         for due, got in zip_longest(expected.get(key, ()), found.get(key, ())):
             if due != got:
-                problems.append(f"{key}: the stream has {due or 'no more'}, the function got {got or 'no more'}")
+                problems.append(
+                    f"{key}: the stream has {due or 'no more'}, but the function received {got or 'no more'}"
+                )
                 break
     return problems

@@ -43,7 +43,7 @@ class Indexes(Feature):
                 name = f"by-{attribute}"
                 expected = Counter(item_text(item) for item in items if attribute in item)
                 found = Counter(map(item_text, await self.table.scan(region, name)))
-                problems += [f"{region}: {name} lacks {shortened(text)}" for text in expected - found]
+                problems += [f"{region}: {name} is missing {shortened(text)}" for text in expected - found]
                 problems += [f"{region}: {name} has the extra entry {shortened(text)}" for text in found - expected]
                 entries += found.total()
         return Finding("indexes equal the table", problems, entries, "index row")

@@ -35,4 +35,4 @@ class Restores(Feature):
                 allowed.append(following.new)
             if found.get(key) not in allowed:
                 has, had = found.get(key, "nothing"), allowed[0] or "nothing"
-                yield f"{key}: the restore to {restored.moment_ms} ms has {has}, the table had {had}"
+                yield f"{key}: the restore to {restored.moment_ms} ms has {has}, but the table had {had}"

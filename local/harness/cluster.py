@@ -120,7 +120,7 @@ class LocalCluster:
     @staticmethod
     def _require_main_thread() -> None:
         if threading.current_thread() is not threading.main_thread():
-            raise RuntimeError("a process started in another thread would die with that thread")
+            raise RuntimeError("start processes from the main thread; a process is killed when its parent thread exits")
 
     # --- one process ------------------------------------------------------------------------------------------------
 
@@ -128,24 +128,24 @@ class LocalCluster:
         """Start one process again and wait until it answers."""
         self._require_main_thread()
         if not self.supervisor.start_one(name):
-            raise RuntimeError(f"{name} runs already")
+            raise RuntimeError(f"{name} is already running")
 
     def rebuild(self, name: str) -> None:
         """`trizone start NAME --rebuild`: its data set aside, rebuilt from its peers."""
         self._require_main_thread()
         self._folder.set_data_aside(self.settings.node(name).data_folder, SystemClock().wall_ms())
         if not self.supervisor.start_one(name, "--rebuild"):
-            raise RuntimeError(f"{name} runs already")
+            raise RuntimeError(f"{name} is already running")
 
     def kill(self, name: str) -> None:
         """kill -9, and wait until the process has ended."""
         if not self.supervisor.stop_one(name, signal.SIGKILL):
-            raise RuntimeError(f"{name} does not run")
+            raise RuntimeError(f"{name} is not running")
 
     def terminate(self, name: str) -> None:
         """SIGTERM, and wait until the process has drained and ended (killed when it takes too long)."""
         if not self.supervisor.stop_one(name):
-            raise RuntimeError(f"{name} does not run")
+            raise RuntimeError(f"{name} is not running")
 
     def pause(self, name: str) -> None:
         """SIGSTOP: alive, its connections open, and silent."""
@@ -162,27 +162,27 @@ class LocalCluster:
     def _record(self, name: str) -> ProcessRecord:
         record = ProcessTable(self._folder.run_path).find(name)
         if record is None:
-            raise RuntimeError(f"{name} does not run")
+            raise RuntimeError(f"{name} is not running")
         return record
 
     def wait_ended(self, timeout_s: float = END_TIMEOUT_S) -> None:
         """Until no process of the cluster runs."""
-        wait_until(lambda: not self.supervisor.running(), timeout_s=timeout_s, what="every process has ended")
+        wait_until(lambda: not self.supervisor.running(), timeout_s=timeout_s, what="every process has exited")
 
     def exit_status(self, name: str, record: ProcessRecord, timeout_s: float = END_TIMEOUT_S) -> int:
         """Wait for the process of `record` to end by itself; its exit status, negative for a signal."""
         if not wait_for_end([record], timeout_s):
-            raise RuntimeError(f"{name} (pid {record.pid}) did not end within {timeout_s:g} s")
+            raise RuntimeError(f"{name} (pid {record.pid}) did not exit within {timeout_s:g} s")
         # Looked at, not reaped: the supervisor is the parent that reports and reaps it.
         ended = os.waitid(os.P_PID, record.pid, os.WEXITED | os.WNOWAIT)
-        assert ended is not None, "without WNOHANG there is always an answer"
+        assert ended is not None, "without WNOHANG the call always returns a result"
         return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
     def record(self, name: str) -> ProcessRecord:
         """The running process, to be waited for. Raises RuntimeError when it does not run."""
         record = identify(name, self.pid(name))
         if record is None:
-            raise RuntimeError(f"{name} has ended a moment ago")
+            raise RuntimeError(f"{name} has just exited")
         return record
 
     # --- looking ----------------------------------------------------------------------------------------------------
@@ -244,7 +244,7 @@ class LocalCluster:
             )
             return status if whole else None
 
-        return wait_until(look, timeout_s=timeout_s, what="all processes serve and all replicas have caught up")
+        return wait_until(look, timeout_s=timeout_s, what="all processes are serving and all replicas have caught up")
 
     def wait_spread(self, timeout_s: float = WHOLE_TIMEOUT_S) -> ClusterStatus:
         """Whole, and every node leads a third of the data partitions again."""
@@ -259,7 +259,7 @@ class LocalCluster:
     def wait_preferred(self, timeout_s: float = WHOLE_TIMEOUT_S) -> None:
         """Until every leader, the catalog's too, is where the first catalog wants it: no transfer comes any more."""
         wanted = {one.id: one.preferred_leader for one in bootstrap_catalog(self.settings, self.cluster_id).partitions}
-        wait_until(lambda: self.leaders() == wanted, timeout_s=timeout_s, what="leaders are where they belong")
+        wait_until(lambda: self.leaders() == wanted, timeout_s=timeout_s, what="leaders are on their preferred nodes")
 
     def leaders(self) -> dict[int, str]:
         """Leader by partition, "" for none; 0 is the catalog."""

@@ -79,7 +79,7 @@ class Connection(asyncio.Protocol):
             self._waiter = None
 
     def _expire(self, timeout_s: float) -> None:
-        self._end(Lost(f"no answer within {timeout_s:g} s"))
+        self._end(Lost(f"no response within {timeout_s:g} s"))
 
     def close(self) -> None:
         """End the connection."""
@@ -105,7 +105,7 @@ class Connection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
-            self._end(Lost(f"not HTTP: {error}"))
+            self._end(Lost(f"invalid HTTP response: {error}"))
             self.close()
 
     def _end(self, error: Lost) -> None:
@@ -204,7 +204,7 @@ class Routers:
             except Unsent as error:
                 self._dead_until_s[pool.name] = asyncio.get_running_loop().time() + DEAD_ROUTER_S
                 last = error
-        raise last or Unsent("there is no router")
+        raise last or Unsent("no router is available")
 
     def _alive(self, order: Sequence[Pool]) -> Sequence[Pool]:
         """Those that are not known to be dead; all, when all are."""

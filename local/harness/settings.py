@@ -76,4 +76,4 @@ def free_http_port(folder: Path, count: int, taken: Collection[int] = ()) -> int
     for port in ports:
         if all(one in usable and is_free(HOST, one) for one in range(port, port + count)):
             return port
-    raise RuntimeError(f"no {count} consecutive free ports between {min(ports)} and {max(ports)}")
+    raise RuntimeError(f"cannot find {count} consecutive free ports between {min(ports)} and {max(ports)}")

@@ -25,6 +25,6 @@ def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) 
         if fact:
             return fact
         if time.monotonic() > deadline:
-            raise NeverHappened(f"after {timeout_s:g} s still not so: {what} (last seen: {fact!r})")
+            raise NeverHappened(f"timed out after {timeout_s:g} s waiting for: {what} (last seen: {fact!r})")
         # Another process tells nobody when its state changes: it has to be asked again.
         time.sleep(LOOK_INTERVAL_S)

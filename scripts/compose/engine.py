@@ -35,9 +35,9 @@ def reason_not_to_start(which: Which = shutil.which, user: int | None = None) ->
     missing = [program for program in PROGRAMS if which(program) is None]
     if missing:
         packages = "apt-get install docker.io docker-compose iptables"
-        return f"no engine runs, and none can be started without {', '.join(missing)} (Debian: {packages})"
+        return f"no Docker engine is running, and starting one requires {', '.join(missing)} (Debian: {packages})"
     if (os.geteuid() if user is None else user) != 0:
-        return "no engine runs, and only root can start one (dockerd)"
+        return "no Docker engine is running, and only root can start one (dockerd)"
     return ""
 
 
@@ -98,12 +98,12 @@ class PrivateEngine:
             except EngineError as error:
                 failures.append(f"{driver}: {error}")
                 self.stop()
-        raise EngineError("dockerd does not run here: " + "\n".join(failures))
+        raise EngineError("dockerd failed to start: " + "\n".join(failures))
 
     def _start(self, driver: str) -> None:
         program = shutil.which("dockerd")
         if program is None:
-            raise EngineError("there is no dockerd")
+            raise EngineError("dockerd is not installed")
         command = [
             program,
             *("--data-root", str(self._data)),
@@ -119,7 +119,7 @@ class PrivateEngine:
         while reason := reason_without_engine():
             if self._process.poll() is not None or time.monotonic() > deadline:
                 lines = "\n".join(last_lines(self._log, LOG_LINES_SHOWN))
-                raise EngineError(f"{reason}; the end of its log:\n{lines}")
+                raise EngineError(f"{reason}; last lines of its log:\n{lines}")
             # It tells nobody when it is ready.
             time.sleep(LOOK_INTERVAL_S)
 
@@ -133,7 +133,7 @@ class PrivateEngine:
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
-                raise EngineError(f"dockerd did not stop within {STOP_TIMEOUT_S:g} s: killed") from None
+                raise EngineError(f"dockerd did not stop within {STOP_TIMEOUT_S:g} s and was killed") from None
             finally:
                 self._end_containerd()
                 self._restore_machine()

@@ -21,17 +21,17 @@ ENDS = (signal.SIGINT, signal.SIGTERM)
 def main() -> int:
     """Until somebody ends it; the exit status."""
     if not reason_without_engine():
-        say("a docker engine runs already: nothing to do")
+        say("a Docker engine is already running; nothing to do")
         return 0
     try:
         with engine(cache_folder()):
             # Blocked from here on: a signal is waited for, and none interrupts the tidying up.
             signal.pthread_sigmask(signal.SIG_BLOCK, ENDS)
-            say(f"it serves. In another terminal: export DOCKER_HOST={os.environ['DOCKER_HOST']}")
-            say("Ctrl-C ends it with its containers; their data is dropped when it starts again")
+            say(f"the engine is ready. In another terminal, run: export DOCKER_HOST={os.environ['DOCKER_HOST']}")
+            say("Ctrl-C stops the engine and its containers; their data is deleted at the next start")
             signal.sigwait(ENDS)
     except CannotRun as reason:
-        say(f"no engine can run here: {reason}")
+        say(f"cannot start a Docker engine: {reason}")
         return EXIT_CANNOT
     except EngineError as error:
         say(f"failed: {error}")

@@ -47,7 +47,7 @@ def engine(cache: Path) -> Iterator[None]:
     """An engine that answers: the one there is, or one of our own for the time inside. Raises CannotRun."""
     missing = reason_without_engine()
     if not missing:
-        say("using the docker engine that runs")
+        say("using the running Docker engine")
         yield
         return
     if reason := reason_not_to_start():
@@ -58,7 +58,7 @@ def engine(cache: Path) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say(f"waiting until the engine of another command has ended (it told its DOCKER_HOST): {cache}")
+            say(f"waiting for another command's engine to stop (that command printed its DOCKER_HOST): {cache}")
             fcntl.flock(lock, fcntl.LOCK_EX)
         own = PrivateEngine(cache, Path(runtime))
         say("starting dockerd")
@@ -72,11 +72,11 @@ def engine(cache: Path) -> Iterator[None]:
             raise
         try:
             for name in own.remove_leftovers():
-                say(f"removed from an earlier run: {name}")
+                say(f"removed a leftover from an earlier run: {name}")
             yield
         finally:
             own.stop()
-            say("dockerd stopped; its images stay in the cache for the next time")
+            say("dockerd stopped; its images stay in the cache for the next run")
 
 
 def left_behind() -> list[str]:
@@ -109,7 +109,7 @@ def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
             # Whatever has to be downloaded is downloaded here, before the tests.
             ensure_image(say)
             ensure_beside(say, cache_folder())
-            passed = _run("a session of boto3, and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
+            passed = _run("boto3 session and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
             for name in scenarios:
                 command = [sys.executable, "-m", "chaos", "run", name, "--against", "compose", "--report"]
                 command.append(str(cache_folder() / "reports" / name))

@@ -58,9 +58,9 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
         say(f"failed: {error}")
         return EXIT_FAILED
     for service, reason in beside.missing.items():
-        say(f"left out: {service}, whose image cannot be had ({reason})")
+        say(f"skipped {service} because its image is unavailable ({reason})")
     if "balancer" in beside.missing:
-        say("clients reach router r1 at the balancer's ports, and nobody else when it is down")
+        say("router r1 serves the load balancer's ports, with no failover while r1 is down")
     command, environment = call(compose, options, image, beside)
     environment = {**os.environ, **environment}
     if DETACHED.isdisjoint(options):
@@ -81,10 +81,10 @@ def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], be
     deadline = time.monotonic() + SERVE_TIMEOUT_S
     while not _serves(endpoint):
         if time.monotonic() > deadline:
-            say(f"{endpoint} does not serve after {SERVE_TIMEOUT_S:g} s: see `{' '.join(compose)} logs`")
+            say(f"{endpoint} is not ready after {SERVE_TIMEOUT_S:g} s; see `{' '.join(compose)} logs`")
             return EXIT_FAILED
         time.sleep(LOOK_INTERVAL_S)
-    say(f"the cluster serves at {endpoint}")
+    say(f"the cluster is ready at {endpoint}")
     return 0
 
 

@@ -178,12 +178,12 @@ def test_a_server_that_is_away_or_refuses_is_not_an_empty_one(s3: LocalS3) -> No
     s3.is_on = True
     for answer in (refusal(507, "Full"), Answer(404, b"<html>no</html>")):
         s3.forced_answer = answer
-        assert_unavailable(store, "refuses")
+        assert_unavailable(store, "rejected the request")
     s3.forced_answer = Answer(200, b"<html></html>", (("Content-Type", "text/html"), ("ETag", '"page"')))
-    assert_unavailable(store, "does not answer as S3")
+    assert_unavailable(store, "did not send a valid S3 response")
     s3.forced_answer = Answer(200)
     for act in (store.get, lambda name: store.put(name, b"")):
-        with pytest.raises(StoreUnavailable, match="does not answer as S3"):
+        with pytest.raises(StoreUnavailable, match="did not send a valid S3 response"):
             act("a/b")
     s3.forced_answer = None
     assert store.get("a/b") == b"x"

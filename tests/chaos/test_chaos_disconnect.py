@@ -93,7 +93,7 @@ def test_containers_say_why_they_cannot_be_had(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setenv("PATH", str(tmp_path))
     target = ComposeTarget(tmp_path / "work", settings={"partitions": {"count": 2}})
     assert (target.partitions, [member.name for member in target.members]) == (2, ["n1", "n2", "n3", "r1", "r2"])
-    with pytest.raises(Exception, match="there is no `docker` command"):
+    with pytest.raises(Exception, match="the `docker` command is not installed"):
         target.start()
     target.close()
     assert (target.fault_token_path().stat().st_mode & 0o777) == 0o600

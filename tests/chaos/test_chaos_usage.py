@@ -76,7 +76,7 @@ def test_settings_are_checked_before_a_cluster_is_started() -> None:
 
 def test_a_file_that_cannot_be_read_or_is_no_text_is_refused(tmp_path: Path) -> None:
     (tmp_path / "bad.yaml").write_bytes(b"name: \xff\xfe\n")
-    assert "bad.yaml:1: not a text in UTF-8" in refused(str(tmp_path / "bad.yaml"))
+    assert "bad.yaml:1: not valid UTF-8" in refused(str(tmp_path / "bad.yaml"))
     assert "Is a directory" in refused(f"{tmp_path}/")
 
 

@@ -126,7 +126,7 @@ def test_a_backup_waits_for_the_archive_and_outlives_ctrl_c(person: Person) -> N
         assert any(line.startswith("waiting: ") for line in typed.stderr)
         typed.send_signal(signal.SIGINT)
         assert ("continues in the cluster" in typed.stderr.read(), typed.wait()) == (True, 130)
-        until(lambda: "warning: backup first of Orders waits" in person.status(), what="the status tells")
+        until(lambda: "warning: backup first of Orders is waiting" in person.status(), what="the status tells")
     until(lambda: person.rows("backups", "Orders")[1]["status"] == "AVAILABLE", what="the backup is whole")
     assert "2 backups are named" in person.run("delete", "first", code=2).err
     person.run("delete", person.rows("backups", "Orders")[1]["arn"])

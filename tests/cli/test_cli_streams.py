@@ -102,7 +102,7 @@ def test_shards_that_nobody_reads_are_shown(stream: Callable[..., Ended], db: tr
     assert "warning" not in stream("list").out, "a stream without any consumer is no mistake"
     read(first)
     assert unread() == others
-    assert "warning: nobody reads 5 of the 6 open shards of Skipped" in stream("list").out
+    assert "warning: no consumer reads 5 of the 6 open shards of Skipped" in stream("list").out
     for shard in others:
         read(shard)
     assert unread() == []

@@ -63,6 +63,8 @@ def test_a_node_of_an_older_version_is_shown_as_such() -> None:
     server.start()
     try:
         with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
-            assert ask_transactions({"n1": channel}, "c", 5.0) == {"n1": "runs a version that knows no transactions"}
+            assert ask_transactions({"n1": channel}, "c", 5.0) == {
+                "n1": "runs a version that does not support transactions"
+            }
     finally:
         server.stop(0).wait()

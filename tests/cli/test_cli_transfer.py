@@ -48,7 +48,7 @@ def test_an_excel_file_is_refused_until_its_encoding_is_named(user: User, tmp_pa
     (sheet := tmp_path / "stock.csv").write_bytes(SHEET.encode("cp1252"))
     command = "import", "ExcelStock", sheet, "--key", "id:N"
     said = user.run(*command, code=1).err
-    assert "stock.csv, line 3, column 2: not a text in UTF-8: byte 0xfc" in said
+    assert "stock.csv, line 3, column 2: not valid UTF-8: byte 0xfc" in said
     assert "--encoding" in said
     assert "ExcelStock" not in user.db.get_paginator("list_tables").paginate().search("TableNames")
 

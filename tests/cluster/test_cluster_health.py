@@ -69,7 +69,7 @@ def assert_ill(cluster: LocalCluster, reason: str) -> None:
     assert time.monotonic() - began < ANSWER_S_MAX
     status = cluster.command("status")
     assert status.returncode == 1, status.stdout
-    assert "0 of 1 routers serve" in status.stdout
+    assert "0 of 1 routers serving" in status.stdout
     assert "clients cannot write" in status.stdout
     health = cluster.command("health", "r1")
     assert (health.returncode, f"r1 is unhealthy: {reason}" in health.stderr) == (1, True), health.stderr

@@ -35,7 +35,7 @@ def test_an_engine_that_does_not_answer_is_told_with_dockers_words(
     (tmp_path / "docker").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     reason = reason_without_engine()
-    assert reason.startswith("no docker engine answers")
+    assert reason.startswith("cannot connect to a Docker engine")
     assert "Cannot connect to the Docker daemon" in reason
 
 
@@ -53,7 +53,7 @@ def test_without_compose_both_spellings_are_named(tmp_path: Path, monkeypatch: p
 @pytest.mark.parametrize("missing", PROGRAMS)
 def test_an_engine_cannot_be_started_without_a_program(missing: str) -> None:
     reason = reason_not_to_start(which(*(one for one in PROGRAMS if one != missing)), user=0)  # type: ignore[arg-type]
-    assert f"without {missing} (Debian: apt-get install" in reason
+    assert f"requires {missing} (Debian: apt-get install" in reason
 
 
 def test_an_engine_is_started_by_root_only() -> None:
@@ -74,7 +74,7 @@ def test_the_command_says_what_is_missing_and_exits_with_3(tmp_path: Path) -> No
     (tmp_path / "empty").mkdir()
     done = proved(tmp_path, str(tmp_path / "empty"))
     assert (done.returncode, done.stderr) == (EXIT_CANNOT, "")
-    assert "make test-compose cannot run here: there is no `docker` command" in done.stdout
+    assert "make test-compose cannot run here: the `docker` command is not installed" in done.stdout
     assert not (tmp_path / "cache").exists(), "nothing was begun"
 
 
@@ -82,7 +82,7 @@ def test_containers_without_an_engine_are_refused_with_the_way_on(tmp_path: Path
     (tmp_path / "empty").mkdir()
     done = proved(tmp_path, str(tmp_path / "empty"), "scripts.compose.up")
     assert (done.returncode, done.stderr) == (EXIT_CANNOT, "")
-    assert "there is no `docker` command" in done.stdout
+    assert "the `docker` command is not installed" in done.stdout
     assert "make up" in done.stdout
 
 
@@ -123,22 +123,22 @@ def test_a_dockerd_that_cannot_start_is_told_with_its_last_words(tmp_path: Path)
         (programs / name).chmod(0o755)
     done = proved(tmp_path, f"{programs}:/usr/bin:/bin")
     assert done.returncode == EXIT_CANNOT
-    assert "dockerd does not run here: overlay2: no docker engine answers" in done.stdout
+    assert "dockerd failed to start: overlay2: cannot connect to a Docker engine" in done.stdout
     assert "no dockerd in this kernel" in done.stdout
     assert "vfs: " in done.stdout, "the driver that needs nothing was tried too"
 
 
 def test_a_command_that_fails_says_its_last_lines_and_one_that_hangs_ends() -> None:
-    with pytest.raises(EngineError, match="failed with 3: broken"):
+    with pytest.raises(EngineError, match="failed with status 3: broken"):
         run(["sh", "-c", "echo broken >&2; exit 3"])
-    with pytest.raises(EngineError, match=r"did not end within 0\.2 s"):
+    with pytest.raises(EngineError, match=r"did not finish within 0\.2 s"):
         run(["sleep", "60"], timeout_s=0.2)
-    with pytest.raises(EngineError, match="there is no command"):
+    with pytest.raises(EngineError, match=r"command .* not found"):
         run(["no-such-command"])
 
 
 def test_the_image_needs_the_source_tree(tmp_path: Path) -> None:
-    with pytest.raises(EngineError, match="is built from the source tree"):
+    with pytest.raises(EngineError, match="is not a source tree"):
         source_files(tmp_path)
 
 
@@ -202,4 +202,4 @@ def test_an_engine_in_the_foreground_is_refused_without_its_programs(tmp_path: P
     (tmp_path / "empty").mkdir()
     done = proved(tmp_path, str(tmp_path / "empty"), "scripts.compose.foreground")
     assert (done.returncode, done.stderr) == (EXIT_CANNOT, "")
-    assert "no engine can run here: there is no `docker` command" in done.stdout
+    assert "cannot start a Docker engine: the `docker` command is not installed" in done.stdout

@@ -54,7 +54,7 @@ def test_it_waits_until_the_clients_port_serves(
         server.shutdown()
     assert Late.asked == 3
     assert (tmp_path / "words").read_text() == f"port {door} 8000\n"
-    assert capsys.readouterr().out == f"the cluster serves at http://127.0.0.1:{server.server_port}\n"
+    assert capsys.readouterr().out == f"the cluster is ready at http://127.0.0.1:{server.server_port}\n"
 
 
 def test_a_cluster_that_never_serves_fails_it(
@@ -64,4 +64,4 @@ def test_a_cluster_that_never_serves_fails_it(
     with HTTPServer(("127.0.0.1", 0), Late) as server:
         port = server.server_port
     assert up.wait_until_served(compose_that_says(tmp_path, f"127.0.0.1:{port}"), {}, Beside({}, {})) == EXIT_FAILED
-    assert "does not serve after 0 s" in capsys.readouterr().out
+    assert "is not ready after 0 s" in capsys.readouterr().out

@@ -198,5 +198,5 @@ def test_description() -> None:
 
 @pytest.mark.parametrize("stored", [b"", b"\x81", b"abc\x00", b"\x81\x90\xff\x00"])
 def test_bytes_that_are_no_key_are_refused(stored: bytes) -> None:
-    with pytest.raises(ValueError, match=r"no number|without end"):
+    with pytest.raises(ValueError, match=r"invalid encoded number|unterminated key value"):
         KeySchema(KeyAttribute("pk", "N" if stored[:1] == b"\x81" else "S")).key_of_item_key(bytes(16) + stored)

@@ -94,14 +94,14 @@ def test_totals() -> None:
     assert check_total([good], 100) == []
     assert "total is 90" in check_total([good, half], 100)[0]
     assert "overdrawn" in check_total([overdrawn], 100)[0]
-    assert "not a snapshot" in check_total([read(0, 1, "nonsense")], 100)[0]
+    assert "not a valid snapshot" in check_total([read(0, 1, "nonsense")], 100)[0]
 
 
 BOUNDS = [
     pytest.param([add(0, 1), add(2, OPEN), read(3, 4, "1", key="n")], "", id="the unknown one did not happen"),
     pytest.param([add(0, 1), add(2, OPEN), read(3, 4, "2", key="n")], "", id="the unknown one happened"),
     pytest.param([add(0, 1), add(2, 3), read(4, 5, "1", key="n")], "acknowledged before", id="one is lost"),
-    pytest.param([add(0, 1), read(4, 5, "2", key="n")], "had been tried", id="one too many"),
+    pytest.param([add(0, 1), read(4, 5, "2", key="n")], "had been attempted", id="one too many"),
     pytest.param([add(0, 1), read(4, 5, key="n", strong=False)], "", id="an eventual read may be stale"),
 ]
 
@@ -167,7 +167,7 @@ def test_reads_that_go_back_and_that_miss_the_clients_own_write() -> None:
     assert (row.router_az, row.served_az, row.reads, row.stale) == ("az-a", "az-b", 4, 3)
     assert sum(row.histogram) == 3
     assert len(row.histogram) == len(BUCKETS_MS) + 1
-    assert "router in az-a, answered from az-b: 4 reads, 3 stale" in to_text(report)
+    assert "router in az-a, served from az-b: 4 reads, 3 stale" in to_text(report)
 
 
 @pytest.mark.parametrize(

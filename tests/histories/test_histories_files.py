@@ -57,24 +57,30 @@ def test_a_writer_keeps_few_calls_and_a_run_that_fails_leaves_a_history_without_
 
 
 DAMAGE = [
-    pytest.param(2, b'{"key":"k","action":"read"}', "without invoked_at", id="a field is missing"),
-    pytest.param(2, b'{"key":"k","action":"jump","invoked_at":1}', "action cannot be", id="an action of no kind"),
-    pytest.param(2, b'{"key":1,"action":"read","invoked_at":1}', "key cannot be 1", id="a field of another type"),
-    pytest.param(2, b'{"key":"k","action":"read","invoked_at":1,"color":2}', "has no 'color'", id="an unknown field"),
+    pytest.param(2, b'{"key":"k","action":"read"}', "is missing invoked_at", id="a field is missing"),
+    pytest.param(
+        2, b'{"key":"k","action":"jump","invoked_at":1}', "invalid value .* for action", id="an action of no kind"
+    ),
+    pytest.param(
+        2, b'{"key":1,"action":"read","invoked_at":1}', "invalid value 1 for key", id="a field of another type"
+    ),
+    pytest.param(
+        2, b'{"key":"k","action":"read","invoked_at":1,"color":2}', "unknown call field 'color'", id="an unknown field"
+    ),
     pytest.param(
         2, b'{"key":"k","action":"read","invoked_at":2,"returned_at":1}', "before it", id="a return too early"
     ),
-    pytest.param(2, b'{"key":"k","action":"put","invoked_at":2}', "without a value", id="a write of nothing"),
+    pytest.param(2, b'{"key":"k","action":"put","invoked_at":2}', "has no value", id="a write of nothing"),
     pytest.param(
         2, b'{"key":"k","action":"read","invoked_at":2,"observed":"x"}', "never returned", id="an open answer"
     ),
     pytest.param(2, b'{"key":"k","action":"re', "unexpected control character", id="a torn line"),
-    pytest.param(2, b'{"key":"caf\xe9"}', "not a text in UTF-8: byte 0xe9", id="a code page"),
+    pytest.param(2, b'{"key":"caf\xe9"}', "not valid UTF-8: byte 0xe9", id="a code page"),
     pytest.param(2, b"[]", "not a JSON object", id="something else"),
     pytest.param(1, b'{"some":"json"}', "not a history", id="another file"),
     pytest.param(1, b'{"trizone_history":2}', "format 2", id="another version"),
     pytest.param(1, b'{"trizone_history":1,"totals":[]}', "header is damaged", id="a damaged header"),
-    pytest.param(4, b'{"calls":9}', "says 9 calls, but there are 2", id="lines were lost"),
+    pytest.param(4, b'{"calls":9}', "counts 9 calls, but the file has 2", id="lines were lost"),
     pytest.param(3, b'{"calls":1}', "after the end", id="an end in the middle"),
 ]
 
@@ -118,7 +124,7 @@ def test_a_torn_end_and_damaged_compression_are_refused(tmp_path: Path) -> None:
     path = tmp_path / "h.jsonl"
     save(path, HEADER, calls_of())
     path.write_bytes(path.read_bytes()[:-20])
-    with pytest.raises(HistoryError, match=r"cut off|says"):
+    with pytest.raises(HistoryError, match=r"truncated|end marker counts"):
         load(path)
     packed = tmp_path / "h.jsonl.gz"
     save(packed, HEADER, calls_of())

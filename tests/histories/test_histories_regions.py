@@ -31,7 +31,7 @@ def ends_of(east: list[Call], west: list[Call], **more: Any) -> str:
 
 
 CASES = {
-    "nobody wrote": ([], [], "-"),
+    "never written": ([], [], "-"),
     "either region may win": ([put(1, "a")], [put(9, "b")], "ab"),
     "the later write of a region wins": ([put(1, "a"), put(2, "b")], [], "b"),
     "writes that overlap have no order": ([put(1, "a"), put(1.2, "b")], [], "ab"),

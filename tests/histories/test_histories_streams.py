@@ -81,14 +81,14 @@ def test_a_lost_record_breaks_the_chain_or_one_of_its_ends() -> None:
 def test_every_double_and_every_swap_is_found() -> None:
     for one, other in itertools.combinations(PLACES, 2):
         read = changes()
-        assert "doubled" in check_chains([*read[:other], read[one], *read[other:]])[0]
+        assert "is a duplicate" in check_chains([*read[:other], read[one], *read[other:]])[0]
         read[one], read[other] = read[other], read[one]
         assert "out of order" in check_chains(read)[0]
 
 
 def test_a_record_must_be_a_change_and_have_the_images_of_its_event() -> None:
-    assert "no change" in check_chains(changes(("a", "a")))[0]
-    assert "no change" in check_chains(changes((None, "a", "a"), "NEW_IMAGE"))[0]
+    assert "changes nothing" in check_chains(changes(("a", "a")))[0]
+    assert "changes nothing" in check_chains(changes((None, "a", "a"), "NEW_IMAGE"))[0]
     assert "must have no OldImage" in check_chains([change_of(records()[1] | {"eventName": "INSERT"})])[0]
     assert "must have its OldImage" in check_chains([change_of(records()[0] | {"eventName": "MODIFY"})])[0]
 
@@ -104,11 +104,11 @@ def test_order_counts_in_lists_only() -> None:
         ("b", Outcome.UNKNOWN, ""),
         ("ab", Outcome.UNKNOWN, ""),
         ("ba", Outcome.UNKNOWN, ""),
-        ("aba", Outcome.UNKNOWN, "doubled"),
+        ("aba", Outcome.UNKNOWN, "is a duplicate"),
         ("ba", Outcome.OK, "out of order"),
         ("b", Outcome.OK, "lost"),
-        ("ab", Outcome.FAILED, "was refused"),
-        ("abx", Outcome.OK, "nobody wrote"),
+        ("ab", Outcome.FAILED, "was rejected"),
+        ("abx", Outcome.OK, "was never written"),
     ],
 )
 def test_a_sound_chain_is_compared_with_what_clients_were_told(life: str, first: Outcome, found: str) -> None:
@@ -158,10 +158,10 @@ def test_what_cannot_show_a_loss_is_undecided(tmp_path: Path, read: list[Json]) 
 
 
 DAMAGE = {
-    "the JSON is cut off": '{"Records": [',
+    "the JSON is truncated": '{"Records": [',
     "not JSON": "Ctrl-C\n",
     "Records must be a list": '{"Records": 1}',
-    "not a record": "{}",
+    "not a stream record": "{}",
     "SequenceNumber must be a string": '{"dynamodb": {"SequenceNumber": 1e23}}',
     "Keys must be an object": '{"dynamodb": {"Keys": []}}',
     "eventName must be one of": json.dumps(records()[0] | {"eventName": []}),

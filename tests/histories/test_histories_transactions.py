@@ -88,11 +88,11 @@ def test_a_cycle_is_told_as_a_person_reads_it() -> None:
     two = Transaction(name="two", invoked_at=1, returned_at=3, appends={"y": "b"}, reads={"x": []})
     other = Transaction(name="other", invoked_at=0, returned_at=9, reads={"z": []})
     assert check_transactions([other, one, two], {"x": ["a"], "y": ["b"], "z": []}).splitlines() == [
-        "no serial order: each of these comes before the next, and the last before the first",
+        "no serial order: each of these transactions must precede the next, and the last the first",
         "  one [1.000000 .. 3.000000] x + a, y seen empty",
-        "    before the next, for b was not yet there in y",
+        "    precedes the next because b was not yet in y",
         "  two [1.000000 .. 3.000000] y + b, x seen empty",
-        "    before the next, for a was not yet there in x",
+        "    precedes the next because a was not yet in x",
     ]
 
 
@@ -117,9 +117,9 @@ def test_single_reads_may_show_a_transaction_in_parts_until_it_is_answered() -> 
     ("final", "returned_at", "text"),
     [
         ({"x": ["a"], "y": []}, 3, r"lost at \['y'\]"),
-        ({"x": ["a"], "y": []}, math.inf, "half a transaction"),
+        ({"x": ["a"], "y": []}, math.inf, "partially applied transaction"),
         ({"x": ["a", "a"], "y": ["a"]}, 3, "more than once"),
-        ({"x": ["a"], "y": ["a", "b"]}, 3, "nobody appended"),
+        ({"x": ["a"], "y": ["a", "b"]}, 3, "never appended"),
     ],
 )
 def test_lists_that_cannot_be(final: Lists, returned_at: float, text: str) -> None:
@@ -129,7 +129,7 @@ def test_lists_that_cannot_be(final: Lists, returned_at: float, text: str) -> No
 
 def test_a_list_that_never_was_is_found_also_in_an_eventual_read() -> None:
     seen = Transaction(name="r", invoked_at=4, returned_at=5, reads={"x": ["b"]}, is_eventual=True)
-    assert "never was ['b']" in check_transactions([written(), seen], {"x": ["a"], "y": ["a"]})
+    assert "was read as ['b'], not a prefix" in check_transactions([written(), seen], {"x": ["a"], "y": ["a"]})
     seen.reads = {"x": []}
     assert check_transactions([written(), seen], {"x": ["a"], "y": ["a"]}) == ""
 

@@ -51,7 +51,7 @@ def test_a_dead_router_is_passed_over_and_a_lost_answer_is_not_asked_for_again()
                 assert (by.name, reply.status, reply.body) == (str(alive), 200, b"{}")
             with pytest.raises(Lost):
                 await routers.call(0, b"x", 2.0)
-            with pytest.raises(Lost, match=r"no answer within 0\.05 s"):
+            with pytest.raises(Lost, match=r"no response within 0\.05 s"):
                 await routers.call(0, b"x", 0.05)
         with pytest.raises(Unsent):
             await Routers([pool(closed)]).call(0, b"x", 2.0)

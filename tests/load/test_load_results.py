@@ -90,7 +90,7 @@ def test_a_result_is_read_in_the_encoding_in_which_somebody_saved_it_again(tmp_p
     path.write_bytes(to_json(result).decode().replace("\n", "\r\n").encode(encoding))
     assert load(path) == result
     path.write_bytes(to_json(result).decode().encode("cp1252"))
-    with pytest.raises(ResultUnreadable, match=r"line \d+: not a text in UTF-8"):
+    with pytest.raises(ResultUnreadable, match=r"line \d+: not valid UTF-8"):
         load(path)
 
 

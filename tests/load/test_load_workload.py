@@ -82,7 +82,7 @@ def test_the_file_in_the_documentation_loads() -> None:
             "mine.yaml:4: keys: hot_items_steps requires",
         ),
         ("name: mine\n", "", "mine.yaml:1: name: required key is missing"),
-        ("records: 500", "name: again", "mine.yaml:2: name: duplicate key, first given on line 1"),
+        ("records: 500", "name: again", "mine.yaml:2: name: duplicate key, first defined on line 1"),
         (GOOD, "- read", "mine.yaml:1: expected a mapping"),
         (GOOD, "a: [", "mine.yaml:1: not valid YAML"),
     ],

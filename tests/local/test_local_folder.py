@@ -141,7 +141,7 @@ def test_a_new_data_folder_is_its_owner_s_alone_and_one_that_was_there_stays_as_
         pytest.param("ports.json", "{", "ports.json is damaged", id="ports cut short"),
         pytest.param("ports.json", '[{"member": "n1"}]', "ports.json is damaged", id="ports without a key"),
         pytest.param("cluster.yaml", "nodes: 3", "nodes: must be a list", id="settings edited wrongly"),
-        pytest.param("cluster.yaml", "\udcff", "cluster.yaml:1: not a text in UTF-8", id="settings that are no text"),
+        pytest.param("cluster.yaml", "\udcff", "cluster.yaml:1: not valid UTF-8", id="settings that are no text"),
     ],
 )
 def test_damaged_files_are_named(folder: ClusterFolder, name: str, content: str, message: str) -> None:

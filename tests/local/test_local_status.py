@@ -118,7 +118,7 @@ def test_a_whole_cluster_is_healthy() -> None:
     assert status.nodes[0].peers == ("n2", "n3")
     assert status.routers[0].ready
     assert summary(status) == (
-        "3 of 3 nodes up, 1 of 1 routers serve, 2 of 2 partitions have a leader, catalog led by n1"
+        "3 of 3 nodes up, 1 of 1 routers serving, 2 of 2 partitions have a leader, catalog led by n1"
     )
 
 
@@ -241,7 +241,7 @@ def test_a_dead_cluster_shows_where_replicas_should_be() -> None:
         "not running (no connection)",
     ]
     assert "catalog without a leader" in summary(status)
-    assert "0 of 3 nodes up, 0 of 1 routers serve" in summary(status)
+    assert "0 of 3 nodes up, 0 of 1 routers serving" in summary(status)
 
 
 def test_hash_ranges_begin_where_the_ring_cuts_them_and_the_catalog_has_none() -> None:
@@ -321,7 +321,7 @@ def test_leaders_alone_do_not_make_a_cluster_well(router: RouterAnswer, trouble:
     assert status.is_led
     assert status.healthy is status.to_json()["healthy"] is not bool(trouble)
     assert trouble_lines(status) == trouble
-    assert f"{0 if trouble else 1} of 1 routers serve" in summary(status)
+    assert f"{0 if trouble else 1} of 1 routers serving" in summary(status)
 
 
 def test_what_has_no_leader_is_named() -> None:

@@ -208,7 +208,7 @@ def test_a_program_that_cannot_read_the_clusters_level_is_told_so() -> None:
         async with accepting(level=2) as node, raw_stream(node.address) as old, raw_stream(node.address) as new:
             answer = await say_hello(old, level=1)
             assert not answer.accepted
-            assert "the cluster is at level 2, this program reads 1" in answer.reason
+            assert "the cluster is at level 2, but this program supports only up to level 1" in answer.reason
             assert (await say_hello(new, level=2)).accepted
 
     run(scenario)

@@ -43,7 +43,7 @@ def test_short_texts(data: bytes, text: str) -> None:
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_a_code_page_is_refused_with_its_line_and_not_guessed(end: str) -> None:
     data = f"a{end}b{end}café{end}".encode("cp1252")
-    reason = "line 3: not a text in UTF-8: byte 0xe9; save the file as UTF-8"
+    reason = "line 3: not valid UTF-8: byte 0xe9; save the file as UTF-8"
     with pytest.raises(NotText, match=reason):
         decode(data)
     read = lines(io.BufferedReader(io.BytesIO(data)), 100)
@@ -56,7 +56,7 @@ def test_a_text_cut_off_in_the_middle_of_a_character_is_refused() -> None:
     data = "\ufeffa\nb".encode("utf-16-le")[:-1]
     with pytest.raises(NotText, match="line 2"):
         decode(data)
-    with pytest.raises(NotText, match="not a text in UTF-16-LE"):
+    with pytest.raises(NotText, match="not valid UTF-16-LE"):
         list(lines(io.BufferedReader(io.BytesIO(data)), 100))
 
 

@@ -110,7 +110,7 @@ def test_status_has_one_line_for_each_kind_of_trouble() -> None:
     assert backup_warnings(report, read_settings(SHIPPED_CONFIG), "list") == [
         "backup one of Orders is damaged: x is missing (and 2 more: `list`)",
         "Orders cannot be restored to times from 2026-01-05 14:00:00 to 2026-01-05 14:02:01",
-        r"recovery of Orders waits: away\n\x1b[2J",
+        r"recovery of Orders is waiting: away\n\x1b[2J",
     ]
 
 

@@ -106,16 +106,16 @@ def _case(defect: Callable[[Patch], None], found_as: str, fault: Fault = Fault.T
 
 
 DEFECTS = [
-    _case(record_what_changes_nothing, "no change"),
+    _case(record_what_changes_nothing, "changes nothing"),
     _case(take_old_images_from_the_store_alone, f"another state|{_LOST}"),
     _case(install_snapshots_without_records, "another state", Fault.LOST_DISK),
     _case(record_no_deletes, _LOST),
-    _case(give_the_last_row_again, "out of order|doubled|waits for answers"),
+    _case(give_the_last_row_again, "out of order|is a duplicate|waits for answers"),
     _case(skip_what_is_trimmed_in_silence, _LOST, retention_ms=500),
     _case(say_trimmed_to_who_missed_nothing, "but nothing after", retention_ms=3000),
     _case(trim_too_soon, "was trimmed after", retention_ms=5000),
     _case(trust_the_wall_clock, "was trimmed after", Fault.CLOCK_JUMP, retention_ms=5000),
-    _case(record_after_the_end, "was refused|records for"),
+    _case(record_after_the_end, "was rejected|records for"),
 ]
 
 

@@ -18,8 +18,8 @@ _BOTH = (Load.TRANSACTIONS, Load.TRANSFERS)
 _TORN = (Fault.TORN, Fault.TORN, Fault.TRANSFER)
 # Items are locked for long.
 _SLOW = {"sync_s": 0.02, "slow_sync_probability": 0.2}
-_NO_ORDER = "no serial order|the total is|never was|had the element"
-_HALF = "ends differently|half a transaction|lost at|not linearizable"
+_NO_ORDER = "no serial order|the total is|not a prefix of|had the element"
+_HALF = "ends differently|partially applied transaction|lost at|not linearizable"
 
 
 def read_colocated_items_that_are_locked(patch: pytest.MonkeyPatch) -> None:

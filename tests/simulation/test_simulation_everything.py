@@ -80,7 +80,7 @@ def test_records_that_reach_the_function_out_of_order_are_noticed(
     finished: EverythingRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(finished.function, "records", finished.function.records[::-1])
-    with pytest.raises(Violation, match=r"the function saw every change: .* the function got \w+ \d+"):
+    with pytest.raises(Violation, match=r"the function saw every change: .* the function received \w+ \d+"):
         finished.check_features()
 
 
@@ -94,7 +94,7 @@ def test_a_restore_to_another_moment_is_noticed(finished: EverythingRun, monkeyp
 def test_an_item_that_goes_without_expiring_is_noticed(finished: EverythingRun) -> None:
     item = next(item for item in request(finished, "Scan")["Items"] if ATTRIBUTE in item)
     request(finished, "DeleteItem", Key=key_item(item["k"]["S"]))
-    with pytest.raises(Violation, match=f"only expired items are deleted: .*{HOME} lacks .* which did not expire"):
+    with pytest.raises(Violation, match=f"only expired items are deleted: .*{HOME} is missing .* which did not expire"):
         finished.check_features()
 
 

@@ -124,7 +124,7 @@ def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFi
     assert __main__.main(["--mixed", "--seeds", "1"]) == 1
     output = capsys.readouterr().out
     assert "0 violations" in output
-    assert "too few seeds: it takes 10 to cover every kind of run" in output
+    assert "too few seeds: at least 10 are needed to cover every kind of run" in output
 
 
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
@@ -134,7 +134,7 @@ def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> Non
 
 def test_a_time_limit_ends_the_run_and_says_how_many_seeds_fitted(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--seeds", "100000", "--seconds", "2"]) == 0
-    assert " of 100000 (the time was up) (1 to " in capsys.readouterr().out
+    assert " of 100000 (time limit reached) (1 to " in capsys.readouterr().out
 
 
 def test_ctrl_c_leaves_no_process_behind() -> None:

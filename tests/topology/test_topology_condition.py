@@ -29,10 +29,10 @@ def test_the_later_term_leads() -> None:
     [
         ("", "", ""),
         ("n1", "", ""),
-        ("n1 n3", "", "finds no majority with room for a write: disk full on n1, n3"),
+        ("n1 n3", "", "has no majority with free disk space: disk full on n1, n3"),
         # Of a silent one nothing is claimed: whether it is reached is the routers' to say.
         ("n1", "n2", ""),
-        ("n1 n2 n3", "", "finds no majority with room for a write: disk full on n1, n2, n3"),
+        ("n1 n2 n3", "", "has no majority with free disk space: disk full on n1, n2, n3"),
     ],
 )
 def test_a_majority_of_full_disks_takes_no_write(full: str, silent: str, reason: str) -> None:
@@ -43,7 +43,7 @@ def test_a_majority_of_full_disks_takes_no_write(full: str, silent: str, reason:
 def test_the_catalog_is_no_partition_of_the_figures() -> None:
     figures = Figures(nodes=3, nodes_up=2, routers=2, routers_serving=1, leaders={0: "n1", 1: "n2", 2: ""})
     assert figures.summary == (
-        "2 of 3 nodes up, 1 of 2 routers serve, 1 of 2 partitions have a leader, catalog led by n1"
+        "2 of 3 nodes up, 1 of 2 routers serving, 1 of 2 partitions have a leader, catalog led by n1"
     )
     assert not figures.takes_writes
 

@@ -123,7 +123,9 @@ def test_a_placement_depends_on_names_only() -> None:
     [
         pytest.param(names(0, 3, "ab"), PlacementError, "need 3 AZs", id="two AZs"),
         pytest.param([], PlacementError, "need 3 AZs", id="no nodes"),
-        pytest.param([*names(0, 1), PlacementNode("s0-a0", "az-d")], ValueError, "named twice", id="one name twice"),
+        pytest.param(
+            [*names(0, 1), PlacementNode("s0-a0", "az-d")], ValueError, "duplicate node id", id="one name twice"
+        ),
         pytest.param([*names(0, 1), PlacementNode("x", "az-a", 0.0)], ValueError, "positive", id="weight zero"),
         pytest.param([*names(0, 1), PlacementNode("x", "az-a", math.nan)], ValueError, "positive", id="weight nan"),
     ],

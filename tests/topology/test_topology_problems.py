@@ -39,7 +39,7 @@ STALLED = "replication of Orders from a to b is stalled"
         (FAILING | {"state": "Disabled"}, []),
         (FAILING | {"function": "kinesis:audit"}, ["Kinesis destination audit on Orders is failing: boom"]),
         ({"problem": "internal error"}, ["trigger totals on Orders is failing: internal error"]),
-        ({"worker": ""}, ["trigger totals on Orders is not running: no worker has taken it"]),
+        ({"worker": ""}, ["trigger totals on Orders is not running: no worker has claimed it"]),
         ({"worker": "", "state": "Creating"}, []),
     ],
 )

@@ -29,12 +29,12 @@ def test_older_programs_can_read_settings_without_regions() -> None:
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        ({"own": ""}, "needs regions.own"),
+        ({"own": ""}, "requires regions.own"),
         ({"own": "*system"}, "regions.own: must be 1 to 32"),
         ({"own": "west"}, "already the name of this cluster"),
-        ({"token": ""}, "needs regions.token"),
+        ({"token": ""}, "requires regions.token"),
         ({"token": "short"}, "16 to 256"),
-        ({"token": int(SECRET)}, "must be a text"),
+        ({"token": int(SECRET)}, "must be a string"),
         ({"token": f"{SECRET} x"}, "without spaces"),
         ({"others": [WEST, WEST]}, "already the name of regions.others[0]"),
         ({"others": [WEST | {"routers": []}]}, "at least one"),

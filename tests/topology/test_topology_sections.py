@@ -81,11 +81,11 @@ def test_a_file_is_read_alike_however_it_was_saved(load: Load, text: str, change
     [
         pytest.param(": ", ":\u00a0", r"line \d has the invisible character U\+00A0", id="a space that is none"),
         pytest.param("\n  ", "\n\t", "the line is indented with a tab; use spaces", id="tabs that indent"),
-        pytest.param("12", "012", "012 can be read in two ways, YAML reads 10", id="an octal number"),
+        pytest.param("12", "012", "012 is ambiguous .YAML reads it as 10", id="an octal number"),
         pytest.param("12", "true", "must be (a|a whole) number, not True", id="a truth value for a number"),
-        pytest.param("12", "1.000", "1.000 can be read in two ways", id="a thousand or one"),
+        pytest.param("12", "1.000", "1.000 is ambiguous", id="a thousand or one"),
         pytest.param("12", '"1,2"', "must be (a|a whole) number, not '1,2'", id="a decimal comma"),
-        pytest.param("12", "1\x0712", "the control character U\\+0007 cannot be in it", id="a control character"),
+        pytest.param("12", "1\x0712", "the control character U\\+0007 is not allowed", id="a control character"),
     ],
 )
 def test_what_can_be_read_in_two_ways_is_refused_with_its_line(

@@ -231,7 +231,7 @@ def test_a_mistake_is_named_with_its_line(text: str, expected: list[str]) -> Non
     [
         pytest.param("nodes: 3", ["cluster.yaml:1: nodes: must be a list, not 3"], id="nodes that are no list"),
         pytest.param("nodes: []", ["cluster.yaml:1: nodes: must have at least one entry"], id="no nodes"),
-        pytest.param("\n- a", ["cluster.yaml:2: a mapping of settings is expected, such as `nodes: ...`"], id="a list"),
+        pytest.param("\n- a", ["cluster.yaml:2: expected a mapping of settings, such as `nodes: ...`"], id="a list"),
         pytest.param(
             "nodes:\n\t- a",
             ["cluster.yaml:2: not valid YAML: the line is indented with a tab; use spaces"],

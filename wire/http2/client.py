@@ -174,7 +174,7 @@ class PipeCall:
         """The next message, or grpc.aio.EOF. Raises AioRpcError when the call ended with another status than OK."""
         if self._stream is None:
             await self._open()
-        assert self.inbox is not None, "made with the stream"
+        assert self.inbox is not None, "the inbox is created with the stream"
         try:
             return await anext(self.inbox)
         except StopAsyncIteration:
@@ -190,7 +190,7 @@ class PipeCall:
         """End the call from this side."""
         if self._status is not None:
             return False
-        self._status = (grpc.StatusCode.CANCELLED, "cancelled here")
+        self._status = (grpc.StatusCode.CANCELLED, "cancelled by the client")
         if self._stream is not None and self._connection is not None:
             self._connection.reset(self._stream)
             self._ended(None)

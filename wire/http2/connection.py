@@ -161,7 +161,7 @@ class Connection(asyncio.Protocol):
         while end - position >= frames.HEAD_BYTES:
             length = data[position] << 16 | data[position + 1] << 8 | data[position + 2]
             if length > FRAME_BYTES_MAX:
-                raise FrameTooLargeError(f"a frame of {length} bytes")
+                raise FrameTooLargeError(f"a frame of {length} bytes exceeds the size limit")
             body = position + frames.HEAD_BYTES
             following = body + length
             if following > end:
@@ -172,7 +172,7 @@ class Connection(asyncio.Protocol):
                 self._take_rare(data[position:following], kind, data[position + 4])
             elif kind == frames.WINDOW_UPDATE:
                 if length != 4 or not self._budget.take_credit():
-                    raise ProtocolError("credit that is none")
+                    raise ProtocolError("malformed or excessive WINDOW_UPDATE frames")
                 self._take_credit(_number_at(data, position + 5), _number_at(data, body))
             else:
                 self._take_data(data, position, following)
@@ -185,7 +185,7 @@ class Connection(asyncio.Protocol):
         length = following - body
         self._credit_left -= length
         if self._credit_left < 0:
-            raise FlowControlError("more than the connection had credit for")
+            raise FlowControlError("data exceeds the connection's flow-control window")
         self._owed += length
         if self._owed > CONNECTION_WINDOW_BYTES // 2:
             self._write(frames.credit(0, self._owed))
@@ -196,10 +196,10 @@ class Connection(asyncio.Protocol):
         stream = self.streams.get(stream_id)
         if stream is None:
             if not 0 < stream_id <= self._newest_stream or not (length or self._budget.take_empty()):
-                raise ProtocolError(f"data of a call that never was: {stream_id}")
+                raise ProtocolError(f"DATA frame for an unknown stream, or too many empty frames: stream {stream_id}")
             return  # it has ended, and these frames were under way
         if stream.is_half_closed:
-            raise ProtocolError("data behind the end of a stream")
+            raise ProtocolError("data after the end of a stream")
         if (
             not flags
             and not stream.part
@@ -217,7 +217,7 @@ class Connection(asyncio.Protocol):
         length = len(payload)
         if flags & frames.PADDED:
             if not payload or payload[0] >= length:
-                raise ProtocolError("more padding than frame")
+                raise ProtocolError("padding exceeds the frame's length")
             payload = payload[1 : length - payload[0]]
         if stream.body_bytes_left >= 0:
             stream.body_bytes_left -= len(payload)
@@ -236,7 +236,7 @@ class Connection(asyncio.Protocol):
 
     def _take_credit(self, stream_id: int, size: int) -> None:
         if stream_id > self._newest_stream:
-            raise ProtocolError(f"credit for a call that never was: {stream_id}")
+            raise ProtocolError(f"WINDOW_UPDATE frame for unknown stream {stream_id}")
         streams: list[Stream] = []
         if stream_id == 0:
             self.window += size
@@ -245,22 +245,22 @@ class Connection(asyncio.Protocol):
             streams = [self.streams[stream_id]]
             streams[0].window += size
         if not 0 < size <= frames.WINDOW_BYTES_MAX or self.window > frames.WINDOW_BYTES_MAX:
-            raise ProtocolError("no or too much credit")
+            raise ProtocolError("the flow-control window increment is zero or too large")
         if any(stream.window > frames.WINDOW_BYTES_MAX for stream in streams):
-            raise FlowControlError("too much credit for a stream")
+            raise FlowControlError("a stream's flow-control window exceeds the maximum")
         for stream in streams:
             stream.pump()
 
     def _take_rare(self, frame: bytes, kind: int, flags: int) -> None:
         if not self._budget.take_empty() or self.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
-            raise ProtocolError("too many frames that bring nothing")
+            raise ProtocolError("too many frames without data")
         if kind == frames.GOAWAY and not self._header_bytes:
             # h2 would refuse every frame after it.
             self._take_goaway(frame)
             return
         if kind in (frames.HEADERS, frames.CONTINUATION):
             if self._header_bytes + len(frame) > HEADER_BLOCK_BYTES_MAX:
-                raise ProtocolError(f"the headers of a call may have {HEADER_BLOCK_BYTES_MAX} bytes")
+                raise ProtocolError(f"the headers of a call exceed the limit of {HEADER_BLOCK_BYTES_MAX} bytes")
             self._header_bytes = 0 if flags & frames.END_HEADERS else self._header_bytes + len(frame)
         happened = self.rules.receive_data(frame)
         # First, because a peer may enforce its old settings until it has our acknowledgement of the new ones.

@@ -218,7 +218,7 @@ class _ServedCall:
         except CallAborted as aborted:
             code, details, http_status = aborted.code, aborted.details, aborted.http_status
         except TimeoutError:
-            code, details = grpc.StatusCode.DEADLINE_EXCEEDED, "the time of the call is over"
+            code, details = grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded"
         except Exception as error:
             log.error("call_failed", path=self._headers.get(":path", ""), exc_info=error)
             code, details = grpc.StatusCode.UNKNOWN, repr(error)
@@ -247,7 +247,7 @@ class _ServedCall:
         method = self._method
         request = self._inbox if method.request_streaming else await anext(self._inbox, None)
         if request is None:
-            raise CallAborted(grpc.StatusCode.INTERNAL, "a request without a message")
+            raise CallAborted(grpc.StatusCode.INTERNAL, "the request contains no message")
         if method.response_streaming:
             self._answer([])
             # As with grpc.aio a handler yields its answers, or writes them to its context.

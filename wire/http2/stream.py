@@ -187,7 +187,7 @@ class Stream:
         """`size` bytes came: give credit for them in large portions, unless they pile up. Raises ProtocolError."""
         self._credit_left -= size
         if self._credit_left < 0:
-            raise ProtocolError("more than the stream had credit for")
+            raise ProtocolError("data exceeds the stream's flow-control window")
         self._owed += size
         if self._owed > WINDOW_BYTES // 2 and self.unread_bytes <= UNREAD_BYTES_MAX:
             self._line.give_credit(self.id, self._owed)

@@ -43,9 +43,9 @@ class UnaryChannel:
                 async with asyncio.timeout(timeout):
                     return await _exchange(made, request)
             except TimeoutError as error:
-                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "the time of the call is over") from error
+                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from error
             except ProtocolError as error:
-                raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is ending") from error
+                raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is closing") from error
             finally:
                 made.cancel()
 
@@ -58,5 +58,5 @@ async def _exchange(call: PipeCall, request: Any) -> Any:
     answer = await call.read()
     # The status comes behind the answer.
     if answer is grpc.aio.EOF or await call.read() is not grpc.aio.EOF:
-        raise rpc_error(grpc.StatusCode.INTERNAL, "not one answer")
+        raise rpc_error(grpc.StatusCode.INTERNAL, "expected exactly one response message")
     return answer

@@ -4,7 +4,7 @@ resources: [../zone]
 nameSuffix: -b
 labels:
   - pairs: {trizone.org/az: az-b}
-    # Not in the selectors of spread: they look at the pods of all AZs.
+    # The label is not added to the topology spread selectors, which must match the pods of all AZs.
     fields:
       - {kind: StatefulSet, path: spec/selector/matchLabels, create: true}
       - {kind: StatefulSet, path: spec/template/metadata/labels, create: true}
@@ -13,5 +13,6 @@ patches:
     patch: |
       - op: replace
         path: /spec/template/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0/matchExpressions/0/values/0
-        # The label topology.kubernetes.io/zone of the machines of this AZ: kubectl get nodes --label-columns topology.kubernetes.io/zone
+        # Set this to the zone label of this AZ's machines. To list the labels, run:
+        # kubectl get nodes --label-columns topology.kubernetes.io/zone
         value: zone-b

@@ -1,4 +1,4 @@
-# One volume that the routers of all zones share, for backups, exports and imports. Not needed with an S3 store.
+# A volume for backups, exports and imports, shared by the routers of all zones. It is not needed with an S3 store.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [claim.yaml]

@@ -6,8 +6,8 @@ spec:
   serviceName: node
   replicas: 1
   podManagementPolicy: Parallel
-  # The AZs know nothing of each other: all three would restart their nodes at the same time. docs/guides/containers.md restarts them
-  # one after the other.
+  # The three StatefulSets are independent, so a rolling update would restart all nodes at the same time.
+  # docs/guides/containers.md shows how to restart them one at a time.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: node}
@@ -16,7 +16,7 @@ spec:
       labels: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: node}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7201"}
     spec:
-      # Longer than timeouts.drain_ms: a stopping node hands its leaderships over first.
+      # Longer than timeouts.drain_ms, because a stopping node first transfers leadership.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -27,7 +27,7 @@ spec:
               - matchExpressions:
                   - {key: topology.kubernetes.io/zone, operator: In, values: [ZONE]}
       topologySpreadConstraints:
-        # Should two AZs have been given the same zone, the second node waits instead of making one failure take both.
+        # If two AZs are given the same zone, the second node stays pending, so that one failure cannot affect both.
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: DoNotSchedule
@@ -51,10 +51,12 @@ spec:
           env:
             - &name {name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            # The name of a node that lost its volume: it must be rebuilt, never start as a new one (docs/guides/containers.md).
+            # Set this to the name of a node that lost its volume. Such a node must be rebuilt and must never start as a
+            # new node (docs/guides/containers.md).
             - {name: REBUILD, value: ""}
           command: [sh, -c]
-          # All pods need the same cluster id, and `init` would draw one each: here the cluster is its namespace.
+          # All pods need the same cluster id. `init` would generate one per pod, so the id is derived from the
+          # namespace.
           args:
             - |
               set -eu
@@ -78,11 +80,11 @@ spec:
           ports:
             - {name: grpc, containerPort: 7101}
             - {name: metrics, containerPort: 7201}
-          # Does it answer? Not whether its partitions have a majority: killing who is left of one would cost the next.
-          # The check starts a Python: on a machine whose cores are all busy that takes its time.
+          # The probes check that the node responds, not that its partitions have a majority. Killing the surviving
+          # nodes would delay the next majority. Each check starts Python, which is slow when all cores are busy.
           startupProbe: {exec: &health {command: [sh, -c, 'exec trizone health "$NAME"']}, periodSeconds: 5, timeoutSeconds: 15, failureThreshold: 60}
           readinessProbe: {exec: *health, periodSeconds: 15, timeoutSeconds: 15, failureThreshold: 2}
-          # Three minutes: a node that is only slow still counts in its majorities.
+          # Allow three minutes, because a slow node still counts towards its partitions' majorities.
           livenessProbe: {exec: *health, periodSeconds: 30, timeoutSeconds: 15, failureThreshold: 6}
           resources:
             requests: {cpu: "1", memory: 2Gi}

@@ -1,4 +1,4 @@
-# A StatefulSet for its stable name; it keeps nothing.
+# Routers are stateless. The StatefulSet only provides a stable name.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,7 +15,7 @@ spec:
       labels: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: router}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7201"}
     spec:
-      # Longer than the pause before the stop and timeouts.drain_ms together.
+      # Longer than the preStop pause plus timeouts.drain_ms.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -67,12 +67,13 @@ spec:
             - {name: http, containerPort: 8000}
             - {name: grpc, containerPort: 8100}
             - {name: metrics, containerPort: 7201}
-          # It serves on until nobody sends it new connections any more.
+          # Keep serving until new connections stop arriving.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
-          # By its port, like its liveness: a router that reaches no majority, or no node yet, is not mended by a restart.
+          # Like the liveness probe, this checks only the port. A restart does not help a router that cannot reach a
+          # majority or has not reached a node yet.
           startupProbe: {tcpSocket: {port: http}, periodSeconds: 5, timeoutSeconds: 10, failureThreshold: 60}
-          # Ready: it has a catalog and reaches a node. Not whether writes succeed: without a majority all routers would leave
-          # the service at once, and eventual reads with them.
+          # A router is ready when it has a catalog and can reach a node. The probe does not test writes, because all
+          # routers would then leave the service when the majority is lost, and eventually consistent reads would fail.
           readinessProbe: {httpGet: {path: /, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
           livenessProbe: {tcpSocket: {port: http}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 6}
           resources:
@@ -81,7 +82,8 @@ spec:
           securityContext: *confined
           volumeMounts:
             - {name: data, mountPath: /var/lib/trizone}
-            # Read-only until ../objects makes it a shared volume: a backup in one pod would be lost with that pod.
+            # Read-only unless ../objects provides a shared volume, because a backup stored in a pod is lost with the
+            # pod.
             - {name: objects, mountPath: /var/lib/trizone/data/archive, subPath: archive, readOnly: true}
             - {name: objects, mountPath: /var/lib/trizone/data/buckets, subPath: buckets, readOnly: true}
             - {name: settings, mountPath: /etc/trizone}

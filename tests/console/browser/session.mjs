@@ -22,7 +22,7 @@ async function waitFor(what, check) {
 
 async function seeAHealthyCluster() {
   await page.goto(url);
-  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serve, 6 of 6 partitions have a leader, catalog led by n").waitFor();
+  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving, 6 of 6 partitions have a leader, catalog led by n").waitFor();
   await tile("Staleness").getByText("all followers up to date").waitFor();
   // Also those from before the page was opened: each of the seven groups has elected a leader.
   assert.ok(Number(await tile("Elections").locator("strong").textContent()) >= 7);
@@ -52,7 +52,7 @@ async function startedAgain(victim) {
 async function loseTheMajority() {
   const victims = ["n1", "n2"];
   for (const victim of victims) await buttonsOf(victim).getByRole("button", { name: "Kill" }).click();
-  await summary.getByText("1 of 3 nodes up, 0 of 2 routers serve, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
+  await summary.getByText("1 of 3 nodes up, 0 of 2 routers serving, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
   assert.equal(await summary.getAttribute("data-state"), "bad");
   await page.getByText("r1 cannot reach a majority").waitFor();
   await tile("Staleness").getByText("unknown").waitFor();
@@ -60,7 +60,7 @@ async function loseTheMajority() {
   await shot("console_no_majority");
   await audit("a cluster without a majority");
   for (const victim of victims) await startedAgain(victim);
-  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serve").waitFor();
+  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving").waitFor();
   say("lost the majority and got it back");
 }
 

@@ -35,7 +35,7 @@ const VIEWS = {
   },
   async streams() {
     await row("Triggers", /Music broken Failing/);
-    await row("Streams", /nobody reads 1 of the 2 open shards of Skipped/);
+    await row("Streams", /no consumer reads 1 of the 2 open shards of Skipped/);
   },
   async backups() {
     await row("Restores, exports and imports", new RegExp(`Music export Done ${TIME} ${TIME}`));

@@ -3,6 +3,6 @@ providers:
   - name: trizone
     folder: Trizone
     type: file
-    # They are files of the repository: what is changed in the browser is saved as a copy.
+    # The dashboards come from the repository. Changes made in the browser can only be saved as a copy.
     allowUiUpdates: false
     options: {path: /etc/trizone/dashboards}

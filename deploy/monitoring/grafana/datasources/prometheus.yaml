@@ -1,7 +1,7 @@
 apiVersion: 1
 datasources:
   - name: Prometheus
-    # The dashboards name it by this id.
+    # The dashboards refer to the data source by this id.
     uid: trizone
     type: prometheus
     access: proxy
