@@ -11,15 +11,13 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-import grpc
-
 from chaos.metrics import AFTERMATH_S
 from chaos.result import FaultLock, FaultSpan, Locks
 from chaos.targets.base import Target
 from histories.percentiles import percentile
 from topology.settings import join_address
 from wire import data_pb2 as pb
-from wire.services import CHANNEL_OPTIONS
+from wire.channels import Channels
 from wire.transaction_reports import ask_transactions
 
 # A node remembers its last hundred ends: they are read before others take their place.
@@ -48,10 +46,7 @@ class LockWatch:
 
     def __init__(self, target: Target) -> None:
         nodes = [member.name for member in target.members if not member.is_router]
-        self._channels = {
-            node: grpc.insecure_channel(join_address(*target.grpc_address(node)), options=list(CHANNEL_OPTIONS))
-            for node in nodes
-        }
+        self._channels = Channels({node: join_address(*target.grpc_address(node)) for node in nodes})
         self._cluster_id = target.status().cluster_id
         self._ending = threading.Event()
         self._thread = threading.Thread(target=self._run, name="locks", daemon=True)
@@ -79,8 +74,7 @@ class LockWatch:
             while self._open and time.monotonic() < until_s:
                 time.sleep(LOOK_INTERVAL_S)
                 self._look()
-        for channel in self._channels.values():
-            channel.close()
+        self._channels.close()
 
     def _run(self) -> None:
         while not self._ending.wait(LOOK_INTERVAL_S):

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from local.console_api import Json
-from local.probe import reachable_host
+from runtime.listening import reachable_host
 from topology.archive_settings import S3_SCHEME
 from topology.problems import Problem, backup_problems, by_kind, failed_jobs
 from topology.problems import table_of as table_of

@@ -22,7 +22,7 @@ from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
-from local.probe import reachable_host
+from runtime.listening import reachable_host
 from topology.settings import ClusterSettings, join_address
 from wire import fault_rules
 from wire import faults_pb2 as pb

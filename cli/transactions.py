@@ -6,9 +6,9 @@ Added to the command by tools.cli. Law: what a node did not tell is said, never 
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from datetime import UTC, datetime
 
-import grpc
 import typer
 from rich.markup import escape
 
@@ -16,11 +16,10 @@ from cli.console import out, say, show
 from cli.options import DataOption, JsonOption
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.probe import PROBE_TIMEOUT_S, reachable_host
+from local.probe import PROBE_TIMEOUT_S, node_channels
 from local.tables import FittedTable
-from topology.settings import ClusterSettings, join_address
+from topology.settings import ClusterSettings
 from topology.transaction_view import OpenRow, TransactionsView, view_of
-from wire.services import CHANNEL_OPTIONS
 from wire.transaction_reports import ask_transactions
 
 ROWS_SHOWN = 20
@@ -28,17 +27,8 @@ ROWS_SHOWN = 20
 
 def look(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
     """Ask every node now."""
-    channels = {
-        node.id: grpc.insecure_channel(
-            join_address(reachable_host(node.host), node.port), options=list(CHANNEL_OPTIONS)
-        )
-        for node in settings.nodes
-    }
-    try:
+    with closing(node_channels(settings.nodes)) as channels:
         return view_of(ask_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
-    finally:
-        for channel in channels.values():
-            channel.close()
 
 
 def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:

@@ -13,11 +13,11 @@ import grpc
 
 from local.errors import CommandError
 from local.invocation import DEFAULT_COMMANDS, Commands
-from local.probe import reachable_host
+from local.probe import node_channels
 from local.processes import wait_for_end
 from runtime.clock import SystemClock
 from runtime.plurals import counted
-from topology.settings import NodeSettings, join_address
+from topology.settings import NodeSettings
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.services import (
@@ -27,7 +27,6 @@ from wire.services import (
     ADMIN_SET_INDEX_DELAY,
     ADMIN_SWEEP,
     ADMIN_TUNE,
-    CHANNEL_OPTIONS,
 )
 
 # A sweep reads every row of its tables.
@@ -48,29 +47,20 @@ class Operator:
         """`commands`: what a person types for this cluster (ClusterFolder.commands)."""
         self._commands = commands
         self._leader_wait_s = leader_wait_s
-        self._channels = {
-            node.id: grpc.insecure_channel(
-                join_address(reachable_host(node.host), node.port), options=list(CHANNEL_OPTIONS)
-            )
-            for node in nodes
-        }
+        self._channels = node_channels(nodes)
 
     def __enter__(self) -> Operator:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for channel in self._channels.values():
-            channel.close()
+        self._channels.close()
 
     def sweep(self) -> int:
         """Have every node delete what is expired in the partitions it leads; the number of items deleted.
 
         Raises CommandError when a node did not answer: others may have taken its partitions over meanwhile.
         """
-        waiting = {
-            node: self._sweep_call(channel).future(pb.SweepRequest(), timeout=SWEEP_TIMEOUT_S)
-            for node, channel in self._channels.items()
-        }
+        waiting = self._channels.start(ADMIN_SWEEP, pb.SweepRequest(), pb.SweepReply, SWEEP_TIMEOUT_S)
         deleted, silent = 0, []
         for node, future in waiting.items():
             try:
@@ -83,14 +73,6 @@ class Operator:
                 hint=self._hint(len(silent), "retry when every partition has a leader"),
             )
         return deleted
-
-    @staticmethod
-    def _sweep_call(channel: grpc.Channel) -> Any:
-        return channel.unary_unary(
-            ADMIN_SWEEP,
-            request_serializer=pb.SweepRequest.SerializeToString,
-            response_deserializer=pb.SweepReply.FromString,
-        )
 
     def set_index_delay(self, index_delay_ms: int) -> None:
         """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
@@ -132,13 +114,8 @@ class Operator:
         while True:
             refusals, silent, is_final = [], 0, False
             for node, channel in self._channels.items():
-                call: Any = channel.unary_unary(
-                    method,
-                    request_serializer=type(request).SerializeToString,
-                    response_deserializer=reply_type.FromString,
-                )
                 try:
-                    reply = call(request, timeout=COMMAND_TIMEOUT_S)
+                    reply = channel.start(method, request, reply_type, COMMAND_TIMEOUT_S).result()
                 except grpc.RpcError as error:
                     refusals.append(f"{node}: {_reason(error)}")
                     is_final |= error.code() == grpc.StatusCode.FAILED_PRECONDITION

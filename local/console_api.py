@@ -9,7 +9,7 @@ import json
 from typing import Any
 from urllib.parse import quote
 
-from local.probe import ask_routers, reachable_host
+from local.probe import ask_routers
 from topology.settings import ClusterSettings, RouterSettings
 from wire.http_client import HttpClient, HttpError, http_url
 
@@ -29,7 +29,7 @@ class ConsoleApi:
 
     def __init__(self, router: RouterSettings, cluster_id: str, timeout_s: float) -> None:
         self._router = router
-        self._client = HttpClient(http_url(reachable_host(router.http_host), router.metrics_port), timeout_s)
+        self._client = HttpClient(http_url(router.http_host, router.metrics_port), timeout_s)
         said = self._ask("GET", "token", None, {})
         if said.get("cluster_id") != cluster_id:
             raise Unanswered(f"the admin port of {router.id} is in use by another cluster")

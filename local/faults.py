@@ -13,8 +13,9 @@ import grpc
 
 from local.errors import CommandError
 from wire import faults_pb2 as pb
+from wire.channels import BlockingChannel, failure_reason
 from wire.fault_rules import link_rule, machine_rule
-from wire.services import CHANNEL_OPTIONS, FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_DESCRIBE, FAULTS_SET
+from wire.services import FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_DESCRIBE, FAULTS_SET
 
 CALL_TIMEOUT_S = 5.0
 
@@ -42,15 +43,7 @@ class FaultClient:
     def __init__(self, address: str, token: str) -> None:
         self._address = address
         self._metadata = ((FAULT_TOKEN_METADATA, token),)
-        self._channel = grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
-        self._calls: dict[str, Any] = {
-            path: self._channel.unary_unary(
-                path,
-                request_serializer=lambda request: request.SerializeToString(),
-                response_deserializer=pb.FaultsReply.FromString,
-            )
-            for path in (FAULTS_SET, FAULTS_CLEAR, FAULTS_DESCRIBE)
-        }
+        self._channel = BlockingChannel(address)
 
     def __enter__(self) -> FaultClient:
         return self
@@ -90,10 +83,10 @@ class FaultClient:
 
     def _call_once(self, path: str, request: Any) -> pb.FaultsReply:
         try:
-            # A channel that has failed waits out a back-off: a node that was just started is worth the wait.
-            reply: pb.FaultsReply = self._calls[path](
-                request, timeout=CALL_TIMEOUT_S, metadata=self._metadata, wait_for_ready=True
-            )
+            # Wait for the connection, because the node may still be starting.
+            reply: pb.FaultsReply = self._channel.start(
+                path, request, pb.FaultsReply, CALL_TIMEOUT_S, metadata=self._metadata, wait_for_ready=True
+            ).result()
             return reply
         except grpc.RpcError as error:
             raise self._error(error) from error
@@ -101,7 +94,6 @@ class FaultClient:
     def _error(self, error: grpc.RpcError) -> FaultError:
         # Every error of a call is also the call, which the type stubs do not say.
         code: grpc.StatusCode = error.code()
-        details: str = error.details() or ""
         hints = {
             grpc.StatusCode.UNIMPLEMENTED: "restart the cluster with --fault-injection to enable it",
             grpc.StatusCode.UNAUTHENTICATED: "use the token from `fault-token` in the cluster's data directory",
@@ -110,7 +102,6 @@ class FaultClient:
         said = {
             grpc.StatusCode.UNIMPLEMENTED: "the fault service is not enabled",
             grpc.StatusCode.DEADLINE_EXCEEDED: f"no response within {CALL_TIMEOUT_S:g} s",
-            grpc.StatusCode.UNAVAILABLE: "no connection",
         }
-        text = said.get(code, details or code.name.lower().replace("_", " "))
+        text = failure_reason(error, said)
         return FaultError(f"{self._address}: {text}", code=code, hint=hints.get(code, "check that the node is running"))

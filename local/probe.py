@@ -9,15 +9,14 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
-import grpc
-
+from runtime.listening import reachable_host
 from topology.condition import full_disks
 from topology.settings import ClusterSettings, NodeSettings, RouterSettings, join_address
 from wire import data_pb2 as pb
+from wire.channels import Channels, node_reply
 from wire.router_health import RouterHealth, ask_health
-from wire.services import ADMIN_STATUS, CHANNEL_OPTIONS
+from wire.services import ADMIN_STATUS
 
 PROBE_TIMEOUT_S = 1.0
 # A router asks the leaders before it answers (router.routing.write_check).
@@ -48,63 +47,32 @@ class RouterAnswer:
         return self.ready and not self.reason
 
 
+def node_channels(nodes: Sequence[NodeSettings]) -> Channels:
+    """Open a channel to each node."""
+    return Channels({node.id: join_address(reachable_host(node.host), node.port) for node in nodes})
+
+
 class NodeProbe:
     """Asks all nodes at once over channels that stay open between calls."""
 
     def __init__(self, nodes: Sequence[NodeSettings], cluster_id: str) -> None:
         self._cluster_id = cluster_id
-        self._addresses = {node.id: join_address(reachable_host(node.host), node.port) for node in nodes}
-        self._channels: dict[str, grpc.Channel] = {}
-        self._calls: dict[str, Any] = {}
-        for node_id in self._addresses:
-            self._open(node_id)
+        self._channels = node_channels(nodes)
 
     def __enter__(self) -> NodeProbe:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for channel in self._channels.values():
-            channel.close()
-
-    def _open(self, node_id: str) -> None:
-        channel = grpc.insecure_channel(self._addresses[node_id], options=list(CHANNEL_OPTIONS))
-        self._channels[node_id] = channel
-        self._calls[node_id] = channel.unary_unary(
-            ADMIN_STATUS,
-            request_serializer=pb.StatusRequest.SerializeToString,
-            response_deserializer=pb.NodeStatus.FromString,
-        )
+        self._channels.close()
 
     def ask(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeAnswer]:
         """One answer for each node, in the order of the settings."""
-        waiting = {node_id: call.future(pb.StatusRequest(), timeout=timeout_s) for node_id, call in self._calls.items()}
-        return [self._answer(node_id, future) for node_id, future in waiting.items()]
-
-    def _answer(self, node_id: str, future: Any) -> NodeAnswer:
-        try:
-            status: pb.NodeStatus = future.result()
-        except grpc.RpcError:
-            if future.code() == grpc.StatusCode.UNAVAILABLE:
-                # gRPC looks after a channel without calls under way every five seconds only: a node that has just
-                # started would go unnoticed for so long. A new channel connects with its first call.
-                self._channels[node_id].close()
-                self._open(node_id)
-            return NodeAnswer(node_id, None, _reason(future.code(), future.details() or ""))
-        except grpc.FutureCancelledError:
-            return NodeAnswer(node_id, None, "the call was cancelled")
-        if status.node_id != node_id or status.cluster_id != self._cluster_id:
-            # Its port was taken over by a node of another cluster.
-            who = f"node {status.node_id} of cluster {status.cluster_id}"
-            return NodeAnswer(node_id, None, f"its address is in use by {who}")
-        return NodeAnswer(node_id, status)
-
-
-def _reason(code: grpc.StatusCode, details: str) -> str:
-    if code == grpc.StatusCode.UNAVAILABLE:
-        return "no connection"
-    if code == grpc.StatusCode.DEADLINE_EXCEEDED:
-        return "timed out"
-    return f"{code.name}: {details}"
+        waiting = self._channels.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, timeout_s)
+        replies = {node_id: node_reply(call, node_id, self._cluster_id) for node_id, call in waiting.items()}
+        return [
+            NodeAnswer(node_id, None, reply) if isinstance(reply, str) else NodeAnswer(node_id, reply)
+            for node_id, reply in replies.items()
+        ]
 
 
 def begin_routers(
@@ -118,8 +86,7 @@ def begin_routers(
     arrived = threading.Condition()
 
     def ask(router: RouterSettings) -> None:
-        host = reachable_host(router.http_host)
-        health = ask_health(router.id, cluster_id, host, router.http_port, timeout_s)
+        health = ask_health(router.id, cluster_id, router.http_host, router.http_port, timeout_s)
         with arrived:
             answers[router.id] = health
             arrived.notify()
@@ -152,8 +119,3 @@ def ask_cluster(settings: ClusterSettings, cluster_id: str) -> tuple[list[NodeAn
         nodes = probe.ask()
     full = full_disks(answer.status for answer in nodes if answer.status is not None)
     return nodes, [replace(answer, reason=answer.reason or full) for answer in routers()]
-
-
-def reachable_host(host: str) -> str:
-    """Where to dial a server that listens on `host`: a wildcard listens everywhere, but is no address to dial."""
-    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)

@@ -11,7 +11,6 @@ from typing import Any
 
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import TRIZONE, Commands
-from local.probe import reachable_host
 from topology.settings import RouterSettings
 from wire.http_client import HttpClient, HttpError, http_url
 
@@ -78,6 +77,6 @@ class StreamsApi:
 
     def _post(self, router: RouterSettings, operation: str, request: dict[str, str]) -> tuple[int, dict[str, Any]]:
         headers = self._headers | {"X-Amz-Target": f"DynamoDBStreams_20120810.{operation}"}
-        client = HttpClient(http_url(reachable_host(router.http_host), router.http_port), CALL_TIMEOUT_S)
+        client = HttpClient(http_url(router.http_host, router.http_port), CALL_TIMEOUT_S)
         response = client.request("POST", "/", json.dumps(request).encode(), headers)
         return response.status, json.loads(response.body)

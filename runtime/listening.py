@@ -42,6 +42,11 @@ def bind_hosts(host: str, *, ipv6: bool) -> tuple[str, ...]:
     return (host,)
 
 
+def reachable_host(host: str) -> str:
+    """Return the address at which to reach a server that listens on `host`, which may be a wildcard."""
+    return {_ANY_V4: _LOCAL_V4, _ANY_V6: _LOCAL_V6}.get(host, host)
+
+
 def bind_each(host: str, port: int, bind: Callable[[str], object]) -> None:
     """`bind` for each of `bind_hosts`. Raises OSError when the first fails; the server serves without the others."""
     first, *others = bind_hosts(host, ipv6=has_ipv6())

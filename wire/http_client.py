@@ -16,6 +16,8 @@ from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPSConnect
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
+from runtime.listening import reachable_host
+
 _tls_context: Final = cache(ssl.create_default_context)
 
 
@@ -43,7 +45,8 @@ class Response:
 
 
 def http_url(host: str, port: int) -> str:
-    """Return the URL of one of the cluster's own HTTP ports."""
+    """Return the URL of one of the cluster's own HTTP ports. `host` may be a wildcard."""
+    host = reachable_host(host)
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 

@@ -30,11 +30,12 @@ from local.admin import Operator
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
-from local.probe import NodeProbe, reachable_host
+from local.probe import NodeProbe
 from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.stream_api import StreamsApi
 from runtime.clock import SystemClock
+from runtime.listening import reachable_host
 from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN, join_address
 from topology.stream_readers import partial_read_warning, unread_partitions
 from wire import catalog_pb2 as pb

@@ -18,7 +18,7 @@ from dynamo.records import record_json
 from local.console_api import Json
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
-from local.probe import ask_routers, reachable_host
+from local.probe import ask_routers
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from wire.http_client import HttpClient, HttpError, http_url
@@ -65,7 +65,7 @@ class TableClient:
         if not ready:
             raise CommandError("none of the cluster's routers is ready", hint=self._commands.status)
         self._routers = [
-            HttpClient(http_url(reachable_host(one.http_host), one.http_port), RESPONSE_S_MAX, idle_max=CONNECTIONS_MAX)
+            HttpClient(http_url(one.http_host, one.http_port), RESPONSE_S_MAX, idle_max=CONNECTIONS_MAX)
             for one in ready
         ]
         self._closed = Event()

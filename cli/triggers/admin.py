@@ -16,7 +16,7 @@ from cli.name_lookup import require_table
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
-from local.probe import ask_routers, reachable_host
+from local.probe import ask_routers
 from runtime.clock import SystemClock
 from runtime.files import write_whole
 from runtime.spelling import did_you_mean
@@ -51,7 +51,7 @@ class TriggerOperator:
         if not ready:
             raise CommandError("no router is responding", hint=folder.commands.status)
         router = self._router = self.settings.router(ready[0])
-        url = http_url(reachable_host(router.http_host), router.http_port)
+        url = http_url(router.http_host, router.http_port)
         self._client = HttpClient(url, ANSWER_S_MAX, connect_timeout_s=CONNECT_S_MAX, bytes_max=ANSWER_BYTES_MAX)
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping
+from contextlib import closing
 from typing import Any
 
 import grpc
@@ -18,17 +19,21 @@ from server.admin import limits
 from server.admin.cluster_view import DOWN, SILENT, UP, NodeSnapshot
 from wire import data_pb2 as pb
 from wire import faults_pb2
-from wire.services import ADMIN_STATUS, CHANNEL_OPTIONS, FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_SET
+from wire.channels import BlockingChannel, Channels, failure_reason
+from wire.services import ADMIN_STATUS, FAULT_TOKEN_METADATA, FAULTS_CLEAR, FAULTS_SET
 
 WRONG_TOKEN = "invalid fault token"
+_FAULT_REASONS = {
+    grpc.StatusCode.UNAUTHENTICATED: WRONG_TOKEN,
+    grpc.StatusCode.UNIMPLEMENTED: "fault injection is disabled on this node",
+}
 
 
 class _Node:
     """One node: its channel, the question that is under way, the last answer."""
 
     def __init__(self, address: str) -> None:
-        self.address = address
-        self.channel = grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
+        self.channel = BlockingChannel(address)
         self.asked: Any = None
         self.snapshot = NodeSnapshot(SILENT, "no response yet")
         self.heard_s = 0.0
@@ -37,12 +42,7 @@ class _Node:
         """Begin to ask, unless a question is under way; says which. Sets `answered` when the question has an end."""
         if self.asked is not None:
             return False
-        call: Any = self.channel.unary_unary(
-            ADMIN_STATUS,
-            request_serializer=pb.StatusRequest.SerializeToString,
-            response_deserializer=pb.NodeStatus.FromString,
-        )
-        self.asked = call.future(pb.StatusRequest(), timeout=limits.ANSWER_MAX_S)
+        self.asked = self.channel.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, limits.ANSWER_MAX_S)
         self.asked.add_done_callback(lambda _: answered.set())
         return True
 
@@ -57,16 +57,9 @@ class _Node:
             self.heard_s = now_s
             self.snapshot = NodeSnapshot(UP, status=status)
             if (status.node_id, status.cluster_id) != (node_id, cluster_id):
-                self.snapshot = NodeSnapshot(DOWN, f"a different process is listening at {self.address}")
+                self.snapshot = NodeSnapshot(DOWN, f"a different process is listening at {self.channel.address}")
         elif error.code() == grpc.StatusCode.UNAVAILABLE:
             self.snapshot = NodeSnapshot(DOWN, "no connection")
-            # A channel that failed waits before it connects again: a node that was started would go unnoticed.
-            self.close()
-            self.channel = grpc.insecure_channel(self.address, options=list(CHANNEL_OPTIONS))
-
-    def close(self) -> None:
-        """Give up the connection and what is asked."""
-        self.channel.close()
 
 
 class StateReader:
@@ -83,9 +76,9 @@ class StateReader:
         awaited = []
         for node_id, address in addresses.items():
             known = self._nodes.get(node_id)
-            if known is None or known.address != address:
+            if known is None or known.channel.address != address:
                 if known is not None:
-                    known.close()
+                    known.channel.close()
                 known = self._nodes[node_id] = _Node(address)
             # Who has not answered the last question yet is not waited for again.
             if known.ask(self._answered):
@@ -111,38 +104,20 @@ class StateReader:
     def close(self) -> None:
         """Give up all connections."""
         for node in self._nodes.values():
-            node.close()
+            node.channel.close()
         self._nodes.clear()
 
 
 def tell_faults(addresses: Mapping[str, str], requests: Mapping[str, Any], token: str) -> dict[str, str]:
     """Send each node its SetFaultsRequest or ClearFaultsRequest, all at once; by node why it did not take it, or ""."""
-    channels = {node: grpc.insecure_channel(addresses[node], options=list(CHANNEL_OPTIONS)) for node in requests}
-    try:
+    metadata = ((FAULT_TOKEN_METADATA, token),)
+    with closing(Channels({node: addresses[node] for node in requests})) as channels:
         waiting = {}
         for node, request in requests.items():
             path = FAULTS_SET if isinstance(request, faults_pb2.SetFaultsRequest) else FAULTS_CLEAR
-            call: Any = channels[node].unary_unary(
-                path,
-                request_serializer=type(request).SerializeToString,
-                response_deserializer=faults_pb2.FaultsReply.FromString,
+            waiting[node] = channels[node].start(
+                path, request, faults_pb2.FaultsReply, limits.FAULT_CALL_S, metadata=metadata
             )
-            metadata = ((FAULT_TOKEN_METADATA, token),)
-            waiting[node] = call.future(request, timeout=limits.FAULT_CALL_S, metadata=metadata)
-        return {node: _refusal(future.exception()) for node, future in waiting.items()}
-    finally:
-        for channel in channels.values():
-            channel.close()
-
-
-def _refusal(error: Any) -> str:
-    if error is None:
-        return ""
-    said = {
-        grpc.StatusCode.UNAUTHENTICATED: WRONG_TOKEN,
-        grpc.StatusCode.UNIMPLEMENTED: "fault injection is disabled on this node",
-        grpc.StatusCode.DEADLINE_EXCEEDED: "timed out",
-        grpc.StatusCode.UNAVAILABLE: "no connection",
-    }
-    text: str = said.get(error.code()) or error.details() or error.code().name.lower()
-    return text
+        return {
+            node: failure_reason(call, _FAULT_REASONS) if call.exception() else "" for node, call in waiting.items()
+        }

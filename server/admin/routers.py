@@ -20,14 +20,9 @@ from wire.router_health import RouterHealth, ask_health
 COUNTERS_PATH = "/api/counters"
 
 
-def _dialled(host: str) -> str:
-    """A wildcard listens everywhere, but is no address to dial."""
-    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
-
-
 def _ask(router: RouterSettings) -> Counters:
     """Raises HttpError or ValueError."""
-    url = http_url(_dialled(router.http_host), router.metrics_port)
+    url = http_url(router.http_host, router.metrics_port)
     response = HttpClient(url, limits.ANSWER_MAX_S, bytes_max=limits.COUNTERS_BYTES_MAX).request("GET", COUNTERS_PATH)
     if response.status != 200:
         raise ValueError(f"HTTP {response.status}")
@@ -85,9 +80,8 @@ class HealthReader:
         self._new = []
         for router in self._routers:
             if router.id not in self._asked:
-                host = _dialled(router.http_host)
                 asked = self._pool.submit(
-                    ask_health, router.id, self._cluster_id, host, router.http_port, limits.ANSWER_MAX_S
+                    ask_health, router.id, self._cluster_id, router.http_host, router.http_port, limits.ANSWER_MAX_S
                 )
                 self._asked[router.id] = asked
                 self._new.append(asked)

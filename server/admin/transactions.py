@@ -9,12 +9,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping
 
-import grpc
 import orjson
 
 from server.admin import limits
 from topology.transaction_view import view_of
-from wire.services import CHANNEL_OPTIONS
+from wire.channels import Channels
 from wire.transaction_reports import ask_transactions
 
 # Half of how often a page asks.
@@ -28,8 +27,7 @@ class TransactionReports:
         self._cluster_id = cluster_id
         self._now_s = now_s
         self._lock = threading.Lock()
-        # By node id: where it is, and the connection to it.
-        self._channels: dict[str, tuple[str, grpc.Channel]] = {}
+        self._channels = Channels({})
         self._answer = b""
         self._answered_s = 0.0
 
@@ -37,24 +35,12 @@ class TransactionReports:
         """What the nodes at these addresses, by id, say: JSON as `trizone transactions --json` prints it."""
         with self._lock:
             if not self._answer or self._now_s() - self._answered_s >= ANSWER_KEPT_S:
-                for node_id, address in addresses.items():
-                    self._connect(node_id, address)
-                channels = {node_id: self._channels[node_id][1] for node_id in addresses}
-                found = view_of(ask_transactions(channels, self._cluster_id, limits.SILENT_AFTER_S))
+                self._channels.set_addresses(addresses)
+                found = view_of(ask_transactions(self._channels, self._cluster_id, limits.SILENT_AFTER_S))
                 self._answer, self._answered_s = orjson.dumps(found.to_json()), self._now_s()
             return self._answer
-
-    def _connect(self, node_id: str, address: str) -> None:
-        known = self._channels.get(node_id)
-        if known is not None and known[0] == address:
-            return
-        if known is not None:
-            known[1].close()
-        self._channels[node_id] = address, grpc.insecure_channel(address, options=list(CHANNEL_OPTIONS))
 
     def close(self) -> None:
         """Give up all connections."""
         with self._lock:
-            for _, channel in self._channels.values():
-                channel.close()
-            self._channels.clear()
+            self._channels.set_addresses({})

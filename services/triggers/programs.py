@@ -12,7 +12,8 @@ from typing import Final
 
 from services.triggers.names import qualifier_in
 from topology.function_settings import FunctionSettings, handler_in
-from topology.settings import RouterSettings, join_address
+from topology.settings import RouterSettings
+from wire.http_client import http_url
 
 BOOTSTRAP: Final = Path(__file__).with_name("bootstrap.py")
 
@@ -49,8 +50,7 @@ def _environment(
     function: FunctionSettings, arn: str, router: RouterSettings, inherited: Mapping[str, str]
 ) -> dict[str, str]:
     """The inherited variables, then Lambda's and those that point boto3 at this cluster, then the function's own."""
-    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(router.bind_host, router.bind_host)
-    endpoint = f"http://{join_address(host, router.http_port)}"
+    endpoint = http_url(router.bind_host, router.http_port)
     # A made-up token would invalidate real keys.
     has_keys = "AWS_ACCESS_KEY_ID" in inherited or "AWS_ACCESS_KEY_ID" in function.env
     credentials = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", *(() if has_keys else ("AWS_SESSION_TOKEN",)))

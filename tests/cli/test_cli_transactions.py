@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 from concurrent import futures
+from contextlib import closing
 
 import grpc
 import pytest
@@ -13,6 +14,7 @@ from cli.transactions import ROWS_SHOWN, tables
 from topology.transaction_view import view_of
 from topology.transactions import new_id
 from wire import data_pb2 as pb
+from wire.channels import Channels
 from wire.transaction_reports import ask_transactions
 
 pytestmark = pytest.mark.unit
@@ -62,9 +64,7 @@ def test_a_node_of_an_older_version_is_shown_as_such() -> None:
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     try:
-        with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
-            assert ask_transactions({"n1": channel}, "c", 5.0) == {
-                "n1": "runs a version that does not support transactions"
-            }
+        with closing(Channels({"n1": f"127.0.0.1:{port}"})) as channels:
+            assert ask_transactions(channels, "c", 5.0) == {"n1": "runs a version that does not support transactions"}
     finally:
         server.stop(0).wait()

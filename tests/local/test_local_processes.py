@@ -17,7 +17,7 @@ import pytest
 
 from local.errors import CommandError
 from local.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
-from local.probe import NodeProbe, ask_routers, reachable_host
+from local.probe import NodeProbe, ask_routers
 from local.processes import (
     LOG_BYTES_MAX,
     ProcessRecord,
@@ -31,6 +31,7 @@ from local.processes import (
 )
 from local.signals import StopRequests
 from runtime.clock import SystemClock
+from runtime.listening import reachable_host
 from topology.settings import NodeSettings, RouterSettings, is_loopback
 
 pytestmark = pytest.mark.integration

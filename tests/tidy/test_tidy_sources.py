@@ -54,6 +54,8 @@ BANNED_IMPORTS = frozenset({"pickle", "cPickle", "dill", "cloudpickle", "shelve"
 CLIENT_LIBRARIES: dict[str, tuple[str, ...]] = {
     "http.client": ("wire/http_client.py",),
     "urllib.request": (),
+    "grpc.insecure_channel": ("wire/channels.py",),
+    "grpc.secure_channel": (),
     # Only catches the exceptions that botocore lets through.
     "urllib3": ("archive/s3_store.py",),
 }

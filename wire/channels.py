@@ -1,0 +1,91 @@
+"""Blocking gRPC channels that reconnect as soon as a server is back.
+
+After a failure, gRPC rejects calls until its own next attempt to connect, which on an idle channel can be five seconds
+later. A new channel connects with its first call, so a channel that found the server unavailable is replaced.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping
+from typing import Any, Final
+
+import grpc
+from google.protobuf.message import Message
+
+from wire.services import CHANNEL_OPTIONS
+
+_REASONS: Final = {grpc.StatusCode.UNAVAILABLE: "no connection", grpc.StatusCode.DEADLINE_EXCEEDED: "timed out"}
+
+
+class BlockingChannel:
+    """A thread-safe channel for unary calls to one server. It never retries a call."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self._channel = self._open()
+        self._calls: list[Any] = []
+        self._lock = threading.Lock()
+
+    def start(self, path: str, request: Message, reply_type: type[Message], timeout_s: float, **options: Any) -> Any:
+        """Start a call with gRPC's call `options`. Returns a grpc.Future that is also a grpc.Call."""
+        with self._lock:
+            in_flight = [call for call in self._calls if not call.done()]
+            # Closing the channel would cancel calls that are in flight.
+            if not in_flight and any(call.code() == grpc.StatusCode.UNAVAILABLE for call in self._calls):
+                self._channel.close()
+                self._channel = self._open()
+            method: Any = self._channel.unary_unary(path, type(request).SerializeToString, reply_type.FromString)
+            self._calls = [*in_flight, method.future(request, timeout=timeout_s, **options)]
+            return self._calls[-1]
+
+    def close(self) -> None:
+        """Close the connection and cancel the calls in flight."""
+        with self._lock:
+            self._calls = []
+            self._channel.close()
+
+    def _open(self) -> grpc.Channel:
+        return grpc.insecure_channel(self.address, options=CHANNEL_OPTIONS)
+
+
+class Channels(dict[str, BlockingChannel]):
+    """Channels to several servers, by name."""
+
+    def __init__(self, addresses: Mapping[str, str]) -> None:
+        self.set_addresses(addresses)
+
+    def set_addresses(self, addresses: Mapping[str, str]) -> None:
+        """Switch to these servers, keeping the channels whose address is unchanged."""
+        for name in [name for name, channel in self.items() if channel.address != addresses.get(name)]:
+            self.pop(name).close()
+        for name, address in addresses.items():
+            self[name] = self.pop(name) if name in self else BlockingChannel(address)
+
+    def start(self, path: str, request: Message, reply_type: type[Message], timeout_s: float) -> dict[str, Any]:
+        """Start the same call on every server, and return the futures by name."""
+        return {name: channel.start(path, request, reply_type, timeout_s) for name, channel in self.items()}
+
+    def close(self) -> None:
+        """Close all channels."""
+        for channel in self.values():
+            channel.close()
+
+
+def failure_reason(call: Any, reasons: Mapping[grpc.StatusCode, str] | None = None) -> str:
+    """Describe a failed call for the user. `reasons` has the caller's own texts for particular status codes."""
+    reason: str = {**_REASONS, **(reasons or {})}.get(call.code()) or call.details() or call.code().name.lower()
+    return reason
+
+
+def node_reply(call: Any, node_id: str, cluster_id: str, reasons: Mapping[grpc.StatusCode, str] | None = None) -> Any:
+    """Wait for a reply that names its node and cluster. Returns the reply, or a string that says why there is none."""
+    try:
+        reply = call.result()
+    except grpc.RpcError:
+        return failure_reason(call, reasons)
+    except grpc.FutureCancelledError:
+        return "the call was cancelled"
+    if (reply.node_id, reply.cluster_id) != (node_id, cluster_id):
+        return f"its address is in use by node {reply.node_id} of cluster {reply.cluster_id}"
+    return reply
