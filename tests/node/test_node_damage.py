@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 from store_files import flip, manifest
 
-from local.harness.waiting import wait_until
 from node import startup
 from node.configuration import StartOptions
 from node.damage import (
@@ -26,7 +25,6 @@ from node.damage import (
     set_aside,
 )
 from node.storage.errors import StoreDamaged, StoreError
-from node.storage.flushing import SLOT_MS
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 from topology.settings import load_settings
@@ -54,15 +52,13 @@ def killed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("damage") / "killed"
     rng = random.Random(1)
     # A recycled log file is longer than what it holds: half of it might be no record of this store.
-    wall_ms = 0  # in the time in which it flushes
-    store = RocksStore(folder, **SMALL, wal_recycle_files=0, wall_ms=lambda: wall_ms)
+    store = RocksStore(folder, **SMALL, wal_recycle_files=0)
     write(store, 0, BATCHES - UNFLUSHED_BATCHES, rng)
-    wait_until(lambda: not store.is_flushing, timeout_s=30, what="the last flush")
-    wall_ms = SLOT_MS - 1  # after it: what comes now stays in the log
+    store.close()
+    # Closing flushed everything, and the rest is too little for a flush at this size: it stays in one log file.
+    store = RocksStore(folder, **SMALL | {"memtable_bytes": 16 << 20}, wal_recycle_files=0)
     write(store, BATCHES - UNFLUSHED_BATCHES, UNFLUSHED_BATCHES, rng)
     store.sync()
-    # A flush under way would take log files away while they are copied.
-    wait_until(lambda: len(logs(folder)) == 1, timeout_s=30, what="flushes have ended")
     write(store, BATCHES, 10, rng)
     copy = folder.with_name("copy")
     shutil.copytree(folder, copy)
