@@ -312,7 +312,7 @@ def test_reasons_with_brackets_are_text_and_not_markup() -> None:
     ("router", "trouble"),
     [
         (RouterAnswer("r1", True), []),
-        (RouterAnswer("r1", True, "cannot reach a majority"), ["clients cannot write: r1 reaches no majority"]),
+        (RouterAnswer("r1", True, "cannot reach a majority"), ["clients cannot write: r1 cannot reach a majority"]),
         (RouterAnswer("r1", False, "no connection"), ["clients cannot write: r1 is down: no connection"]),
     ],
 )
