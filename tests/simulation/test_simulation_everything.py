@@ -62,7 +62,7 @@ def test_a_missing_index_row_is_noticed(finished: EverythingRun, monkeypatch: py
         return reply
 
     monkeypatch.setitem(finished.table.regions, REPLICA, partial(without_a_row, finished.table.regions[REPLICA]))
-    with pytest.raises(Violation, match=f"indexes equal the table: {REPLICA}: by-cash lacks"):
+    with pytest.raises(Violation, match=f"indexes equal the table: {REPLICA}: by-cash is missing"):
         finished.check_features()
 
 
