@@ -52,7 +52,7 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
     az_of = {node.id: node.az for node in nodes}
     reason = _refusal(command.target_replicas, az_of)
     if partition.id == CATALOG_PARTITION:
-        reason = "the catalog's own group stays where it is"
+        reason = "the replicas of the catalog cannot be moved"
     if reason:
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=reason)
     if command.if_generation != partition.generation:
@@ -76,7 +76,7 @@ def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Itera
     az_of = {node.id: node.az for node in nodes}
     reported = set(command.replicas)
     if partition.id == CATALOG_PARTITION or len(reported) != len(command.replicas) or not reported:
-        return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"these are no replicas: {', '.join(command.replicas)}")
+        return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"invalid replica set: {', '.join(command.replicas)}")
     if not reported <= az_of.keys():
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"no node {', '.join(sorted(reported - az_of.keys()))}")
     if command.generation <= partition.generation:
@@ -107,7 +107,7 @@ def _refusal(target: Sequence[str], az_of: dict[str, str]) -> str:
         return f"{REPLICAS} different nodes are needed, not {', '.join(target) or 'none'}"
     if len({az_of[node_id] for node_id in target}) != REPLICAS:
         placed = ", ".join(f"{node_id} in {az_of[node_id]}" for node_id in target)
-        return f"two of them share an AZ: {placed}"
+        return f"two of the nodes are in the same AZ: {placed}"
     return ""
 
 

@@ -52,7 +52,7 @@ class UnderWay:
     def holding(self, region: str, size_bytes: int) -> Iterator[None]:
         """Count one. Raises RegionUnreachable without room for it."""
         if self._calls[region] >= CALLS_MAX or self._bytes[region] + size_bytes > BYTES_MAX:
-            raise RegionUnreachable("too many calls are under way")
+            raise RegionUnreachable("too many calls are in flight")
         self._calls[region] += 1
         self._bytes[region] += size_bytes
         try:

@@ -150,7 +150,7 @@ class Shipper:
         for partition, state in states.items():
             if (trimmed := state.trimmed_position) > self._positions.get(str(partition), 0):
                 lost = Run({f"lost-{trimmed}": 1}, oldest_time=chain.closed_time + 1, newest_time=trimmed)
-                lost.damage = "the cluster has lost the names of some objects"
+                lost.damage = "the cluster has lost its record of some archive objects"
                 chain.changes.append(lost)
                 self._positions[str(partition)] = trimmed
 

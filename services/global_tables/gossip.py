@@ -59,7 +59,7 @@ class Gossip:
         wanted = replica_table(table, group, peer.id) if is_new and own_member(group).is_copied else None
         heard = await tell(self._cluster, table.name, group, peer, wanted)
         if heard is None:
-            raise service_unavailable("its region does not have it")
+            raise service_unavailable("the replica does not exist in its region")
         # The peer has answered. If this cluster cannot store that, the peer must not count as silent.
         self.attempts.restart()
         await hear_from(self._cluster, self._find() or table, peer.id, heard)

@@ -22,7 +22,7 @@ def outbox_id_of(cluster: Cluster, table: TableInfo) -> int:
     """The id of a replica's outbox."""
     outbox = None if table.global_table is None else cluster.copy.recordings.get(outbox_name(table.global_table))
     if outbox is None:
-        raise service_unavailable(f"{table.name} is no global table in {table.region}")
+        raise service_unavailable(f"{table.name} is not a global table in {table.region}")
     return outbox.stream_id
 
 

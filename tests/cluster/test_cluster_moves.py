@@ -205,7 +205,7 @@ def test_a_move_to_a_dead_node_is_taken_back(cluster: LocalCluster, writer: Writ
     [
         (("9", "--to", "n1,n2,n3"), "there is no partition 9"),
         (("1", "--to", "n1,n2"), "3 different nodes are needed"),
-        (("1", "--to", "n1,n4,n3"), "two of them share an AZ"),
+        (("1", "--to", "n1,n4,n3"), "two of the nodes are in the same AZ"),
         (("1", "--to", "n1,n2,n7"), "there is no node n7"),
     ],
 )

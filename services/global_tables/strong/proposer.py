@@ -164,7 +164,7 @@ class Proposer:
         try:
             while self._waiting:
                 if 0 < self._ballot < self._quorum.ballot:
-                    self._resign("another has taken over", self._served_s)
+                    self._resign("another proposer has taken over", self._served_s)
                 elif self._ballot:
                     await self._round()
                 elif not await self._take_over():
