@@ -86,7 +86,7 @@ class Traffic:
         seconds = max(last_s - first_s, limits.SNAPSHOT_INTERVAL_S)
         summed: dict[str, list[int]] = {}
         for router in {router for _, routers in self._snapshots for router in routers}:
-            # A snapshot that the call timed out is left out: the next answer has what was counted meanwhile.
+            # A snapshot that timed out is left out: the next response has what was counted meanwhile.
             heard = [routers[router] for _, routers in self._snapshots if router in routers]
             for before, now in pairwise(heard):
                 for name, grown in _difference(now, before).items():

@@ -83,7 +83,7 @@ def _is_going(table: TableInfo) -> bool:
 async def tell(
     cluster: Cluster, name: str, group: pb.GlobalTable, peer: pb.Member, table: pb.CreateTable | None = None
 ) -> pb.GlobalTable | None:
-    """What a peer knows when it has heard `group`; None: the replica does not exist in its region. Raises DynamoError."""
+    """Send `group` to a peer and return its view, or None if it has no such replica. Raises DynamoError."""
     news = pb.MemberNews(table_name=name, receiver_id=peer.id, group=group, table=table)
     source, body = own_member(group).region, news.SerializeToString()
     # A link that is delayed by more than `regions.leave_wait_ms` must not look like a silent one.
