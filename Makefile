@@ -193,6 +193,11 @@ bench-page: $(TESTS)
 	$(BIN)/python tests/bench/compare.py --apart --json load-reports/figures.json $(ARGS)
 	$(BIN)/python tests/bench/page.py load-reports/figures.json
 
+# How long the history checkers take.
+.PHONY: bench-checkers
+bench-checkers: $(STAMP)
+	PYTHONPATH=tests/support $(BIN)/python tests/bench/checkers.py $(ARGS)
+
 bench-goals: $(TESTS)
 	$(BIN)/python tests/bench/compare.py --peers etcd $(ARGS)
 

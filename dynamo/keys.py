@@ -109,10 +109,6 @@ class KeySchema:
             for attribute, role in zip(self.attributes, ("HASH", "RANGE"), strict=False)
         ]
 
-    def attribute_definitions_json(self) -> list[dict[str, Any]]:
-        """The AttributeDefinitions member of a table description."""
-        return [{"AttributeName": attribute.name, "AttributeType": attribute.type} for attribute in self.attributes]
-
 
 def partition_hash(item_key: bytes) -> bytes:
     """The 16 bytes that place an item on the ring; equal for all items of one item collection."""

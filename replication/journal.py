@@ -26,7 +26,6 @@ from replication.messages import LogEntry
 from replication.ports import Family, Host, Store
 from replication.rebuild import clear_mark, is_marked_cut, read_mark
 from replication.records import (
-    FIRST_POSITION,
     LOG_KEY,
     RECORD_VERSION,
     SEALED_TERM,
@@ -52,7 +51,6 @@ MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
 # Larger than any index: "nothing was cut since the sync began".
 _NO_CUT: Final = 1 << 62
-FIRST_ENTRY: LogEntry = (b"\x01", *FIRST_POSITION)
 
 
 class GroupJournal(Journal):

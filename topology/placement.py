@@ -202,11 +202,6 @@ def place(
     return planner.result()
 
 
-def moved_replicas(before: Mapping[int, Sequence[str]], after: Mapping[int, Sequence[str]]) -> int:
-    """How many replicas `after` has on nodes that did not hold the partition before."""
-    return sum(len(set(replicas) - set(before.get(partition, ()))) for partition, replicas in after.items())
-
-
 def preferred_leaders(
     placement: Mapping[int, Sequence[str]], az_of: Mapping[str, str], only_az: str = ""
 ) -> dict[int, str]:

@@ -476,11 +476,3 @@ def _fields(path: Path) -> list[str]:
     name = ".".join(part for part in path if isinstance(part, str))
     section = LISTS.get(name) or ClusterSettings.model_fields[str(path[0])].annotation
     return list(section.model_fields) if isinstance(section, type) and issubclass(section, BaseModel) else []
-
-
-def nodes_by_az(settings: ClusterSettings) -> dict[str, list[str]]:
-    """AZ -> node ids, both in the order of the file."""
-    zones: dict[str, list[str]] = {}
-    for node in settings.nodes:
-        zones.setdefault(node.az, []).append(node.id)
-    return zones

@@ -63,19 +63,6 @@ CHANNEL_OPTIONS: tuple[tuple[str, int | str], ...] = (
     # Several clusters and restarts in one test process: never share a connection between channels.
     ("grpc.use_local_subchannel_pool", 1),
 )
-SERVER_OPTIONS: tuple[tuple[str, int | str], ...] = (
-    *_WINDOW_OPTIONS,
-    ("grpc.max_send_message_length", FRAME_BYTES_MAX),
-    ("grpc.max_receive_message_length", FRAME_BYTES_MAX),
-    # Two processes on one port would each get half of the connections: refuse the second.
-    ("grpc.so_reuseport", 0),
-    # A router or node that vanished without closing must not be counted as connected for hours.
-    ("grpc.keepalive_time_ms", 2000),
-    ("grpc.keepalive_timeout_ms", 2000),
-    ("grpc.http2.min_ping_interval_without_data_ms", 500),
-    ("grpc.http2.max_ping_strikes", 0),
-    ("grpc.keepalive_permit_without_calls", 1),
-)
 
 _Deserializer = Callable[[bytes], Any]
 # How a process reaches a server at an address: the network, or that of a simulation.

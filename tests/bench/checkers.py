@@ -1,4 +1,4 @@
-"""How long the checkers of histories take: `python tests/bench/checkers.py [CALLS]`.
+"""How long the checkers of histories take: `make bench-checkers [ARGS=CALLS]`.
 
 Run by hand from the project's root. Law: histories of a single copy from seed 1, and the same with a lie at the end,
 which is what makes a search look everywhere.
@@ -11,10 +11,11 @@ import sys
 import time
 from collections import Counter
 
+from single_copy_histories import COUNTER, LIST, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
+
 from histories.linearizability import Judgement, examine
 from histories.records import Action, Call
 from histories.search import search
-from histories.singlecopy import COUNTER, LIST, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
 SEED = 1
 CASES = {

@@ -189,10 +189,6 @@ def test_description() -> None:
         {"AttributeName": "pk", "KeyType": "HASH"},
         {"AttributeName": "sk", "KeyType": "RANGE"},
     ]
-    assert COMPOSITE.attribute_definitions_json() == [
-        {"AttributeName": "pk", "AttributeType": "S"},
-        {"AttributeName": "sk", "AttributeType": "N"},
-    ]
     assert HASH_ONLY.key_schema_json() == [{"AttributeName": "pk", "KeyType": "HASH"}]
 
 

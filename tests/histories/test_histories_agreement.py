@@ -7,12 +7,12 @@ import math
 import random
 
 import pytest
+from single_copy_histories import COUNTER, LIST, REGISTER, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
 from histories.linearizability import Verdict, examine
 from histories.model import step
 from histories.records import Action, Call
 from histories.search import search
-from histories.singlecopy import COUNTER, LIST, REGISTER, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
 pytestmark = pytest.mark.unit
 

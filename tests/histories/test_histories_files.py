@@ -10,13 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from single_copy_histories import COUNTER, Shape, mutations, single_copy
 from typer.testing import CliRunner
 
 from cli.main import app
 from histories import files
 from histories.files import Header, HistoryError, HistoryWriter, load, save
 from histories.records import Action, Call
-from histories.singlecopy import COUNTER, Shape, mutations, single_copy
 from local.errors import CommandError
 
 pytestmark = pytest.mark.unit

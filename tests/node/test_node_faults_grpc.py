@@ -13,6 +13,7 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
+from stream_servers import SERVER_OPTIONS
 
 from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from local.harness.waiting import wait_until
@@ -113,7 +114,7 @@ async def pair() -> AsyncIterator[Pair]:
     async def report(request: data_pb2.NodeReport, _context: Any) -> data_pb2.NodeReportReply:
         return data_pb2.NodeReportReply(accepted=True)
 
-    server = grpc.aio.server(options=services.SERVER_OPTIONS)
+    server = grpc.aio.server(options=SERVER_OPTIONS)
     handlers = [
         services.stream_handler(
             services.PEER_PIPE, replication_pb2.PeerFrame.FromString, n2.links.accept_peers(service.pipe)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from node.storage.memory import MemoryStore
-from replication.journal import FIRST_ENTRY, GroupJournal
+from replication.journal import FIRST_POSITION, GroupJournal
 from replication.messages import LogEntry, Message
 from replication.ports import Family
 from replication.records import RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
@@ -66,7 +66,7 @@ def entries(journal: GroupJournal) -> list[LogEntry]:
 
 def test_a_new_log_holds_the_entry_that_all_replicas_begin_with() -> None:
     journal = open_journal(MemoryStore())
-    assert entries(journal) == [FIRST_ENTRY]
+    assert entries(journal) == [(b"\x01", *FIRST_POSITION)]
     assert (journal.first_index, journal.last_index, journal.last_term, journal.durable_index) == (1, 1, 0, 1)
     assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (0, None)
 

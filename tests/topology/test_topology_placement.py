@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import random
 from collections import Counter
+from collections.abc import Mapping, Sequence
 
 import pytest
 from hypothesis import given, settings
@@ -15,7 +16,6 @@ from topology.placement import (
     PlacementError,
     PlacementNode,
     fair_shares,
-    moved_replicas,
     place,
     preferred_leaders,
 )
@@ -32,6 +32,11 @@ def assert_three_zones(placement: Placement, nodes: list[PlacementNode]) -> None
     for replicas in placement.values():
         assert len(replicas) == 3
         assert len({az_of[node] for node in replicas}) == 3
+
+
+def moved_replicas(before: Mapping[int, Sequence[str]], after: Mapping[int, Sequence[str]]) -> int:
+    """How many replicas `after` has on nodes that did not hold the partition before."""
+    return sum(len(set(replicas) - set(before.get(partition, ()))) for partition, replicas in after.items())
 
 
 def loads(placement: Placement) -> Counter[str]:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from topology.archive_settings import ArchiveSettings, S3Settings
 from topology.region_settings import RegionSettings
-from topology.settings import ClusterSettings, SettingsError, load_settings, nodes_by_az
+from topology.settings import ClusterSettings, SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 
@@ -38,7 +38,7 @@ def test_the_shipped_file_loads_and_gives_the_defaults() -> None:
     path = Path(__file__).parents[2] / "cluster.yaml"
     shipped = load_settings(path.read_text(), "cluster.yaml")
     assert shipped == load_settings(GOOD, "good")
-    assert nodes_by_az(shipped) == {"az-a": ["n1"], "az-b": ["n2"], "az-c": ["n3"]}
+    assert {node.id: node.az for node in shipped.nodes} == {"n1": "az-a", "n2": "az-b", "n3": "az-c"}
 
 
 @pytest.mark.parametrize("text", ["", "# only a comment\n", "nodes:\nrouters:\n", "partitions: {count: 1}\n"])
