@@ -1,6 +1,6 @@
 """Which objects of a recording count, and which times they can bring back. Pure. Times are hybrid times.
 
-Law: the table at a time T is a base that is valid by T, and on top of it the versions behind that base up to T.
+Invariant: the table at a time T is a base that is valid by T, and on top of it the versions behind that base up to T.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Objects as the files below a folder, which several processes may share.
 
-Laws: a file is written under another name, synced and renamed; no name leads out of the folder, though links that its
-owner has put there are followed; a folder that was seen and is gone is a disk that is away, not an empty store.
+Invariants: a file is written under another name, synced and renamed; no name leads out of the folder, though links that
+its owner has put there are followed; a folder that was seen and is gone is a disk that is away, not an empty store.
 """
 
 from __future__ import annotations
@@ -76,7 +76,6 @@ class FolderStore:
         self.exists()
 
     def put(self, name: str, data: bytes) -> None:
-        """See ObjectStore."""
         self._check(name)
         self.create()
         # All in one place, so that what a killed process left is found without a walk.
@@ -95,17 +94,14 @@ class FolderStore:
             self._sync_folders(name)
 
     def get(self, name: str) -> bytes:
-        """See ObjectStore."""
         with self._translated(), self._file(name) as file:
             return file.read()
 
     def open(self, name: str) -> BinaryIO:
-        """See ObjectStore."""
         with self._translated():
             return stream_of(self._file(name), self._translated)
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """See ObjectStore."""
         check_prefix(prefix)
         _check_parts(prefix)
         folder, slash, begin = prefix.rpartition("/")

@@ -1,6 +1,6 @@
 """From the settings to stores: which folder or bucket a name means.
 
-Law: a request gives the name of a bucket and no more; folders, addresses and credentials come from cluster.yaml.
+Invariant: a request gives the name of a bucket and no more; folders, addresses and credentials come from cluster.yaml.
 """
 
 from __future__ import annotations

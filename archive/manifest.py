@@ -1,7 +1,7 @@
 """The manifest of a backup: all that a cluster needs to restore it, also one that has never seen the table. Blocking.
 
-`manifests/<id>.json` holds {"format", "sha256", "backup"}. Law: it is written behind the objects that it names and
-deleted before them.
+`manifests/<id>.json` holds {"format", "sha256", "backup"}. Invariant: it is written behind the objects that it names
+and deleted before them.
 """
 
 from __future__ import annotations

@@ -37,7 +37,6 @@ class Replay:
         self.chain = needed
 
     def _versions(self, after: bytes) -> Iterator[Version]:
-        """Those of the base have the time 0."""
         first, last = self.chain.bases[0].complete_time, self._time
         for version in merge_runs(self._store, self.chain.root, self.chain.runs):
             if (not version[1] or first < version[1] <= last) and version[0] > after:

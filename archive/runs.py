@@ -2,7 +2,7 @@
 
 An object is `TZR1` and one zstd frame with a checksum. The frame holds the object's own name and a zero byte, then for
 each version: lengths of key(2) and record(4) | hybrid time(8) | key | record. An empty record is a deletion.
-Law: a name is written by one holder of a lease only, so a deposed worker cannot change an object that counts.
+Invariant: a name is written by one holder of a lease only, so a deposed worker cannot change an object that counts.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Objects in a bucket of an S3-compatible server, through botocore, which is imported at the first request.
 
-Laws: the address comes from the settings; so do the credentials, unless `s3.credential_chain` asks for those of the
-environment, ~/.aws or a metadata service; every wait has a limit.
+Invariants: the address comes from the settings; so do the credentials, unless `s3.credential_chain` asks for those of
+the environment, ~/.aws or a metadata service; every wait has a limit.
 """
 
 from __future__ import annotations
@@ -143,7 +143,6 @@ class S3Store:
         return True
 
     def put(self, name: str, data: bytes) -> None:
-        """See ObjectStore."""
         digest = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
         with self._translated(name):
             request = self._address(name) | self._encryption
@@ -152,12 +151,10 @@ class S3Store:
             raise self._not_s3()
 
     def get(self, name: str) -> bytes:
-        """See ObjectStore."""
         with self.open(name) as stream:
             return stream.read()
 
     def open(self, name: str) -> BinaryIO:
-        """See ObjectStore."""
         with self._translated(name):
             download = _Download(partial(self._server.client().get_object, **self._address(name)))
         # An import would parse such a page as data, and a check would report a good backup as damaged.
@@ -167,7 +164,6 @@ class S3Store:
         return stream_of(download, self._translated)
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """See ObjectStore."""
         check_prefix(self._prefix + prefix)
         with self._translated():
             pages = self._server.client().get_paginator("list_objects_v2")
@@ -180,7 +176,6 @@ class S3Store:
                         yield ObjectInfo(one["Key"].removeprefix(self._prefix), one["Size"])
 
     def delete(self, name: str) -> None:
-        """See ObjectStore."""
         try:
             with self._translated(name):
                 response = self._server.client().delete_object(**self._address(name))

@@ -1,7 +1,7 @@
 """What every object store promises, and how it fails.
 
-Kept by archive.folder_store and archive.s3_store. Laws: an object is there whole or not at all; a store that cannot be
-asked is never taken for one that lacks the object.
+Kept by archive.folder_store and archive.s3_store. Invariants: an object is there whole or not at all; a store that
+cannot be asked is never taken for one that lacks the object.
 """
 
 from __future__ import annotations

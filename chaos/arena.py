@@ -1,6 +1,6 @@
 """What the faults of one run act through: the target, the fault services, the victims so far, notes.
 
-Made by chaos.runner. Law: everything that was broken is known here, so that it can be mended and looked for.
+Made by chaos.runner. Invariant: everything that was broken is known here, so that it can be mended and looked for.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Carries out a schedule: injects, heals, lets long faults take their steps, and heals everything at the end.
 
-Run by chaos.runner on the main thread, beside the load. Law: whatever happens in here or is raised from outside
+Run by chaos.runner on the main thread, beside the load. Invariant: whatever happens in here or is raised from outside
 (Ctrl-C), `heal_all` mends what was broken; what cannot be mended is said.
 """
 

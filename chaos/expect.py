@@ -1,6 +1,6 @@
 """The expectations of a scenario against what was measured. Pure.
 
-Called by chaos.runner. Law: what could not be measured does not hold.
+Called by chaos.runner. Invariant: what could not be measured does not hold.
 """
 
 from __future__ import annotations

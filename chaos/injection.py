@@ -1,6 +1,6 @@
 """The nodes' fault services, one client a node, and what was set through them.
 
-Used by chaos.arena. Law: every rule has a time to live, so that a runner that dies leaves nothing broken.
+Used by chaos.arena. Invariant: every rule has a time to live, so that a runner that dies leaves nothing broken.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Runs the workloads of a scenario on an event loop of their own thread, beside the faults.
 
-Made by chaos.runner. Laws: faults never wait for clients nor clients for faults; when the load has ended every client
-has its last answer.
+Made by chaos.runner. Invariants: faults never wait for clients nor clients for faults; when the load has ended every
+client has its last answer.
 """
 
 from __future__ import annotations

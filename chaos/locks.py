@@ -1,7 +1,7 @@
 """How long transactions lock items while things break, as the nodes tell it.
 
-Made by chaos.runner where a scenario has transfers; asks on a thread of its own. Law: nothing is invented: a lock lasts
-as long as the partition says that holds it, from its vote to its end, whoever led it meanwhile.
+Made by chaos.runner where a scenario has transfers; asks on a thread of its own. Invariant: nothing is invented: a lock
+lasts as long as the partition says that holds it, from its vote to its end, whoever led it meanwhile.
 """
 
 from __future__ import annotations

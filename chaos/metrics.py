@@ -1,7 +1,7 @@
 """Figures from what the clients saw: samples for the charts, totals, and times without a success. Pure.
 
-Called by chaos.runner when the load has ended. Law: a time without a success is measured between answers that came, of
-requests sent at a fixed rate (chaos.workloads.probes), so a hanging request cannot hide it.
+Called by chaos.runner when the load has ended. Invariant: a time without a success is measured between answers that
+came, of requests sent at a fixed rate (chaos.workloads.probes), so a hanging request cannot hide it.
 """
 
 from __future__ import annotations

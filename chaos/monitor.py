@@ -1,7 +1,7 @@
 """Watches who leads while a run goes on, on a thread of its own.
 
-Made by chaos.runner. Law: nothing is invented: a node that is silent says nothing, so a change is only what somebody
-said, in the newest term.
+Made by chaos.runner. Invariant: nothing is invented: a node that is silent says nothing, so a change is only what
+somebody said, in the newest term.
 """
 
 from __future__ import annotations

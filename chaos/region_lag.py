@@ -1,7 +1,7 @@
 """How far regions were behind each other, and whether they went on without a lost one, as clients saw it. Pure.
 
 Each region counts an item of its own up (its *beats*), which the others read. Called by chaos.workloads.regions and the
-report. Law: no figure comes from the cluster itself.
+report. Invariant: no figure comes from the cluster itself.
 """
 
 from __future__ import annotations

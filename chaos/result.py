@@ -1,6 +1,7 @@
 """What one chaos run saw: the values that are saved as result.json and drawn as report.html. Pure.
 
-Filled by chaos.runner, read by chaos.report. Law: everything a reader needs is in here; the report asks nobody else.
+Filled by chaos.runner, read by chaos.report. Invariant: everything a reader needs is in here; the report asks nobody
+else.
 
 Times `_s` are seconds since the load began; faults and samples before it have negative times.
 """

@@ -1,6 +1,6 @@
 """One run of one scenario, from the empty cluster to the result.
 
-Called by chaos.cli and the tests, on the main thread. Laws: whatever happens, faults are healed, clients
+Called by cli.chaos.commands and the tests, on the main thread. Invariants: whatever happens, faults are healed, clients
 end, and the target is closed; a run that broke off is a failed run with its reason in the result.
 """
 

@@ -1,6 +1,6 @@
 """What a run leaves in its folder: result.json, report.html, history, a stream's records, logs of a failed run.
 
-Used by chaos.runner. Law: a file appears whole.
+Used by chaos.runner. Invariant: a file appears whole.
 """
 
 from __future__ import annotations

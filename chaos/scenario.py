@@ -1,6 +1,6 @@
 """Scenario files: their schema, and the loader that names the line of each mistake.
 
-Read by chaos.cli and the tests. Law: a file that loads can be run; what cannot work is refused here.
+Read by cli.chaos.commands and the tests. Invariant: a file that loads can be run; what cannot work is refused here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """When each fault comes: drawn from the seed before the run begins. Pure.
 
-Called by chaos.runner. Law: the same scenario and seed give the same schedule; who is hit is found when it comes, with
-randomness that belongs to that one injection, so one that is late changes no other.
+Called by chaos.runner. Invariant: the same scenario and seed give the same schedule; who is hit is found when it comes,
+with randomness that belongs to that one injection, so one that is late changes no other.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How stale eventual reads were, by the AZ of their clients: the report of histories.sessions in the result's shape.
 Pure.
 
-Called by chaos.runner. Law: every figure is a lower bound that the history proves.
+Called by chaos.runner. Invariant: every figure is a lower bound that the history proves.
 """
 
 from __future__ import annotations

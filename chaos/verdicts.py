@@ -1,7 +1,7 @@
 """The verdicts of the whole history, as histories.check gives them, and of the answers themselves. Pure.
 
-Called by chaos.runner after the load; the workloads' own verdicts come beside these. Law: a search that gave up is no
-verdict that holds.
+Called by chaos.runner after the load; the workloads' own verdicts come beside these. Invariant: a search that gave up
+is no verdict that holds.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What is wrong with backups, in lines for `trizone status` and `trizone backup list`. Pure.
 
-Law: a cluster without backups, recovery and schedules gets no line.
+Invariant: a cluster without backups, recovery and schedules gets no line.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What a shell may complete in place of a value: names of this cluster's processes, AZs, partitions.
 
-Named by the options and arguments of commands, called by the shell's completion (`trizone --install-completion`). Laws:
-answers come from the files of the data folder that the line names, never from a process: a Tab must not wait; and never
-an error, which would be written into the line being typed.
+Named by the options and arguments of commands, called by the shell's completion (`trizone --install-completion`).
+Invariants: answers come from the files of the data folder that the line names, never from a process: a Tab must not
+wait; and never an error, which would be written into the line being typed.
 """
 
 from __future__ import annotations

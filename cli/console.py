@@ -1,7 +1,7 @@
 """The terminal of the `trizone` command: lines and tables for people.
 
-Used by tools.cli and the modules of its sub-commands. Law: printing never fails: a terminal that is gone must not keep
-a cluster from being stopped.
+Used by cli.main and the modules of its sub-commands. Invariant: printing never fails: a terminal that is gone must not
+keep a cluster from being stopped.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`trizone fault ...`: break links, disks and clocks of a running cluster, and heal them.
 
-A sub-command of tools.cli. Laws: every fault ends by itself (`--for`); a link is cut at both of its ends, so that a
-node that is started again stays cut off; what could not be done on one node is said, and the rest is done.
+A sub-command of cli.main. Invariants: every fault ends by itself (`--for`); a link is cut at both of its ends, so that
+a node that is started again stays cut off; what could not be done on one node is said, and the rest is done.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`trizone history ...`: judge a saved history again, or the records that a stream's consumer saved.
 
-A sub-command of tools.cli. Law: exit code 0 when every checker holds, 1 when one is violated, 2 when the file cannot be
-read or a checker could not decide: what was not judged is not good.
+A sub-command of cli.main. Invariant: exit code 0 when every checker holds, 1 when one is violated, 2 when the file
+cannot be read or a checker could not decide: what was not judged is not good.
 """
 
 from __future__ import annotations

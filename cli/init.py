@@ -1,7 +1,7 @@
 """`trizone init`: what a cluster is started from, written down.
 
-A command of tools.cli. For a person it is the first cluster.yaml; for containers, which have theirs, the folder that
-their processes read. Law: it starts nothing, and a settings file that is there is never written over.
+A command of cli.main. For a person it is the first cluster.yaml; for containers, which have theirs, the folder that
+their processes read. Invariant: it starts nothing, and a settings file that is there is never written over.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Ctrl-C while a command begins or has ended: it ends at once, and says nothing.
 
-Imported by the package itself, before anything that takes long. Law: only the process of a
+Imported by the package itself, before anything that takes long. Invariant: only the process of a
 command is touched, and only where Ctrl-C would raise KeyboardInterrupt: what is ignored (nohup) or handled stays so.
 """
 

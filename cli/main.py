@@ -1,8 +1,8 @@
 """The `trizone` command: start, watch, look at and stop a cluster of local processes.
 
-Called by the entry point of the distribution (trizone_server.__main__). Law: exit code 0 is success, 1 failure, 2 wrong
-usage; what went wrong is one text with what to do next, never a traceback. Printing never fails: a terminal that is
-gone must not keep a cluster from being stopped.
+Called by the entry point of the distribution (trizone_server.__main__). Invariant: exit code 0 is success, 1 failure, 2
+wrong usage; what went wrong is one text with what to do next, never a traceback. Printing never fails: a terminal that
+is gone must not keep a cluster from being stopped.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Options and arguments that several modules of commands share.
 
-Law: the same thing has the same name, help and completion everywhere.
+Invariant: the same thing has the same name, help and completion everywhere.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`trizone partition`: where the replicas of a partition are.
 
-Added to the command by tools.cli. Law: as there: expected failures are CommandErrors that say what to do next.
+Added to the command by cli.main. Invariant: as there: expected failures are CommandErrors that say what to do next.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """KeyboardInterrupt only where the main thread can take it.
 
 Python raises it between any two instructions. Within grpcio that leaves a call whose end nobody takes, so that closing
-its channel waits for ever; within threading a lock stays taken; an import wraps it; a destructor swallows it. Law: in
-such code it is held back until that code has returned, or stands still in a wait.
+its channel waits for ever; within threading a lock stays taken; an import wraps it; a destructor swallows it.
+Invariant: in such code it is held back until that code has returned, or stands still in a wait.
 """
 
 from __future__ import annotations

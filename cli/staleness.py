@@ -1,6 +1,6 @@
 """`trizone replica` and `trizone index`: how late readers see writes, for programs that are tested against it.
 
-Added to the command by tools.cli. Law: as there: expected failures are CommandErrors that say what to do next.
+Added to the command by cli.main. Invariant: as there: expected failures are CommandErrors that say what to do next.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`trizone status`, `trizone health` and `trizone index lag`: how a cluster and its processes are.
 
-Added to the command by tools.cli. Law: a cluster that cannot take writes is never said to be well, and the answer comes
-within seconds however broken it is.
+Added to the command by cli.main. Invariant: a cluster that cannot take writes is never said to be well, and the answer
+comes within seconds however broken it is.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Prints the end of a growing log file.
 
-Called by `trizone logs`. Law: bytes are printed once, also when the file is replaced by a fresh one under its name.
+Called by `trizone logs`. Invariant: bytes are printed once, also when the file is replaced by a fresh one under its
+name.
 """
 
 from __future__ import annotations

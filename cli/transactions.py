@@ -1,6 +1,6 @@
 """`trizone transactions`: which transactions hold items, how the last ones ended, and where they were in conflict.
 
-Added to the command by tools.cli. Law: what a node did not tell is said, never left out in silence.
+Added to the command by cli.main. Invariant: what a node did not tell is said, never left out in silence.
 """
 
 from __future__ import annotations

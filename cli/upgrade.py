@@ -1,8 +1,8 @@
 """`trizone upgrade`: let every process run the program that this command belongs to, while clients go on.
 
-Added to the command by tools.cli. One node after the other hands its leaderships over, stops, starts and catches up;
-then the routers. Laws: nothing is stopped while another replica is missing or behind; until `finish` the processes
-write what the programs from before read, so that these can be started again.
+Added to the command by cli.main. One node after the other hands its leaderships over, stops, starts and catches up;
+then the routers. Invariants: nothing is stopped while another replica is missing or behind; until `finish` the
+processes write what the programs from before read, so that these can be started again.
 """
 
 from __future__ import annotations

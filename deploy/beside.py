@@ -1,8 +1,8 @@
 """Images of what runs beside Trizone in compose.yaml: the balancer, Prometheus, Grafana.
 
-Called by deploy.up and tests/compose: `docker compose up` pulls them itself. Where no registry answers,
-HAProxy and Prometheus come from Debian's packages, as the base image does; Grafana has none there. Law: a service whose
-image cannot be had is named with the reason, never left out silently.
+Called by scripts.compose.up and tests/compose: `docker compose up` pulls them itself. Where no registry answers,
+HAProxy and Prometheus come from Debian's packages, as the base image does; Grafana has none there. Invariant: a service
+whose image cannot be had is named with the reason, never left out silently.
 """
 
 from __future__ import annotations

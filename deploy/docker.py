@@ -1,7 +1,7 @@
 """The docker command of this machine, and docker compose of either generation, as functions that raise one error.
 
-Used by the other modules of deploy and by chaos.targets.compose. Law: the engine is the one that the environment names
-(DOCKER_HOST); an error carries what the command itself said.
+Used by the other modules of deploy and by chaos.targets.compose. Invariant: the engine is the one that the environment
+names (DOCKER_HOST); an error carries what the command itself said.
 """
 
 from __future__ import annotations

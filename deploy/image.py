@@ -1,7 +1,7 @@
 """Builds the image from this source tree, also where neither an image registry nor, inside a build, PyPI is reachable.
 
-Called by chaos.targets.compose and deploy.prove. Laws: an image is named by a digest of what it is built from, so a
-test never runs old code; what is fetched is kept in the cache folder, and only whole files lie there.
+Called by chaos.targets.compose and scripts.compose.prove. Invariants: an image is named by a digest of what it is built
+from, so a test never runs old code; what is fetched is kept in the cache folder, and only whole files lie there.
 """
 
 from __future__ import annotations

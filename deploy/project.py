@@ -1,7 +1,7 @@
 """One compose project: a cluster of containers with a name of its own, its networks, volumes and containers.
 
-Used by chaos.targets.compose and deploy.prove. Laws: what belongs to the project is found by the labels that compose
-sets, whichever version made it; `remove` leaves nothing of it and says so when it cannot.
+Used by chaos.targets.compose and scripts.compose.prove. Invariants: what belongs to the project is found by the labels
+that compose sets, whichever version made it; `remove` leaves nothing of it and says so when it cannot.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The errors a DynamoDB client can see: code, message, HTTP status, extra members.
 
-Raised by everything that judges a request (router and leader alike) and rendered once, by router/http. Law: the text
-is exactly DynamoDB's, as recorded from the service; whoever must act decides the class, not the place where it was
+Raised by everything that judges a request (router and leader alike) and rendered once, by router/http. Invariant: the
+text is exactly DynamoDB's, as recorded from the service; whoever must act decides the class, not the place where it was
 found.
 """
 

@@ -1,8 +1,8 @@
 """Time to live: whether an item is expired. Pure.
 
 Called by the sweeper for each row (`may_be_expired`, without decoding) and by the leader for the newest item
-(`is_expired`), so that an item that was given more time is kept. Law: only `is_expired` decides; the other may say yes
-to an item that is not, and never no to one that is.
+(`is_expired`), so that an item that was given more time is kept. Invariant: only `is_expired` decides; the other may
+say yes to an item that is not, and never no to one that is.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A dot in a key joins the parts of a path, in patterns and in events: `{"a.b": [1]}` means `{"a": {"b": [1]}}`.
 
-Law: a pattern is refused when it is compiled, or it judges every event without raising and without backtracking.
+Invariant: a pattern is refused when it is compiled, or it judges every event without raising and without backtracking.
 """
 
 from __future__ import annotations

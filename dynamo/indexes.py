@@ -1,8 +1,8 @@
 """Secondary indexes: what an index holds of an item, and where its entries lie. Pure.
 
-Called by the leader for every write to a table with indexes, and by the router to validate and to find ranges. Law:
-whether an item is in an index, with which key and which attributes, is a function of the item and the definition only,
-so every node and every backfill decides alike.
+Called by the leader for every write to a table with indexes, and by the router to validate and to find ranges.
+Invariant: whether an item is in an index, with which key and which attributes, is a function of the item and the
+definition only, so every node and every backfill decides alike.
 
 An entry's key, below the index id:
 

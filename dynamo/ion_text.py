@@ -1,6 +1,6 @@
 """Items as Amazon Ion text, spelled as the service's exports spell them.
 
-Called by services.exports. Law: the text is one line, and any reader of Ion gets the same item back.
+Called by services.exports. Invariant: the text is one line, and any reader of Ion gets the same item back.
 """
 
 from __future__ import annotations

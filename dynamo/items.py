@@ -1,6 +1,6 @@
 """An item or key of a request, made canonical and measured: in one pass when it is a few texts and numbers.
 
-Called by the router. Law: the same result and the same errors as dynamo.values, which gets all other items.
+Called by the router. Invariant: the same result and the same errors as dynamo.values, which gets all other items.
 """
 
 from __future__ import annotations

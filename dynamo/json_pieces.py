@@ -1,7 +1,7 @@
 """JSON read in pieces: what orjson.loads gives, without holding up the process's other threads for longer than a piece.
 
-Called in the threads in which routers and nodes read requests and items of many thousand values. Pure. Law: every text
-means the same here and there, or is refused here.
+Called in the threads in which routers and nodes read requests and items of many thousand values. Pure. Invariant: every
+text means the same here and there, or is refused here.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """SerializationException texts: what the service says when a JSON value has the wrong type for its member.
 
-Called by dynamo.values for attribute values and by dynamo.requests for everything else. Law: but for check_base64
+Called by dynamo.values for attribute values and by dynamo.requests for everything else. Invariant: but for check_base64
 nothing here is reached by a usual request, so clarity wins over speed. Source of the texts: answers of the real service
 recorded by the dynalite test-suite.
 """

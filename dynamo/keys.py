@@ -1,8 +1,8 @@
 """Key schema of a table and the bytes that name an item: hash, partition key, sort key.
 
-Called by the router for every request; nodes treat the result as opaque bytes in order. Law: distinct keys never have
-the same bytes, the first 16 bytes place the item on the ring, and within one partition key byte order is DynamoDB's
-sort order (S by UTF-8 bytes, N by value, B by unsigned bytes).
+Called by the router for every request; nodes treat the result as opaque bytes in order. Invariant: distinct keys never
+have the same bytes, the first 16 bytes place the item on the ring, and within one partition key byte order is
+DynamoDB's sort order (S by UTF-8 bytes, N by value, B by unsigned bytes).
 
 Layout of an item key:
 

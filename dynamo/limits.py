@@ -1,6 +1,6 @@
 """Every limit of the service that this project enforces, by name and with its unit.
 
-Read by router, node and the rest of dynamo. Law: a limit is stated once, here. Source: developer guide,
+Read by router, node and the rest of dynamo. Invariant: a limit is stated once, here. Source: developer guide,
 "Quotas in Amazon DynamoDB".
 """
 

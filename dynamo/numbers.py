@@ -1,8 +1,8 @@
 """DynamoDB numbers as canonical decimal strings: up to 38 significant digits, magnitude 1E-130 to 9.99...E+125.
 
-Called for every N and NS by dynamo.values, by expressions for arithmetic and by dynamo.keys for sort keys. Law: two
-equal numbers have one text (plain notation, no exponent, no needless zero, never "-0"), so equality is string equality;
-arithmetic is exact and is refused where it would not be.
+Called for every N and NS by dynamo.values, by expressions for arithmetic and by dynamo.keys for sort keys. Invariant:
+two equal numbers have one text (plain notation, no exponent, no needless zero, never "-0"), so equality is string
+equality; arithmetic is exact and is refused where it would not be.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Records: how an item travels and lies, its size by DynamoDB's rule in front of its JSON.
 
 The router writes them for PutItem and reads them from answers, the leader makes them for updates, nodes store them as
-they are. Law: whoever makes an item measures it, once; pages, capacity and limits then cost no decoding.
+they are. Invariant: whoever makes an item measures it, once; pages, capacity and limits then cost no decoding.
 
 Layout: size in bytes (4, big-endian) | canonical item JSON.
 """

@@ -1,8 +1,9 @@
 """Attribute values and items in DynamoDB JSON form: validation, canonical form, size, comparison.
 
-Called by the router for every request (canonical_item, item_size, encode_item) and by expressions on the leader. Law: a
-canonical value has exactly one type member, canonical numbers, sets without duplicates and no unknown member, so what
-is stored can be spliced into a reply as it is. Types are judged before content over the whole map, as the service does.
+Called by the router for every request (canonical_item, item_size, encode_item) and by expressions on the leader.
+Invariant: a canonical value has exactly one type member, canonical numbers, sets without duplicates and no unknown
+member, so what is stored can be spliced into a reply as it is. Types are judged before content over the whole map, as
+the service does.
 """
 
 from __future__ import annotations

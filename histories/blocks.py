@@ -3,7 +3,7 @@
 Called by histories.linearizability with what histories.chains made. Blocks keep their order in time: a block comes
 after each that has a call which returned before one of its own was invoked; a block that no untaken one has to precede
 is ready. Beyond that only one thing of the past matters: whether there is a value, for those blocks that need none.
-Law: no choice is ever a mistake, so there is nothing to search:
+Invariant: no choice is ever a mistake, so there is nothing to search:
 
 - Nobody needs a value (who does is inside a chain): having none is never worse. So what does not change that there is
   a value, or that there is none, is taken as soon as it is ready.

@@ -3,7 +3,7 @@
 Called by histories.linearizability. A call that saw a value, or swapped it for another, took effect after its writer
 and before any other write; so a chain (a write, its readers, the swap of it, the readers of that, ...) is one block
 of every order, and only blocks are to be ordered (histories.blocks). Source: Gibbons and Korach, "Testing Shared
-Memories" (1997), here with swaps, old values and deletions. Law: as in histories.search.
+Memories" (1997), here with swaps, old values and deletions. Invariant: as in histories.search.
 """
 
 from __future__ import annotations

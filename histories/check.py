@@ -1,7 +1,7 @@
 """All checkers over one history: a finding for each, and the report of eventual reads. Pure.
 
-Called by `trizone history check` and by chaos runs. Law: which checker judges a key follows from what was done to it
-and from the header; a key that none judges is named, never passed over.
+Called by `trizone history check` and by chaos runs. Invariant: which checker judges a key follows from what was done to
+it and from the header; a key that none judges is named, never passed over.
 """
 
 from __future__ import annotations

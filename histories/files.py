@@ -1,6 +1,6 @@
 """Histories as files: JSON lines, written with gzip when the name ends in .gz. The only I/O of this package.
 
-Written by chaos runs while clients work, read by `trizone history check`. Law: every line is verified when it is
+Written by chaos runs while clients work, read by `trizone history check`. Invariant: every line is verified when it is
 read; a file that says nothing of its end (a run was cut off) is loaded but is not complete; damage is refused with
 its line.
 

@@ -3,7 +3,7 @@
 Called by simulation.run and by histories.check for every key: linearizability is local, so a history is linearizable
 when that of each key is. Registers with unique values, counters and lists have methods of their own that hardly
 search (histories.chains, histories.stages); whatever else there is goes to the search of Wing, Gong and Lowe
-(histories.search), which is also what those methods are compared with. Law: a call takes effect once, between its
+(histories.search), which is also what those methods are compared with. Invariant: a call takes effect once, between its
 invocation and its return; an open call takes effect at any time after its invocation or never.
 """
 

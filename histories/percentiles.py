@@ -1,6 +1,6 @@
 """Percentiles by nearest rank. Pure.
 
-Used by histories.staleness and by chaos for what clients saw. Law: a percentile is one of the values.
+Used by histories.staleness and by chaos for what clients saw. Invariant: a percentile is one of the values.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """What clients asked, when, and what they were told: the values that the checkers judge. Pure.
 
-Filled by clients of simulated and of real clusters, read by every checker of this package. Law: a call that was refused
-is not in a history at all, or it is `failed`: nothing happened. A call whose outcome is not known stays open for ever.
+Filled by clients of simulated and of real clusters, read by every checker of this package. Invariant: a call that was
+refused is not in a history at all, or it is `failed`: nothing happened. A call whose outcome is not known stays open
+for ever.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Whether the regions of a global table could have told clients this, if the last writer wins. Pure.
 
-Called by the simulation and by chaos. Laws: in the end all regions are equal; what a region has replaced never shows
-there again, and is nowhere the end. Clocks need not agree for that: a write beats all that its region had before it.
+Called by the simulation and by chaos. Invariants: in the end all regions are equal; what a region has replaced never
+shows there again, and is nowhere the end. Clocks need not agree for that: a write beats all that its region had before
+it.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ Concurrent Objects" (1993), with the memory of visited states and the just-in-ti
 linearizability" (2017): calls are put in order only when one of them returns and has to have happened. So at a moment
 when no call is under way nothing but the value is left of the past: the history is cut there by itself.
 
-Law: a call takes effect once, between its invocation and its return; an open call takes effect at any time after its
-invocation or never.
+Invariant: a call takes effect once, between its invocation and its return; an open call takes effect at any time after
+its invocation or never.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What eventual reads owe their clients: how stale they were, whether they went back or missed the client's own
 writes. Pure.
 
-Called by histories.check. Law: only what the history proves is counted. A version is known from the moment on at
+Called by histories.check. Invariant: only what the history proves is counted. A version is known from the moment on at
 which its write, or a call that saw it, returned; a version is newer than another one when its write was invoked after
 the other was known. What overlaps is nobody's staleness.
 """

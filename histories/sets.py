@@ -1,7 +1,7 @@
 """Whether a set that only grows kept what it was given: lost, resurrected and phantom elements. Pure.
 
-Called by histories.check for keys that are inserted into. Law: an element whose insertion was acknowledged before a
-strong read began, or that a strong read had shown before, is in that read; an unknown one may be; nothing else is.
+Called by histories.check for keys that are inserted into. Invariant: an element whose insertion was acknowledged before
+a strong read began, or that a strong read had shown before, is in that read; an unknown one may be; nothing else is.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Called by histories.linearizability for keys that are only added to, or only appended to, and read. The k-th addition
 makes stage k; whoever saw the number k, or a list of k elements, took effect in stage k. So there is one order of
-stages and nothing to search but which of the additions with an unknown sum fill the holes. Law: as in
+stages and nothing to search but which of the additions with an unknown sum fill the holes. Invariant: as in
 histories.search.
 """
 

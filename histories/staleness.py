@@ -1,6 +1,6 @@
 """The report of what eventual reads showed: how stale, how often back in time, seen from which AZ. Pure.
 
-Made by histories.sessions, shown by `trizone history check`. Law: every figure is a lower bound that the history
+Made by histories.sessions, shown by `trizone history check`. Invariant: every figure is a lower bound that the history
 proves; what could have been concurrent is not counted as stale.
 """
 

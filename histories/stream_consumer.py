@@ -1,7 +1,7 @@
 """A consumer that reads a stream through faults, parents before children, and keeps all that it is given.
 
-Driven by simulated and chaos runs. Law: it mends nothing: a record that comes twice or late is kept as it came, for
-histories.streams to find. Now and then it drops its iterator and goes on from its checkpoint, as after a restart.
+Driven by simulated and chaos runs. Invariant: it mends nothing: a record that comes twice or late is kept as it came,
+for histories.streams to find. Now and then it drops its iterator and goes on from its checkpoint, as after a restart.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a consumer of a stream saved: records, lists of them, answers of GetRecords or events of a function.
 
-Read by `trizone history check`. JSON documents follow each other, on one line each or indented. Law: nothing is passed
-over; what is no record is refused with its line.
+Read by `trizone history check`. JSON documents follow each other, on one line each or indented. Invariant: nothing is
+passed over; what is no record is refused with its line.
 """
 
 from __future__ import annotations

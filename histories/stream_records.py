@@ -1,7 +1,7 @@
 """Records of a stream as histories.streams compares them, from the JSON of GetRecords. Pure.
 
-Law: equal items have equal texts, whatever the order of their attributes and of their sets' elements; the texts are
-ASCII without control characters, so they can be printed.
+Invariant: equal items have equal texts, whatever the order of their attributes and of their sets' elements; the texts
+are ASCII without control characters, so they can be printed.
 """
 
 from __future__ import annotations

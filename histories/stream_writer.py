@@ -1,7 +1,7 @@
 """Writes of every kind to a few items, noted for histories.streams.
 
-Driven by simulated and chaos runs, which pass in the way to a router, the clock and randomness. Law: no two writes make
-the same item, but for those that change nothing; so a record names its write.
+Driven by simulated and chaos runs, which pass in the way to a router, the clock and randomness. Invariant: no two
+writes make the same item, but for those that change nothing; so a record names its write.
 """
 
 from __future__ import annotations

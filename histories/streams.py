@@ -1,8 +1,8 @@
 """Whether records of a stream are every change of their items, once and in order. Pure.
 
-Called by simulated and chaos runs and by `trizone history check`. Law: the old image of a record is the new image of
-its item's record before it, so a record that is lost, doubled or swapped breaks a chain. What a chain cannot show (its
-two ends, changes that undo each other) is judged where the writes and the table are known.
+Called by simulated and chaos runs and by `trizone history check`. Invariant: the old image of a record is the new image
+of its item's record before it, so a record that is lost, doubled or swapped breaks a chain. What a chain cannot show
+(its two ends, changes that undo each other) is judged where the writes and the table are known.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Sums that must hold: the total of a bank, and the value of a counter between what was acknowledged and attempted.
 Pure.
 
-Called by histories.check, and by workloads for what they read. Law: every read is judged, not only the last one; a
-counter is bounded from below by additions acknowledged before the read began, from above by those invoked before it
+Called by histories.check, and by workloads for what they read. Invariant: every read is judged, not only the last one;
+a counter is bounded from below by additions acknowledged before the read began, from above by those invoked before it
 ended.
 """
 

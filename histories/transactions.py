@@ -6,9 +6,9 @@ writes of each key happened, and every list that somebody saw tells behind which
 of the calls follows who comes before whom; there is a serial order exactly when nobody comes before himself. Source:
 Adya, "Weak Consistency" (1999); Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies" (2020).
 
-Law: what a client was told counts, and nothing that it cannot know. Times count between all calls but for reads of a
-single item: such a read never waits, so it may come before a transaction that is being applied; there they count among
-the calls on its own key.
+Invariant: what a client was told counts, and nothing that it cannot know. Times count between all calls but for reads
+of a single item: such a read never waits, so it may come before a transaction that is being applied; there they count
+among the calls on its own key.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The clients of one worker: each waits for an operation to be due, sends it, has the answer counted, and goes on.
 
-Run by load.worker. Laws: a client has one operation under way; when `run` returns every operation has been counted,
-also those that were due and never sent.
+Run by load.worker. Invariants: a client has one operation under way; when `run` returns every operation has been
+counted, also those that were due and never sent.
 """
 
 from __future__ import annotations

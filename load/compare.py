@@ -1,7 +1,7 @@
 """Two results side by side, and which of their differences are more than noise. Pure.
 
-Called by load.cli. Law: a difference is called real only when it exceeds what the seconds of both runs differ among
-themselves; runs that are too short to know their noise are said to be so.
+Called by cli.load.commands. Invariant: a difference is called real only when it exceeds what the seconds of both runs
+differ among themselves; runs that are too short to know their noise are said to be so.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """From a workload and a seed to requests: what the next operation is, and what its answers change. Pure.
 
-Used by load.client, one generator for each worker. Laws: a seed decides all choices; an item is asked for only when its
-insert was acknowledged; every write but an insert adds 1 to the item's `rev`, so that what was acknowledged can be
-counted in the table whoever wrote at the same time (load.ledger).
+Used by load.client, one generator for each worker. Invariants: a seed decides all choices; an item is asked for only
+when its insert was acknowledged; every write but an insert adds 1 to the item's `rev`, so that what was acknowledged
+can be counted in the table whoever wrote at the same time (load.ledger).
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The text of HDR histograms, as every tool for them reads and writes it: format V2, compressed, in base64.
 
 Called by load.histogram. Pure. The counters of the buckets are numbers of variable length, and a negative one stands
-for that many empty buckets. Law: what is read may come from anywhere, so it is bounded, and refused with ValueError.
+for that many empty buckets. Invariant: what is read may come from anywhere, so it is bounded, and refused with
+ValueError.
 
 Ours, because the package for it has wheels for one kind of processor only: elsewhere installing needed a compiler.
 """

@@ -1,6 +1,6 @@
 """Latencies in HDR histograms: the only module that knows how their buckets lie.
 
-Used by workers, which record, and by the command, which merges. Laws: a latency is never dropped: one beyond the
+Used by workers, which record, and by the command, which merges. Invariants: a latency is never dropped: one beyond the
 largest that can be told apart counts as that one; what is saved can be read by any tool for HDR histograms (format V2,
 base64, values in microseconds: load.hdr_format).
 

@@ -1,7 +1,7 @@
 """Which item the next operation is about: uniform, zipfian, latest and hotspot choices among positions. Pure.
 
-Used by load.generator. A position is a rank among the items that exist, 0 the oldest. Laws: randomness is an argument;
-every choice is one of 0 to count - 1, also while `count` grows.
+Used by load.generator. A position is a rank among the items that exist, 0 the oldest. Invariants: randomness is an
+argument; every choice is one of 0 to count - 1, also while `count` grows.
 
 The distributions are those of YCSB's core package (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB",
 2010); the zipfian one is drawn as in Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (1994).

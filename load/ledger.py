@@ -1,7 +1,8 @@
 """What a worker was told about its writes, compactly: a few bytes an item. Pure but for its file.
 
-Filled by load.client, judged by load.verify. Laws: an acknowledged write is counted once; one without a clear answer is
-counted as unknown, which may have happened or not; what was refused is not counted, for it must not have happened.
+Filled by load.client, judged by load.verify. Invariants: an acknowledged write is counted once; one without a clear
+answer is counted as unknown, which may have happened or not; what was refused is not counted, for it must not have
+happened.
 
 Every update adds 1 to its item's `rev`. So the item must hold at least the acknowledged ones, and at most these and the
 unknown ones, whoever wrote at the same time.

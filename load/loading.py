@@ -1,7 +1,7 @@
 """Writes the items that a workload begins with.
 
-Run by load.worker before the clock starts. Law: every item is there at the end, or LoadingFailed says why; with `once`
-an item is never written a second time, so that a request that was given up cannot undo a later update.
+Run by load.worker before the clock starts. Invariant: every item is there at the end, or LoadingFailed says why; with
+`once` an item is never written a second time, so that a request that was given up cannot undo a later update.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """From what a person typed to what a run needs. Every mistake is a CommandError (usage) that says what to type instead.
 
-Called by load.cli.
+Called by cli.load.commands.
 """
 
 from __future__ import annotations

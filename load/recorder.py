@@ -1,7 +1,7 @@
 """What a worker has seen of each operation, second by second. Pure.
 
-Filled by load.client; every full second leaves it as one JSON document, which load.totals adds up. Law: an operation is
-either in the latencies or among the errors, never in neither.
+Filled by load.client; every full second leaves it as one JSON document, which load.totals adds up. Invariant: an
+operation is either in the latencies or among the errors, never in neither.
 """
 
 from __future__ import annotations

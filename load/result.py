@@ -1,6 +1,7 @@
 """What one load saw: the values that are saved as result.json and result.csv and drawn as report.html. Pure.
 
-Filled by load.totals and load.runner, read by load.report and load.compare. Law: everything a reader needs is in here.
+Filled by load.totals and load.runner, read by load.report and load.compare. Invariant: everything a reader needs is in
+here.
 """
 
 from __future__ import annotations

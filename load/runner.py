@@ -1,7 +1,7 @@
 """One load from the empty table to the result.
 
-Called by load.cli with a Plan. Laws: whatever happens, no worker is left running and a table that was made for the run
-is removed; an interrupted run gives the result of what was measured until then.
+Called by cli.load.commands with a Plan. Invariants: whatever happens, no worker is left running and a table that was
+made for the run is removed; an interrupted run gives the result of what was measured until then.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What a load leaves in its folder: result.json, result.csv and report.html.
 
-Used by load.cli. Law: a file appears whole.
+Used by cli.load.commands. Invariant: a file appears whole.
 """
 
 from __future__ import annotations

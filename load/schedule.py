@@ -1,7 +1,7 @@
 """When a client sends its next operation: at once (closed loop), or when it is due (open loop). Pure.
 
-Used by load.client; time is an argument. Law of the open loop: the moment an operation is due is drawn beforehand and
-never moved by an answer, and its latency counts from there. A server that stalls for a second is seen by every
+Used by load.client; time is an argument. Invariant of the open loop: the moment an operation is due is drawn beforehand
+and never moved by an answer, and its latency counts from there. A server that stalls for a second is seen by every
 operation that was due in that second, not only by those that waited in it (the coordinated omission of closed loops).
 """
 

@@ -1,7 +1,7 @@
 """Shares of hot items that take turns in one run, so that its report shows what contention does. Pure.
 
 Made from a workload by load.worker, which asks for the hot items of the moment, and by load.runner, which puts each
-second to its step. Law: a step begins with a whole second, so that no second belongs to two.
+second to its step. Invariant: a step begins with a whole second, so that no second belongs to two.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The table of a load: made and waited for before, removed after.
 
-Used by load.runner. Law: only a table that this run has made is removed.
+Used by load.runner. Invariant: only a table that this run has made is removed.
 """
 
 from __future__ import annotations

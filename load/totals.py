@@ -1,7 +1,7 @@
 """Adds up what the workers tell, second by second. Pure.
 
-Filled by load.runner; read by load.progress while it runs and for the result at its end. Law: a second is complete when
-every worker has told it; until then the display may show less than there was, the result never does.
+Filled by load.runner; read by cli.load.progress while it runs and for the result at its end. Invariant: a second is
+complete when every worker has told it; until then the display may show less than there was, the result never does.
 """
 
 from __future__ import annotations

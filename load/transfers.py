@@ -1,7 +1,8 @@
 """Bank transfers: two items changed, or read, in one transaction. Pure.
 
-Used by load.generator for the requests and by load.verify for the total. Law: a transfer takes from one account what it
-gives to the other, so the balances of a table that holds everything add up to what the accounts were opened with.
+Used by load.generator for the requests and by load.verify for the total. Invariant: a transfer takes from one account
+what it gives to the other, so the balances of a table that holds everything add up to what the accounts were opened
+with.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What fields hold: text that can be recognised as ours when it is read back. Pure.
 
-Made by load.generator, checked by load.verify. Law: a value says which item it belongs to and where in the pool its
-rest comes from, so a single changed character, or a value in the wrong item, is found.
+Made by load.generator, checked by load.verify. Invariant: a value says which item it belongs to and where in the pool
+its rest comes from, so a single changed character, or a value in the wrong item, is found.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads every item back, strongly, and compares it with what the workers were told.
 
-Run by load.runner when all clients have ended. Laws: an item is judged by its ledger and its own text only; what cannot
-be read is counted as such, never as right.
+Run by load.runner when all clients have ended. Invariants: an item is judged by its ledger and its own text only; what
+cannot be read is counted as such, never as right.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """One process of a load: `python -m load.worker`, told what to do on its standard input.
 
-Started by load.worker_pool. Laws: it ends when its input ends, so a killed command leaves no load behind; Ctrl-C on the
-terminal is the command's business, which then says `stop`; what it has counted is told every second and at the end.
+Started by load.worker_pool. Invariants: it ends when its input ends, so a killed command leaves no load behind; Ctrl-C
+on the terminal is the command's business, which then says `stop`; what it has counted is told every second and at the
+end.
 """
 
 from __future__ import annotations
@@ -136,7 +137,6 @@ def _end_when_broken(task: asyncio.Task[None]) -> None:
 
 
 def main() -> None:
-    """Entry point."""
     uvloop.run(_serve())
 
 

@@ -1,8 +1,8 @@
 """What the command tells its workers, and how both talk: JSON documents, a line each, on the worker's pipes.
 
 The first line a worker reads is its WorkerConfig; then come `load`, `run` and `stop`, and the end of the input ends it.
-It answers with events. Law: the moments in these messages are of the machine's monotonic clock, which all processes
-share.
+It answers with events. Invariant: the moments in these messages are of the machine's monotonic clock, which all
+processes share.
 """
 
 from __future__ import annotations

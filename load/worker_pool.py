@@ -1,7 +1,7 @@
 """The worker processes of one run, as the command sees them.
 
-Used by load.runner. Laws: all workers go through the same phases together; one that ends or fails before its time ends
-the run with its reason; after `close` none is left.
+Used by load.runner. Invariants: all workers go through the same phases together; one that ends or fails before its time
+ends the run with its reason; after `close` none is left.
 """
 
 from __future__ import annotations

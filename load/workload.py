@@ -1,7 +1,7 @@
 """Workload files: their schema, and the loader that names the line of each mistake.
 
-Read by load.cli; a worker receives the same values as JSON. Law: a file that loads can be run; what cannot work is
-refused here.
+Read by cli.load.commands; a worker receives the same values as JSON. Invariant: a file that loads can be run; what
+cannot work is refused here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What an operator asks nodes to do: sweep expired items, delay global indexes, move replicas.
 
-Called by the commands of tools.cli. Law: asking twice does no harm, so a call that failed is just made again; who did
-not answer is named.
+Called by the commands of cli.main. Invariant: asking twice does no harm, so a call that failed is just made again; who
+did not answer is named.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Calls of a router's admin port, made as the console's page makes them.
 
-Used by `trizone status`, `backup` and `region`. Law: nothing is asked of another cluster's router that has the port.
+Used by `trizone status`, `backup` and `region`. Invariant: nothing is asked of another cluster's router that has the
+port.
 """
 
 from __future__ import annotations

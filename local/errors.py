@@ -1,6 +1,7 @@
 """What the trizone command says instead of a traceback.
 
-Raised anywhere under tools, caught once in tools.cli. Law: the text says what is wrong and, in `hint`, what to do next.
+Raised anywhere under tools, caught once in cli.main. Invariant: the text says what is wrong and, in `hint`, what to do
+next.
 """
 
 from __future__ import annotations

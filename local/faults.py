@@ -1,6 +1,6 @@
 """Tells nodes what to break, and to heal: the client of the fault service.
 
-Used by `trizone fault` (tools.fault_commands) and by chaos runs. Laws: every rule has an end (`for_s`), so that whoever
+Used by `trizone fault` (cli.faults) and by chaos runs. Invariants: every rule has an end (`for_s`), so that whoever
 set it may die; what a node refuses is an error with the node's own words.
 """
 

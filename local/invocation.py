@@ -1,6 +1,6 @@
 """How this command was called, so that a hint can be copied and pasted.
 
-Used by every module of tools that tells a person what to type. Law: what is shown can be pasted into a shell in
+Used by every module of tools that tells a person what to type. Invariant: what is shown can be pasted into a shell in
 the folder the person is in.
 """
 
@@ -18,7 +18,7 @@ NAME = "trizone"
 def spelling(called_as: str, folder: Path, on_path: str | None) -> str:
     """What to type for the command that was called as `called_as` (sys.argv[0]) by somebody in `folder`.
 
-    `on_path` is what the bare name would run. Another program's name (`python -m tools.cli`, a test) says nothing about
+    `on_path` is what the bare name would run. Another program's name (`python -m cli.main`, a test) says nothing about
     where the command is: then it is the bare name.
     """
     called = folder / called_as

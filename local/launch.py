@@ -1,8 +1,8 @@
 """Become another program that dies with the process that started it.
 
-Run by tools.processes as `python -I -S launch.py PARENT_PID PROGRAM ARGUMENTS...`. Law: a cluster in the foreground
-leaves nothing behind, even when `trizone up` itself is killed with -9. A file of its own, and not a preexec_fn: code
-between fork and exec in a process with gRPC threads may never return.
+Run by local.processes as `python -I -S launch.py PARENT_PID PROGRAM ARGUMENTS...`. Invariant: a cluster in the
+foreground leaves nothing behind, even when `trizone up` itself is killed with -9. A file of its own, and not a
+preexec_fn: code between fork and exec in a process with gRPC threads may never return.
 
 Linux only (PR_SET_PDEATHSIG; it survives exec). Elsewhere the program starts without the tie.
 """

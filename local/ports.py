@@ -1,6 +1,6 @@
-"""Questions about this machine's ports, for tools.resolve.
+"""Questions about this machine's ports, for local.resolve.
 
-Law: a port is called free only after it was really bound.
+Invariant: a port is called free only after it was really bound.
 """
 
 from __future__ import annotations

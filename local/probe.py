@@ -1,7 +1,7 @@
 """Asks running processes how they are: nodes over gRPC, routers over HTTP.
 
-Called by `trizone status` and by the supervisor while it waits. Law: an answer or the reason why there is none, always
-within the given time; one dead process never delays what is said of the others.
+Called by `trizone status` and by the supervisor while it waits. Invariant: an answer or the reason why there is none,
+always within the given time; one dead process never delays what is said of the others.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Operating system processes: start, recognise, wait for and end them.
 
-Called by the supervisor and by the commands for one process. Law: no signal is ever sent to a process that is not
+Called by the supervisor and by the commands for one process. Invariant: no signal is ever sent to a process that is not
 provably ours: a pid counts only together with the time its process started, so a recycled pid is never killed.
 """
 
@@ -47,7 +47,6 @@ class ProcessRecord:
     started_s: float
 
     def to_json(self) -> str:
-        """One line."""
         return json.dumps({"name": self.name, "pid": self.pid, "started_s": self.started_s})
 
     @staticmethod
@@ -135,7 +134,7 @@ def start(
 ) -> subprocess.Popen[bytes]:
     """Start `command` in its own session, its output appended to `log_path`, with the file descriptors `pass_fds`.
 
-    With `die_with_parent` the kernel kills it when this process ends for any reason (tools.launch).
+    With `die_with_parent` the kernel kills it when this process ends for any reason (local.launch).
     """
     with contextlib.suppress(FileNotFoundError):
         if log_path.stat().st_size > LOG_BYTES_MAX:

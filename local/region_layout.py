@@ -1,6 +1,6 @@
 """From one cluster.yaml to those of several regions on one machine. Pure.
 
-Law: regions share nothing that one of them writes for itself: no port, no node's folder, no archive.
+Invariant: regions share nothing that one of them writes for itself: no port, no node's folder, no archive.
 """
 
 from __future__ import annotations

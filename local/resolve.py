@@ -1,7 +1,8 @@
 """From the cluster.yaml a person wrote to the one the processes read: absolute folders, free ports, no `auto`.
 
-Called by `trizone up`. Pure: whether a port is free is asked through a function. Laws: a data folder keeps its ports
-from one `up` to the next, and a file that no longer fits the data in the folder is refused before anything starts.
+Called by `trizone up`. Pure: whether a port is free is asked through a function. Invariants: a data folder keeps its
+ports from one `up` to the next, and a file that no longer fits the data in the folder is refused before anything
+starts.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Ctrl-C, SIGTERM and SIGHUP as something a waiting command can select on.
 
-Used by the supervisor. Laws: a signal is never lost between a check and a wait: it makes a file descriptor readable;
-what the caller had ignored (nohup, a job in the background) stays ignored.
+Used by the supervisor. Invariants: a signal is never lost between a check and a wait: it makes a file descriptor
+readable; what the caller had ignored (nohup, a job in the background) stays ignored.
 """
 
 from __future__ import annotations

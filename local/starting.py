@@ -42,7 +42,7 @@ def resolve_here(
     taken: Collection[int] = (),
     keeps_ports: bool = False,
 ) -> Resolved:
-    """tools.resolve for this machine. `taken` are ports of clusters that may not listen yet."""
+    """local.resolve for this machine. `taken` are ports of clusters that may not listen yet."""
     return resolve(
         wanted,
         folder=folder.path,

@@ -1,7 +1,7 @@
 """The state of a cluster as values, tables and JSON, from what its processes answered.
 
-Called by `trizone status` and at the end of `trizone up`. Pure. Law: nothing is invented: what no process said is shown
-as unknown, and a leader is only who says so itself, in the highest term.
+Called by `trizone status` and at the end of `trizone up`. Pure. Invariant: nothing is invented: what no process said is
+shown as unknown, and a leader is only who says so itself, in the highest term.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """ListStreams and DescribeStream over HTTP, so that commands which only look at streams need no SDK.
 
-Called by tools.stream_commands. Law: only the routers of the cluster's own settings are asked, one after the other.
+Called by cli.streams.commands. Invariant: only the routers of the cluster's own settings are asked, one after the
+other.
 """
 
 from __future__ import annotations

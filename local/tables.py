@@ -1,6 +1,7 @@
 """Tables that stay readable in a narrow window: whole columns go, never letters or digits of what is left.
 
-Used by everything that prints a table. Law: a cell is shown whole or, where its column may wrap, on several lines.
+Used by everything that prints a table. Invariant: a cell is shown whole or, where its column may wrap, on several
+lines.
 """
 
 from __future__ import annotations

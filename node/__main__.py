@@ -19,7 +19,6 @@ OPEN_FILES_WANTED = 8192
 
 
 def main() -> None:
-    """Entry point."""
     start = read_options(sys.argv[1:])
     logs.configure(component=f"node:{start.node.id}", level=start.settings.logging.level)
     check_engine()

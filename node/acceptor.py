@@ -1,7 +1,7 @@
 """One of the three acceptors of a strong table's journal: a request and its rows give a reply and changes. Pure.
 
-Called by node.leader.journals. Laws: a ballot is promised once, so no two proposers share one; an acceptor that was
-closed never opens again, for it has forgotten its promises.
+Called by node.leader.journals. Invariants: a ballot is promised once, so no two proposers share one; an acceptor that
+was closed never opens again, for it has forgotten its promises.
 """
 
 from __future__ import annotations

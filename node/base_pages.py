@@ -1,6 +1,7 @@
 """One page of a table for the archive or for another region, its rows as they lie.
 
-Called by node.range_slices. Law: a page says of which time it is, so that a base is never taken for older than it is.
+Called by node.range_slices. Invariant: a page says of which time it is, so that a base is never taken for older than it
+is.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """One write against one item: condition, update, what to store and what to answer. Pure.
 
-Called by node.leader.evaluator, on the event loop or in a thread. Law: the same operation and item give the
+Called by node.leader.evaluator, on the event loop or in a thread. Invariant: the same operation and item give the
 same decision; a refusal is a value, and nothing here touches the store.
 """
 

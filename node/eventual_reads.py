@@ -4,8 +4,8 @@ Owned by node.replica, which says when a batch is written. They are answered at 
 for those of an item that is being written right now: its change is in this replica's log, or on its way into it, and a
 client that has just been told of its own write would miss it by a moment. These wait for the turn that applies it.
 
-Law: no message is sent for a read, and nothing keeps one longer than WAIT_S_MAX: without a majority it shows what is
-here.
+Invariant: no message is sent for a read, and nothing keeps one longer than WAIT_S_MAX: without a majority it shows what
+is here.
 """
 
 from __future__ import annotations
@@ -41,8 +41,6 @@ class _Waiting(NamedTuple):
 
 
 class EventualReads:
-    """Those of one replica."""
-
     def __init__(
         self, group: RaftReplica, state: PartitionState, incoming_feeds: IncomingFeeds, range_slices: RangeSlices
     ) -> None:

@@ -1,7 +1,7 @@
 """The session through which a node expires items of its own partitions.
 
 Made by node.replica for node.background.expiry; stands where a router's session stands, so that an expiry takes the
-same way as every other write. Law: each operation is answered once.
+same way as every other write. Invariant: each operation is answered once.
 """
 
 from __future__ import annotations
@@ -48,5 +48,4 @@ class ExpirySession(RouterSession):
         self._waiting.pop(operation_id)(None)
 
     def answer_write(self, operation_id: int, decision: Decision) -> None:
-        """The verdict."""
         self._waiting.pop(operation_id)(decision.changes if decision.status == data_pb2.OK else None)

@@ -1,6 +1,6 @@
 """Whose data a folder holds: checked before a replica says a word.
 
-Called by node.process on the opened store. Law: a folder belongs to one node of one cluster, and the members with
+Called by node.process on the opened store. Invariant: a folder belongs to one node of one cluster, and the members with
 which a group begins never change behind its back: two sets of them for one group could both elect a leader. Who came
 and went later is in the group's own log.
 """

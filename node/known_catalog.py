@@ -10,8 +10,6 @@ from wire import catalog_pb2
 
 
 class KnownCatalog:
-    """That of one node."""
-
     __slots__ = ("_heard", "has_changed", "replicated")
 
     def __init__(self) -> None:

@@ -1,7 +1,7 @@
 """What a node counts: Prometheus metrics, pre-bound so that the hot path only adds.
 
-Created by node.process, fed by node.host and node.service. Law: no label look-up for each operation; what can be read
-from the objects when scraped is read there (node.host_metrics).
+Created by node.process, fed by node.host and node.service. Invariant: no label look-up for each operation; what can be
+read from the objects when scraped is read there (node.host_metrics).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The session of leaders of other partitions that have operations for this one.
 
 Made by node.replica; stands where a router's session stands, so that such an operation takes the way of all others.
-Law: each is answered once, to the leader that asked; who asks again later does not mind a lost answer.
+Invariant: each is answered once, to the leader that asked; who asks again later does not mind a lost answer.
 """
 
 from __future__ import annotations
@@ -44,7 +44,6 @@ class PartnerSession(RouterSession):
         self._reply(operation_id, data_pb2.Result(status=status, leader=leader or ""))
 
     def answer_write(self, operation_id: int, decision: Decision) -> None:
-        """The verdict."""
         self._reply(operation_id, data_pb2.Result(status=decision.status, item=decision.returned))
 
     def _reply(self, operation_id: int, result: data_pb2.Result) -> None:

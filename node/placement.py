@@ -4,9 +4,9 @@ Asked by node.replicas: at start, when a leader speaks to a group that is not he
 replica comes because a leader says so and goes because the catalog says so; the catalog says so only of what a
 committed membership says.
 
-Laws: a leader's message opens a replica only where the catalog wants one, so that one that was delayed leaves nothing
-behind that nobody wants. A replica goes only when a membership without it was committed after the last one that it
-knows: nobody can count on it any more, whatever entries it or others have lost.
+Invariants: a leader's message opens a replica only where the catalog wants one, so that one that was delayed leaves
+nothing behind that nobody wants. A replica goes only when a membership without it was committed after the last one that
+it knows: nobody can count on it any more, whatever entries it or others have lost.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ loop callbacks of its own. A read that one slice answers is answered where it ar
 done its share; what is longer is read slice by slice, in rotation with its like and with reads that have not begun.
 Filters and items that are too expensive for one slice are evaluated in a thread, between two slices.
 
-Law: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S; what is under way is
-bounded (OVERLOADED beyond: nothing happened, the router asks again), and what waits for its first slice has cost
+Invariant: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S; what is under
+way is bounded (OVERLOADED beyond: nothing happened, the router asks again), and what waits for its first slice has cost
 nothing yet; nothing is read for a router that went away, does not take its answers or has long given up waiting.
 """
 

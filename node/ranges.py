@@ -9,9 +9,10 @@ beforehand what a filter costs: one entry is judged whole, the next is not begun
 entry or the expressions themselves would take too long, slices only collect records, and `evaluate` filters them in a
 thread.
 
-Law: entries are judged in key order, each is counted before it is filtered, and the one that fills the page is part of
-it. `last_key` is set exactly when the limit or the bytes ended the page, whether or not anything follows, unless no key
-of the range can: so it is at the service, which refuses to go on from such a key (dynamo.queries.start_keys).
+Invariant: entries are judged in key order, each is counted before it is filtered, and the one that fills the page is
+part of it. `last_key` is set exactly when the limit or the bytes ended the page, whether or not anything follows,
+unless no key of the range can: so it is at the service, which refuses to go on from such a key
+(dynamo.queries.start_keys).
 """
 
 from __future__ import annotations

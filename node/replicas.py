@@ -1,6 +1,6 @@
 """The replicas of one node: opens and deletes them, as node.placement decides.
 
-Owned by node.host. Law: the end of a replica and of all its data is one batch: a crash leaves both or neither.
+Owned by node.host. Invariant: the end of a replica and of all its data is one batch: a crash leaves both or neither.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The routers connected to a node: what they are told of catalog and leaders, and what replicas know of them.
 
-Owned by node.host. Law: a router hears of every change behind the one before: all leave in the frames of its stream.
+Owned by node.host. Invariant: a router hears of every change behind the one before: all leave in the frames of its
+stream.
 """
 
 from __future__ import annotations
@@ -18,8 +19,6 @@ from wire import catalog_pb2
 
 
 class Routers:
-    """Those of one node."""
-
     def __init__(self, settings: HostSettings, groups: Mapping[int, RaftReplica], catalog: KnownCatalog) -> None:
         self._settings = settings
         self._groups = groups

@@ -1,6 +1,6 @@
 """The gRPC face of a node: routers' streams, status, reports, and what operators ask for.
 
-Started by node.process; everything is handed to node.host on the event loop. Law: one message in carries many
+Started by node.process; everything is handed to node.host on the event loop. Invariant: one message in carries many
 operations, one message out many answers; nothing is awaited for a single operation.
 """
 

@@ -1,7 +1,7 @@
 """The node's side of a router's stream: answers collected in one frame, written when the router can take it.
 
-Created by node.service for every stream, filled by node.host, node.replica and node.leader. Laws: answers of one loop
-turn leave in one message, but for large ones, which have frames of their own, so that they hold up nobody; what is
+Created by node.service for every stream, filled by node.host, node.replica and node.leader. Invariants: answers of one
+loop turn leave in one message, but for large ones, which have frames of their own, so that they hold up nobody; what is
 under way is bounded by the operations the router may have in flight, and large items stay in the store until there is
 room for them.
 """

@@ -1,7 +1,8 @@
 """One page of a shard, from what a replica has applied.
 
-Called by node.range_slices. What is applied is committed and the same on all replicas, so no quorum is asked. Law: a
-replica that lags gives fewer rows, and never says that a shard has ended or was trimmed unless that is so everywhere.
+Called by node.range_slices. What is applied is committed and the same on all replicas, so no quorum is asked.
+Invariant: a replica that lags gives fewer rows, and never says that a shard has ended or was trimmed unless that is so
+everywhere.
 """
 
 from __future__ import annotations

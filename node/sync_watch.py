@@ -1,7 +1,7 @@
 """How long the sync under way has kept a running process waiting. Pure.
 
-Asked by node.syncs at every tick of its timer. Law: time in which this process did not run (stopped by a signal, a
-machine that slept) is not the disk's: its sync may end with the next thing that happens.
+Asked by node.syncs at every tick of its timer. Invariant: time in which this process did not run (stopped by a signal,
+a machine that slept) is not the disk's: its sync may end with the next thing that happens.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Writes what all groups of a node have collected, makes it durable, and holds back what must not be said before.
 
 Owned by node.turns, which calls it once per turn. One sync runs at a time, in a thread; the next one covers all that
-was written meanwhile. Law 2: a message that tells of a journalled fact leaves after the sync that covers it.
+was written meanwhile. Invariant 2: a message that tells of a journalled fact leaves after the sync that covers it.
 """
 
 from __future__ import annotations
@@ -24,8 +24,6 @@ Covered = list[tuple[RaftReplica, int]]
 
 
 class Syncs:
-    """Those of one node."""
-
     def __init__(
         self,
         settings: HostSettings,

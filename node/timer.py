@@ -1,7 +1,7 @@
 """When a host looks at its clock: often while something happens, else when the next thing is due.
 
 Started by node.process and by the simulation. Waking an idle process costs more than what it then does, so one that
-is quiescent is not woken for nothing. Law: while a host has anything under way it is asked every `interval_s`.
+is quiescent is not woken for nothing. Invariant: while a host has anything under way it is asked every `interval_s`.
 """
 
 from __future__ import annotations

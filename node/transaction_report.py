@@ -1,6 +1,6 @@
 """What a node tells people of transactions: those that hold items now, those that ended lately, items in conflict.
 
-Asked by node.service (`trizone transactions`, the console) and by node.host_metrics at a scrape. Laws: only
+Asked by node.service (`trizone transactions`, the console) and by node.host_metrics at a scrape. Invariants: only
 partitions led here are spoken of, so that each is spoken of once; an answer is bounded, whatever clients do.
 """
 
@@ -61,7 +61,6 @@ class _Places:
         return place
 
     def of(self, table_id: int, key: bytes) -> data_pb2.ItemPlace:
-        """One item."""
         place = self.of_table(table_id)
         place.key = key
         if (table := self._tables.get(table_id)) is not None:

@@ -1,6 +1,6 @@
 """What people want to know of the transactions that a node's partitions took part in, since its process began.
 
-Filled by node.leader.transactions and node.leader.recovery, read by node.service and node.metrics. Law: bounded,
+Filled by node.leader.transactions and node.leader.recovery, read by node.service and node.metrics. Invariant: bounded,
 whatever clients do.
 """
 
@@ -33,8 +33,6 @@ class EndedTransaction:
 
 
 class TransactionStatistics:
-    """Those of one node."""
-
     def __init__(self, wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
         # By data_pb2.Vote: each answer of a partition here that went into its log.

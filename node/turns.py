@@ -2,8 +2,8 @@
 
 node.host marks the groups that have work. A turn evaluates and proposes writes, ticks the groups, sends appends, writes
 the shared batch, and starts a sync in a thread unless one is running. Most groups need only one of these steps, because
-they have only new writes or only entries to commit. Invariant (law 2): a response is sent after the batch with its
-effect is written. A failed write or sync stops the process, because the contents of the disk are then unknown.
+they have only new writes or only entries to commit. Invariant (invariant 2): a response is sent after the batch with
+its effect is written. A failed write or sync stops the process, because the contents of the disk are then unknown.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The event loop of a node process, as its host sees it, and the threads that sync and compute.
 
-Made by node.process. Law: syncs never overlap, and none runs any more when the store is closed.
+Made by node.process. Invariant: syncs never overlap, and none runs any more when the store is closed.
 """
 
 from __future__ import annotations

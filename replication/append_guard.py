@@ -2,8 +2,8 @@
 
 Called by replication.following for every APPEND but those that go on where the log ends. The engine always cuts its log
 after `prevLogIdx`; so a duplicate or delayed append below the tail would throw away entries that were already
-acknowledged. Law: entries that match are never cut, and nothing at or below the commit index is ever replaced (Raft
-section 5.3).
+acknowledged. Invariant: entries that match are never cut, and nothing at or below the commit index is ever replaced
+(Raft section 5.3).
 """
 
 from __future__ import annotations

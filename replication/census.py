@@ -3,8 +3,8 @@
 Used by replication.reviving. Syncs that never reached the disks and one power cut leave no majority that remembers: by
 the rules of a lost disk (replication.rebuild) the group would stand still for ever, with nearly all of its data there.
 
-Law: only when every voter has said what it has, those that remember everything are no majority, and a majority has a
-log. Then the newest log is taken: it holds whatever survived anywhere.
+Invariant: only when every voter has said what it has, those that remember everything are no majority, and a majority
+has a log. Then the newest log is taken: it holds whatever survived anywhere.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Between the members (replication.members) and the log guards (replication.following). The engine decides who wins; this
 decides who may try and who is heard. Source: Raft dissertation (Ongaro 2014) sections 3.10, 4.2.3, 6.2 and 9.6.
 
-Law: a replica that hears a live leader neither votes nor adopts a candidate's term, so one cut link causes no
+Invariant: a replica that hears a live leader neither votes nor adopts a candidate's term, so one cut link causes no
 election; a vote leaves only after the sync that covers it; a replica that is being rebuilt has no part in any of it.
 """
 

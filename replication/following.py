@@ -3,8 +3,8 @@
 Between the elections (replication.elections, replication.reviving) and the leader's side (replication.leading). What an
 append does is judged in append_guard, a snapshot is staged by snapshot, a rebuild is kept in rebuild.
 
-Law: what a follower says of its log is durable before it is said and names its term; while it is being rebuilt every
-word of it says so (`flag`), it confirms nobody, and it holds a vote for its leader in the term in which it ends.
+Invariant: what a follower says of its log is durable before it is said and names its term; while it is being rebuilt
+every word of it says so (`flag`), it confirms nobody, and it holds a vote for its leader in the term in which it ends.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What the node knows of one Raft group: what it is made of, its callbacks, its settings and its status.
 
-Implemented by replication.raft. Law: everything is called on the node's event loop and returns at once; outcomes come
-by callback, at most once each.
+Implemented by replication.raft. Invariant: everything is called on the node's event loop and returns at once; outcomes
+come by callback, at most once each.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Used by replication.syncobj only; beside it the engine's own MemoryJournal is what it replaces. Nothing here does I/O
 while running: entries and the hard state (term, vote) are collected in the batch that the node writes once a loop
-turn and syncs in a thread. Law: `durable_index` never claims an entry that a finished sync does not cover.
+turn and syncs in a thread. Invariant: `durable_index` never claims an entry that a finished sync does not cover.
 
 Records: LOG  `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
          META `h group(4)` -> `version(1) crc(4) term(8) vote`

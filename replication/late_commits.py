@@ -15,8 +15,6 @@ _STEPS: Final = 64
 
 
 class LateCommits:
-    """Those of one replica."""
-
     def __init__(self) -> None:
         self.delay_s = 0.0
         # (when the first of them was heard of, the last index), in order.

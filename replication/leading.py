@@ -3,8 +3,8 @@
 Between the follower's side (replication.following) and what the node calls (replication.raft). Flow control is in
 progress, reads are in read_barrier, snapshots in snapshot, the state of rebuilds in rebuild.
 
-Law: a follower's copy counts only as far as the leader's own is durable, an answer only in the term that it names, and
-what a learner or a replica that is being rebuilt says is good for flow control only.
+Invariant: a follower's copy counts only as far as the leader's own is durable, an answer only in the term that it
+names, and what a learner or a replica that is being rebuilt says is good for flow control only.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 Between the engine (replication.syncobj) and the elections (replication.elections). Source: Raft dissertation (Ongaro
 2014) section 4.1.
 
-Law: the newest membership in the log counts, committed or not, and from the same moment everywhere: whatever counts
-votes, copies or confirmations does so by what is here. A leader or a candidate is heard whether it is a member or not,
-for the entry that makes it one may not have come yet; answers are taken from members only.
+Invariant: the newest membership in the log counts, committed or not, and from the same moment everywhere: whatever
+counts votes, copies or confirmations does so by what is here. A leader or a candidate is heard whether it is a member
+or not, for the entry that makes it one may not have come yet; answers are taken from members only.
 """
 
 from __future__ import annotations

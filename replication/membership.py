@@ -4,8 +4,8 @@ A membership is a log entry and counts from the moment it is in a log, committed
 counts where, replication.members lets the engine count by it and replication.raft proposes the next one. Source: Raft
 dissertation (Ongaro 2014) sections 4.1 to 4.2.1; docs/decisions/0013.
 
-Law: two memberships that follow each other differ by one voter at most, so that any majority of one meets any majority
-of the other.
+Invariant: two memberships that follow each other differ by one voter at most, so that any majority of one meets any
+majority of the other.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What became of an entry that was appended to a leader's log: committed, or not known.
 
-Given by replication.raft to the node. Law: a proposal that is refused has no outcome: `propose` returns None, and
+Given by replication.raft to the node. Invariant: a proposal that is refused has no outcome: `propose` returns None, and
 nothing was or will be appended. Whoever cannot promise that says UNKNOWN (hashicorp/raft: ErrNotLeader versus
 ErrLeadershipLost).
 """

@@ -1,6 +1,6 @@
 """What replication asks of its host: storage, messages out, a state machine. Interfaces only.
 
-Implemented by node (real) and by the simulation (memory twins). Law: replication never touches a clock, a random
+Implemented by node (real) and by the simulation (memory twins). Invariant: replication never touches a clock, a random
 source, a socket or a disk but through these.
 """
 

@@ -1,6 +1,6 @@
 """Flow control from a leader to one follower: probe until the logs meet, then stream within a window. Pure.
 
-Used by replication.leading. Source: etcd raft's tracker (probe and replicate states). Law: while probing only one
+Used by replication.leading. Source: etcd raft's tracker (probe and replicate states). Invariant: while probing only one
 append is under way, and an answer to anything but that one changes nothing.
 """
 

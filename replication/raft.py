@@ -5,7 +5,8 @@ may lead in elections, who belongs to the group in members, the engine in syncob
 acknowledgements with terms, the follower guard, pre-vote, leader stickiness, check-quorum, read index, durable
 acknowledgement, leadership transfer, our own snapshots, log truncation, membership changes, rebuild after a lost disk.
 
-Law: what a replica says is durable before it is said, is stamped with its term, and is believed only in that term.
+Invariant: what a replica says is durable before it is said, is stamped with its term, and is believed only in that
+term.
 """
 
 from __future__ import annotations

@@ -3,10 +3,10 @@
 Driven by node.leader.reads. A leader must hear from a majority that it still leads before it answers a strong read. For
 each group that would be a message, its answer and a turn, though in one turn all groups of a node ask the same node.
 
-Laws: an answer names the groups whose replicas follow the sender, each in the term and with the round that was asked
-for; silence about a group means nothing. What an answer proves is judged by the group (replication.read_barrier). A
-question that says when it left asks for short leases, and an answer that repeats that time grants them: a program that
-knows none does not repeat it.
+Invariants: an answer names the groups whose replicas follow the sender, each in the term and with the round that was
+asked for; silence about a group means nothing. What an answer proves is judged by the group (replication.read_barrier).
+A question that says when it left asks for short leases, and an answer that repeats that time grants them: a program
+that knows none does not repeat it.
 """
 
 from __future__ import annotations
@@ -24,8 +24,6 @@ _ROUND: Final = struct.Struct("<IQQ")
 
 
 class ReadRounds:
-    """Those of one node."""
-
     def __init__(
         self,
         groups: Mapping[int, RaftReplica],

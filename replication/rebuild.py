@@ -3,8 +3,9 @@
 Used by replication.following (the replica that rebuilds), replication.leading (the leader that answers it), the journal
 and the start of a node. The protocol and its proof: docs/decisions/0012.
 
-Law: a marked replica votes for nobody, and nothing it says counts. The mark is durable before the replica says a word,
-and goes only in the batch that makes it true that it has voted for nobody else and holds all it ever acknowledged.
+Invariant: a marked replica votes for nobody, and nothing it says counts. The mark is durable before the replica says a
+word, and goes only in the batch that makes it true that it has voted for nobody else and holds all it ever
+acknowledged.
 
 Record: META `r group(4)` -> `version(1) nonce(8)`; the nonce tells this life of the replica from its earlier ones.
 META `c group(4)`, empty: beside it, of a replica that forgot only the end of what it had.

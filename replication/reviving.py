@@ -3,8 +3,8 @@
 Between the elections (replication.elections) and the follower's side (replication.following). When a census may end so
 is decided in census; the proof is in docs/decisions/0012.
 
-Law: whoever is elected here has the vote of every voter, in a term above all of theirs, and a log as new as each of
-theirs: nothing that survived anywhere is lost. What was forgotten everywhere is said, and no term, index or id that
+Invariant: whoever is elected here has the vote of every voter, in a term above all of theirs, and a log as new as each
+of theirs: nothing that survived anywhere is lost. What was forgotten everywhere is said, and no term, index or id that
 was given out with it is given out again.
 """
 

@@ -3,9 +3,9 @@
 Driven by node.turns. Under load nearly every turn gives each group that a node leads one new entry, for a follower that
 has all before it. Each would be a message, one that is held for the sync, and one more for the answer.
 
-Laws: such an append is an APPEND of one entry, and its answer an APPEND_OK: it leaves after the sync that covers the
-entries, and names group, term and index. What a follower or a leader cannot take in passing it judges as the message
-that it stands for. Only nodes of a cluster at `wire.levels.SHARED_APPENDS_LEVEL` are sent any.
+Invariants: such an append is an APPEND of one entry, and its answer an APPEND_OK: it leaves after the sync that covers
+the entries, and names group, term and index. What a follower or a leader cannot take in passing it judges as the
+message that it stands for. Only nodes of a cluster at `wire.levels.SHARED_APPENDS_LEVEL` are sent any.
 """
 
 from __future__ import annotations
@@ -28,8 +28,6 @@ class _Leaving:
 
 
 class SharedAppends:
-    """Those of one node."""
-
     def __init__(
         self,
         groups: Mapping[int, RaftReplica],

@@ -2,7 +2,7 @@
 
 Subclassed by replication.members and what builds on it, which add the guards. pysyncobj keeps terms and
 votes, and the append rule and the commit rule but for the short ways to the same (docs/decisions/0021).
-Law: the engine sees only messages that passed a guard, and says only what a guard stamped. The adapter depends on
+Invariant: the engine sees only messages that passed a guard, and says only what a guard stamped. The adapter depends on
 private names of the engine, so it refuses to run with any other source (docs/decisions/0003).
 """
 
@@ -385,7 +385,7 @@ class EngineReplica(engine.SyncObj):
         return None
 
     def _SyncObj__parseChangeClusterRequest(self, _command: bytes) -> None:
-        # The engine's own parser would unpickle the entry (law 4): members are replication.members' matter.
+        # The engine's own parser would unpickle the entry (invariant 4): members are replication.members' matter.
         return None
 
     def _SyncObj__sendAppendEntries(self) -> None:

@@ -1,7 +1,7 @@
 """What the charts of several reports share, as the JSON that plotly.js draws. Pure.
 
-Called by chaos.report.figures and load.report.figures. Laws: rows that show the same time have one axis of it; names
-are escaped, since plotly reads tags.
+Called by chaos.report.figures and load.report.figures. Invariants: rows that show the same time have one axis of it;
+names are escaped, since plotly reads tags.
 """
 
 from __future__ import annotations

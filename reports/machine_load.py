@@ -1,6 +1,6 @@
 """How busy the machine was during a run, and whether that makes its timing unreliable. Pure.
 
-Measured by harness.machine_watch, and saved in the results of chaos runs and load tests.
+Measured by local.harness.machine_watch, and saved in the results of chaos runs and load tests.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """One HTML page that needs nothing else: no network, no other file.
 
-Called by the reports of chaos and of load, each with a template of its own that extends frame.html.j2. Laws: whatever a
-result says is text, never markup; a text inside a script cannot end it.
+Called by the reports of chaos and of load, each with a template of its own that extends frame.html.j2. Invariants:
+whatever a result says is text, never markup; a text inside a script cannot end it.
 """
 
 from __future__ import annotations

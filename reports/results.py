@@ -1,7 +1,7 @@
 """Reading a saved result again.
 
-Called by load.result and chaos.result, whose files they are. Law: a file of another version, or of another kind, is
-refused instead of being misread.
+Called by load.result and chaos.result, whose files they are. Invariant: a file of another version, or of another kind,
+is refused instead of being misread.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Named limits of the router process that are not in cluster.yaml, with their units.
 
-Called by every part of the router. Law: nothing in the router grows without one of these (or a limit of cluster.yaml)
-saying what happens at it.
+Called by every part of the router. Invariant: nothing in the router grows without one of these (or a limit of
+cluster.yaml) saying what happens at it.
 """
 
 from __future__ import annotations
@@ -51,8 +51,9 @@ WRITE_STALL_MS_MAX = 30_000
 # connection instead of the refusal.
 LINGER_MS_MAX: Final = 3_000
 
-# --- Large requests (router.admission) ----------------------------------------------------------------------------
-# What the process has without any request: interpreter, libraries, catalog.
+# --- Large requests (router.operations.admission)
+# ---------------------------------------------------------------------------- What the process has without any request:
+# interpreter, libraries, catalog.
 BASE_BYTES = 96 * 1024 * 1024
 # A body is there as bytes, as values and as what is sent; an answer in frames, as items, with its head and in a socket.
 COPIES_OF_REQUESTS = 5

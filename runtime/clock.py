@@ -1,7 +1,7 @@
 """Time as an argument: the only module that reads a clock.
 
-Used by every shell; pure code receives numbers. Law: nothing outside runtime/ calls time.time or time.monotonic, so
-that the simulation can run the same code in virtual time.
+Used by every shell; pure code receives numbers. Invariant: nothing outside runtime/ calls time.time or time.monotonic,
+so that the simulation can run the same code in virtual time.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class SystemClock:
 class SkewedClock:
     """A clock that is wrong on purpose (node.faults): the wall clock by an offset, the monotonic one by its rate.
 
-    Law: `monotonic` never goes back, whatever the rate was and will be.
+    Invariant: `monotonic` never goes back, whatever the rate was and will be.
     """
 
     def __init__(self, clock: Clock) -> None:

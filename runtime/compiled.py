@@ -1,7 +1,8 @@
-"""Which form of the hot modules a process runs: the C extensions that tools.compile made of them, or their sources.
+"""Which form of the hot modules a process runs: the C extensions that scripts.compile made of them, or their sources.
 
 Called by trizone_server before any hot module is imported. Extensions lie in a folder of their own, where Python does
-not look by itself. Law: all of them are used or none, and only if they were made of exactly the sources that are here.
+not look by itself. Invariant: all of them are used or none, and only if they were made of exactly the sources that are
+here.
 """
 
 from __future__ import annotations

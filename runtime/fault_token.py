@@ -1,7 +1,7 @@
 """The secret of fault injection: who has it may break the nodes of a cluster.
 
-Read at start by nodes, which compare it, and by routers, whose console sends it. Law: a file that only its owner can
-read, or an environment variable; never an argument, which every user of the machine sees.
+Read at start by nodes, which compare it, and by routers, whose console sends it. Invariant: a file that only its owner
+can read, or an environment variable; never an argument, which every user of the machine sees.
 """
 
 from __future__ import annotations

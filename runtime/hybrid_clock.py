@@ -8,8 +8,9 @@ from runtime.clock import Clock
 class HybridClock:
     """Hybrid logical clock: wall milliseconds in the upper 48 bits, a counter in the lower 16.
 
-    Source: Kulkarni et al., "Logical Physical Clocks" (2014). Law: `next` is strictly increasing on one node and larger
-    than every value passed to `observe`, so that a new leader never stamps an entry earlier than its predecessor did.
+    Source: Kulkarni et al., "Logical Physical Clocks" (2014). Invariant: `next` is strictly increasing on one node and
+    larger than every value passed to `observe`, so that a new leader never stamps an entry earlier than its predecessor
+    did.
     """
 
     __slots__ = ("_clock", "_last")

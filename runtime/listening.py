@@ -1,7 +1,7 @@
 """Which addresses a server binds for the host it is told: both families where a client may take either.
 
-Called by node, router and their admin ports. Laws: `localhost` reaches a server of this machine, whether a client takes
-it for 127.0.0.1 or for ::1; a machine without IPv6 is no error.
+Called by node, router and their admin ports. Invariants: `localhost` reaches a server of this machine, whether a client
+takes it for 127.0.0.1 or for ::1; a machine without IPv6 is no error.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Structured logs: one JSON object a line on standard error.
 
-Called once at process start by every entry point. Law: a log call never raises (a full disk or a reader that is gone
-costs lines, never the work that was to be logged) and never formats on the hot path; the event name is a constant,
+Called once at process start by every entry point. Invariant: a log call never raises (a full disk or a reader that is
+gone costs lines, never the work that was to be logged) and never formats on the hot path; the event name is a constant,
 everything else is a field.
 """
 

@@ -1,7 +1,7 @@
 """How much memory this process may use, and a count of what requests make it hold.
 
-Read at start by node.configuration and router.process. Invariant: the smallest of all limits on the process applies,
-because a process that exceeds it is killed in the middle of its work.
+Read at start by node.configuration and server.router_process. Invariant: the smallest of all limits on the process
+applies, because a process that exceeds it is killed in the middle of its work.
 """
 
 from __future__ import annotations

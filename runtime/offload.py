@@ -1,7 +1,7 @@
 """A thread for work that would hold the event loop up: packing, unpacking, reading large bodies.
 
-Called by router.http and router.operations on the event loop. Laws: one thing is done at a time, in the order given;
-what waits is bounded; results come back on the loop, and an error is a result.
+Called by router.http and router.operations on the event loop. Invariants: one thing is done at a time, in the order
+given; what waits is bounded; results come back on the loop, and an error is a result.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How many files and connections this process may have open.
 
-Called by node and router at their start. Law: a process takes what its settings need as far as the system lets it, and
-says so when that is less.
+Called by node and router at their start. Invariant: a process takes what its settings need as far as the system lets
+it, and says so when that is less.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Background tasks with an owner: every task is named, its failure is logged, and closing waits for it.
 
-Called by the shells of node and router. Law: no task is started that nobody closes, and none dies silently: a failure
-that nobody expected stops the process through `on_failure`.
+Called by the shells of node and router. Invariant: no task is started that nobody closes, and none dies silently: a
+failure that nobody expected stops the process through `on_failure`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Text files that people bring, in every encoding in which editors save them.
 
-Called by whoever reads settings, workloads, scenarios, results and histories. Laws: what a file says of itself (a
+Called by whoever reads settings, workloads, scenarios, results and histories. Invariants: what a file says of itself (a
 byte-order mark, the zero bytes of UTF-16) decides; what is ambiguous, such as a code page, is refused with its line and
 never guessed.
 """

@@ -1,6 +1,7 @@
 """Blocking work for coroutines: files and object stores.
 
-Law: a call that hangs holds up neither the end of the process, as one in an executor would, nor more than one thread.
+Invariant: a call that hangs holds up neither the end of the process, as one in an executor would, nor more than one
+thread.
 """
 
 from __future__ import annotations
@@ -24,8 +25,6 @@ class RunBlocking(Protocol):
 
 
 class Threads:
-    """Those of one event loop."""
-
     def __init__(self) -> None:
         self._free = asyncio.Semaphore(THREADS_MAX)
 

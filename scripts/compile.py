@@ -1,7 +1,7 @@
-"""Compiles the hot modules with mypyc: `python -m tools.compile`, in the root of the repository.
+"""Compiles the hot modules with mypyc: `python -m scripts.compile`, in the root of the repository.
 
-Called by `make compile` and by the build of the image. Law: the folder of extensions appears whole or not at all, with
-the fingerprint that the sources had before they were read (runtime.compiled).
+Called by `make compile` and by the build of the image. Invariant: the folder of extensions appears whole or not at all,
+with the fingerprint that the sources had before they were read (runtime.compiled).
 """
 
 from __future__ import annotations

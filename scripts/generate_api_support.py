@@ -1,7 +1,7 @@
-"""Write docs/reference/api_support.md from the registry of operations, the service model and tools.api_remarks.
+"""Write docs/reference/api_support.md from the registry of operations, the service model and scripts.api_remarks.
 
-Run by `make api-support`. Law: what the page calls supported is what a router dispatches; a test compares the page with
-`page()` and each state with the answer to a real request.
+Run by `make api-support`. Invariant: what the page calls supported is what a router dispatches; a test compares the
+page with `page()` and each state with the answer to a real request.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What the manual shows of chaos runs: the README's picture, and the table of docs/reference/operating_under_fault.md.
 
-Run by people, by `make chaos-page`, with the folders of the runs. Laws: everything shown is taken from result.json; a
-run that is not given keeps its row.
+Run by people, by `make chaos-page`, with the folders of the runs. Invariants: everything shown is taken from
+result.json; a run that is not given keeps its row.
 """
 
 from __future__ import annotations

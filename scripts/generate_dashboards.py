@@ -1,7 +1,7 @@
 """Grafana's dashboards, from the tables of deploy/monitoring/dashboards.yaml.
 
-`python -m deploy.dashboards` writes the files that Grafana reads (deploy/monitoring/dashboards/*.json). Tests hold them
-against the tables and run every query against a real cluster. Pure but for `main`.
+`python -m scripts.generate_dashboards` writes the files that Grafana reads (deploy/monitoring/dashboards/*.json). Tests
+hold them against the tables and run every query against a real cluster. Pure but for `main`.
 """
 
 from __future__ import annotations

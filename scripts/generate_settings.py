@@ -1,7 +1,7 @@
-"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings and tools.setting_remarks.
+"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings and scripts.setting_remarks.
 
-Run by `make settings`. Law: ranges and defaults are read from the schema, and every refusal on the page is what the
-loader says to such a file; a test compares the page with `page()`.
+Run by `make settings`. Invariant: ranges and defaults are read from the schema, and every refusal on the page is what
+the loader says to such a file; a test compares the page with `page()`.
 """
 
 from __future__ import annotations
@@ -135,7 +135,7 @@ def _sections() -> Iterator[tuple[str, Mapping[str, FieldInfo]]]:
 
 
 def page() -> str:
-    """The whole page. Raises ValueError when tools.setting_remarks does not have exactly the keys of the schema."""
+    """The whole page. Raises ValueError when scripts.setting_remarks does not have exactly the keys of the schema."""
     known = {f"{section}.{name}".lstrip(".") for section, fields in _sections() for name in fields}
     if known != REMARKS.keys():
         raise ValueError(

@@ -1,6 +1,7 @@
 """Compile proto/*.proto into wire/*_pb2.py and .pyi, the client's copy too, or check that they are up to date.
 
-Run by `make stubs` (write) and `make check` (`--check`). Law: the committed stubs are always what the .proto files say.
+Run by `make stubs` (write) and `make check` (`--check`). Invariant: the committed stubs are always what the .proto
+files say.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Measure how long a node takes to catch up after it was down: `python -m scripts.measure_catch_up --writes 10000`.
 
 Run by hand for docs/reference/operating_under_fault.md. A cluster of its own; one node is killed, so many items are
-written without it, it is started again, and the time is taken until every replica of it lags by nothing. Law: what is
-reported was seen on every replica, not assumed from the last one.
+written without it, it is started again, and the time is taken until every replica of it lags by nothing. Invariant:
+what is reported was seen on every replica, not assumed from the last one.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""`pip install`, and one line that says how far it is: `python -P tools/setup_packages.py PIP-ARGUMENTS...`.
+"""`pip install`, and one line that says how far it is: `python -P scripts/setup_packages.py PIP-ARGUMENTS...`.
 
 Called by the Makefile in an environment that is still empty, so it uses nothing but Python. Pip alone says a hundred
-lines or, told to be quiet, nothing for minutes. Law: errors are pip's own, on standard error, and so is the exit
+lines or, told to be quiet, nothing for minutes. Invariant: errors are pip's own, on standard error, and so is the exit
 status.
 """
 

@@ -1,7 +1,7 @@
 """Wires routing, operations and features: a router without its listeners.
 
-Made by router.process on the machine's clock and network, and by the simulation on those of a seed. Law: nothing here
-reads a clock, draws at random or opens a connection but by what it is given.
+Made by server.router_process on the machine's clock and network, and by the simulation on those of a seed. Invariant:
+nothing here reads a clock, draws at random or opens a connection but by what it is given.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The router process: wiring, start and stop.
 
-Called by router.__main__. Law: what is started here is stopped here, in the order that lets requests under way finish:
-first no new connections, then the answers, then the streams to the nodes.
+Called by router.__main__. Invariant: what is started here is stopped here, in the order that lets requests under way
+finish: first no new connections, then the answers, then the streams to the nodes.
 """
 
 from __future__ import annotations
@@ -181,7 +181,7 @@ async def run(settings: ClusterSettings, identity: Identity, ready_descriptor: i
     """Serve until SIGTERM or SIGINT; the exit status. Raises OSError when a port is taken.
 
     With `ready_descriptor` another router has the ports still, and is asked to go when this one says there that it is
-    connected (router.take_over).
+    connected (server.take_over).
     """
     loop = asyncio.get_running_loop()
     stopping = asyncio.Event()

@@ -1,7 +1,7 @@
 """A router that takes the ports of its predecessor: connected first, so that clients miss it for milliseconds only.
 
-Used by router.process when `trizone upgrade` starts a router beside the one that it replaces. The predecessor closes
-its ports as soon as it is asked to stop, and drains its connections while this one serves new ones already.
+Used by server.router_process when `trizone upgrade` starts a router beside the one that it replaces. The predecessor
+closes its ports as soon as it is asked to stop, and drains its connections while this one serves new ones already.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`python -m services DATA_FOLDER ROUTER_ID`: the worker of a router, started by router.jobs.supervisor.
+"""`python -m services DATA_FOLDER ROUTER_ID`: the worker of a router, started by services.jobs.supervisor.
 
 It stops at SIGTERM and at the end of its standard input. When it leaves for lack of work it first writes there the
 catalog version that it has seen.

@@ -1,8 +1,8 @@
 """What must hold in every moment of a run, whatever the faults: Raft's safety properties, seen from outside.
 
-Told by simulation.network of every message and by simulation.process of every turn. Law: it looks and never touches;
-what it remembers outlives crashes, because promises do. Source of the properties: Ongaro and Ousterhout, "In Search of
-an Understandable Consensus Algorithm" (2014), figure 3.
+Told by simulation.network of every message and by simulation.process of every turn. Invariant: it looks and never
+touches; what it remembers outlives crashes, because promises do. Source of the properties: Ongaro and Ousterhout, "In
+Search of an Understandable Consensus Algorithm" (2014), figure 3.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class Checks:
             self.snapshots += 1
 
     def frame_received(self, source: str, target: Process, epoch: int, number: int) -> None:
-        """Law 3: first-in-first-out, fenced by epoch."""
+        """Invariant 3: first-in-first-out, fenced by epoch."""
         last = self._frames.get((source, target))
         if last is not None and (epoch, number) <= last:
             raise self._world.violation(

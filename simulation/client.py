@@ -1,7 +1,7 @@
 """Clients of the simulation: DynamoDB requests to routers, without retries or by the SDK, and what became of them.
 
-Used by simulation.workloads. Law: what a client concludes from an answer is what any SDK's user must: a 500, a broken
-connection and silence mean that a write may have happened; throttling and a 503 mean that it has not.
+Used by simulation.workloads. Invariant: what a client concludes from an answer is what any SDK's user must: a 500, a
+broken connection and silence mean that a write may have happened; throttling and a 503 mean that it has not.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The clock of a simulated machine: a rate of its own that changes, and a wall clock that is wrong and is set.
 
 Made by simulation.process for every machine, disturbed by simulation.faults; a process keeps it over restarts as
-machines do. Law: monotonic time never goes back and its rate stays within the bound that leases count on; wall time
-may jump anywhere.
+machines do. Invariant: monotonic time never goes back and its rate stays within the bound that leases count on; wall
+time may jump anywhere.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The simulated cluster: three to five nodes and two routers in three zones, with everything that runs on them.
 
-Made by simulation.run. Law: what runs is the real code, wired as node.process and router.process wire it; clocks,
-randomness, disks and networks are those of the seed.
+Made by simulation.run. Invariant: what runs is the real code, wired as node.process and server.router_process wire it;
+clocks, randomness, disks and networks are those of the seed.
 """
 
 from __future__ import annotations

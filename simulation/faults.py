@@ -1,7 +1,7 @@
 """Breaks things on purpose, at random moments, in the ways the seed chose.
 
-Created by simulation.run, acts on machines and the network. Law: every fault ends by itself or by `stop`, and none goes
-beyond the model: a synced batch is never taken back, a stream never reorders.
+Created by simulation.run, acts on machines and the network. Invariant: every fault ends by itself or by `stop`, and
+none goes beyond the model: a synced batch is never taken back, a stream never reorders.
 """
 
 from __future__ import annotations

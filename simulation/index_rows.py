@@ -1,6 +1,7 @@
 """What the rows of an index must be, derived anew from the items of all partitions and from the definitions alone.
 
-Called by the workload of indexes and by tests of nodes. Law: none of the code that maintains indexes is used here.
+Called by the workload of indexes and by tests of nodes. Invariant: none of the code that maintains indexes is used
+here.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The real worker beside each simulated router, and the faults that only runs with workers have.
 
-Begun for backups and for global tables. Law: as in router.jobs.supervisor, a router has one worker at a
+Begun for backups and for global tables. Invariant: as in services.jobs.supervisor, a router has one worker at a
 time, which ends with it; what a real one would log as a defect ends the run.
 """
 
@@ -68,8 +68,6 @@ class WorkerProcess(RouterProcess):
 
 
 class Workers:
-    """Those of one run."""
-
     def __init__(
         self,
         cluster: Cluster,

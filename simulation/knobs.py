@@ -1,7 +1,7 @@
 """What differs from seed to seed besides the order of events: limits, speeds and the mix of faults. Pure.
 
-Drawn by simulation.run. Law: everything that a seed decides about the shape of its cluster is in this one value, so a
-report can show it. Each seed takes few kinds of fault but those often: a mean of everything finds less.
+Drawn by simulation.run. Invariant: everything that a seed decides about the shape of its cluster is in this one value,
+so a report can show it. Each seed takes few kinds of fault but those often: a mean of everything finds less.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """One life of a process on virtual time: what it does happens when it is alive and not paused, or never.
 
-Base of simulation.process (nodes) and simulation.router. Law: a paused process does nothing at all while its sockets go
-on collecting, a dead one has no effect any more; an exception that nobody expects ends the run.
+Base of simulation.process (nodes) and simulation.router. Invariant: a paused process does nothing at all while its
+sockets go on collecting, a dead one has no effect any more; an exception that nobody expects ends the run.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Constants of real processes that a seed has otherwise.
 
-Used by simulation.run around every run. Law: what is changed here is put back, whatever becomes of the run.
+Used by simulation.run around every run. Invariant: what is changed here is put back, whatever becomes of the run.
 """
 
 from __future__ import annotations

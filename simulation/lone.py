@@ -1,7 +1,7 @@
 """One replica in isolation, its peers played by the test.
 
-Used by tests/replication. Law: the replica is the real one over a real journal; nothing happens unless the test says
-so.
+Used by tests/replication. Invariant: the replica is the real one over a real journal; nothing happens unless the test
+says so.
 """
 
 from __future__ import annotations

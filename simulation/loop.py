@@ -1,7 +1,7 @@
 """asyncio on virtual time: the coroutines of one simulated process, in an order that a seed decides.
 
-Made by simulation.life for every process. Law: callbacks run in the order in which they became ready, right after what
-made them ready and without time between; timers are events of the world; nothing here asks the operating system.
+Made by simulation.life for every process. Invariant: callbacks run in the order in which they became ready, right after
+what made them ready and without time between; timers are events of the world; nothing here asks the operating system.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The fault LOST_DISK: a machine comes back with an empty disk, marked to be rebuilt.
 
-Created by simulation.faults. Law: what replication promises is that one lost disk at a time does no harm, so none is
-lost while another machine is not whole again, durably.
+Created by simulation.faults. Invariant: what replication promises is that one lost disk at a time does no harm, so none
+is lost while another machine is not whole again, durably.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Streams between simulated nodes, with the promises of law 3 (docs/internals/architecture.md) and no others.
+"""Streams between simulated nodes, with the promises of invariant 3 (docs/internals/architecture.md) and no others.
 
 Used by simulation.process; behaves like replication.transport.grpc over TCP: first-in-first-out within a connection,
 fenced by epochs between them, both ends learn of a break but not at the same time, and what was under way then arrives
-up to some message and not beyond. Law: a message is carried as the bytes that the real transport would send.
+up to some message and not beyond. Invariant: a message is carried as the bytes that the real transport would send.
 """
 
 from __future__ import annotations
@@ -159,7 +159,7 @@ class Network:
             self._world.tell(f"link {pair[0]}>{pair[1]} up epoch {stream.epoch}")
             process, messages = self._unconfirmed.pop(pair, (stream.source, []))
             if process is stream.source and self._randomness.random() < self._resend_probability:
-                # In order and before anything new: all that law 3 leaves to whoever sends again after a break.
+                # In order and before anything new: all that invariant 3 leaves to whoever sends again after a break.
                 for data in messages[self._randomness.randint(0, len(messages)) :]:
                     self._transmit(stream, data)
             stream.source.host.peer_connected(pair[1])

@@ -1,6 +1,6 @@
 """The object store of a simulated cluster: in memory, sometimes away, sometimes without an answer.
 
-Made by simulation.cluster, broken by simulation.jobs. Law: what it has stored stays whole until it is deleted.
+Made by simulation.cluster, broken by simulation.jobs. Invariant: what it has stored stays whole until it is deleted.
 """
 
 from __future__ import annotations
@@ -45,31 +45,26 @@ class Objects:
         raise BucketMissing(name)
 
     def put(self, name: str, data: bytes) -> None:
-        """See ObjectStore."""
         with self._request():
             self._world.tell(f"the archive stores {name}")
             self._world.witness(data)
             self._objects[name] = data
 
     def get(self, name: str) -> bytes:
-        """See ObjectStore."""
         with self._request():
             if name not in self._objects:
                 raise ObjectMissing(name)
             return self._objects[name]
 
     def open(self, name: str) -> BinaryIO:
-        """See ObjectStore."""
         return stream_of(BytesIO(self.get(name)), self._request)
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """See ObjectStore."""
         with self._request():
             found = [ObjectInfo(name, len(data)) for name, data in self._objects.items() if name.startswith(prefix)]
         yield from sorted(found)
 
     def delete(self, name: str) -> None:
-        """See ObjectStore."""
         with self._request():
             self._world.tell(f"the archive deletes {name}")
             self._objects.pop(name, None)

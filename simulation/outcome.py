@@ -1,7 +1,7 @@
 """What one seed came to, as it travels from a worker process to the one that prints: one line of JSON. Pure.
 
-Made by simulation.worker, summed up by simulation.__main__. Law: plain JSON and no pickle (law 4); every number of a
-report is carried, also those that later work adds.
+Made by simulation.worker, summed up by simulation.__main__. Invariant: plain JSON and no pickle (invariant 4); every
+number of a report is carried, also those that later work adds.
 """
 
 from __future__ import annotations

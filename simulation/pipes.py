@@ -1,9 +1,9 @@
 """Streams of routers to nodes, and single calls between nodes: channels of grpc.aio on virtual time.
 
 Used by simulation.router and simulation.services, which give these channels to the real links and handlers. They
-promise what law 3 does and nothing more: first-in-first-out within a stream; a break is seen by both ends, not at the
-same time, and of what was under way some prefix arrives; a cut silences one direction, and is noticed only if it lasts.
-Every message is carried as its bytes.
+promise what invariant 3 does and nothing more: first-in-first-out within a stream; a break is seen by both ends, not at
+the same time, and of what was under way some prefix arrives; a cut silences one direction, and is noticed only if it
+lasts. Every message is carried as its bytes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Whether every replica is where the catalog says, and nothing of one that went is left. Pure looking.
 
-Asked by simulation.cluster at the end of a run. Law: the catalog has the last word: a partition has three voters, those
-that it names, and no disk holds data of a partition of which its node has no replica.
+Asked by simulation.cluster at the end of a run. Invariant: the catalog has the last word: a partition has three voters,
+those that it names, and no disk holds data of a partition of which its node has no replica.
 """
 
 from __future__ import annotations

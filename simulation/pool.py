@@ -1,7 +1,7 @@
 """Many seeds on all cores: hands seeds to worker processes and gives their outcomes back in the order of the seeds.
 
-Used by simulation.__main__. Law: nothing outlives `close`, which Ctrl-C reaches as well; a worker that dies takes only
-the seed down that it ran.
+Used by simulation.__main__. Invariant: nothing outlives `close`, which Ctrl-C reaches as well; a worker that dies takes
+only the seed down that it ran.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """One storage node of the simulation: a machine with its disk, and the process that runs on it between two crashes.
 
 Created by simulation.run, broken by simulation.faults. The process runs the real node.host.NodeHost on virtual time;
-what it is given of its own is a clock that may drift, links, a loop and a store whose syncs take time. Law: a paused
-process does nothing at all, a dead one has no effect any more, and a power loss takes what no finished sync covers.
+what it is given of its own is a clock that may drift, links, a loop and a store whose syncs take time. Invariant: a
+paused process does nothing at all, a dead one has no effect any more, and a power loss takes what no finished sync
+covers.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Shows how far many seeds are: a bar on a terminal, a plain line now and then elsewhere.
 
-Used by simulation.__main__. Law: what a run found is printed for good and above the bar.
+Used by simulation.__main__. Invariant: what a run found is printed for good and above the bar.
 """
 
 from __future__ import annotations

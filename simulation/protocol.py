@@ -1,9 +1,9 @@
 """Transactions alone: the product's leaders and routers in any order of events, without machines between them.
 
 What a seed of the whole cluster shows once in a while is here a matter of milliseconds: requests late and twice,
-answers lost, routers that die, leaders that change, finish what is left and forget. Used by tests/simulation. Law: a
-run ends with every router gone; then the leaders must bring everything to its end, and all that clients were told has
-a serial order.
+answers lost, routers that die, leaders that change, finish what is left and forget. Used by tests/simulation.
+Invariant: a run ends with every router gone; then the leaders must bring everything to its end, and all that clients
+were told has a serial order.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Partitions and routers of simulation.protocol: the product's own, over a log that commits when it is told to.
 
-Law: what the parts promise each other is what Raft and streams promise, and no more: an entry commits in order or is
-lost with its leader, a request may come late or twice, an answer may be lost.
+Invariant: what the parts promise each other is what Raft and streams promise, and no more: an entry commits in order or
+is lost with its leader, a request may come late or twice, an answer may be lost.
 """
 
 from __future__ import annotations
@@ -80,7 +80,6 @@ class Session(RouterSession):
         self._answered(operation.id, data_pb2.Result(status=data_pb2.OK, item=item or b""))
 
     def answer_write(self, operation_id: int, decision: Decision) -> None:
-        """The verdict."""
         result = data_pb2.Result()
         decision.fill(result)
         self._answered(operation_id, result)

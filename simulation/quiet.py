@@ -1,6 +1,6 @@
 """The simulated cluster without clients and faults, for tests that want one thing to happen at one moment.
 
-Used by tests/node. Law: the same machines, network and checks as a run of a seed; only who acts differs.
+Used by tests/node. Invariant: the same machines, network and checks as a run of a seed; only who acts differs.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Tables at any time, from the committed log entries alone: what a restored table is compared with.
 
-Told by simulation.checks of every entry. Law: none of the code that applies, records or restores is used here.
+Told by simulation.checks of every entry. Invariant: none of the code that applies, records or restores is used here.
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ class Write(NamedTuple):
 
 
 class LogReplay:
-    """That of one run."""
-
     def __init__(self) -> None:
         # By table id; those of one item in the order of its log.
         self.writes: defaultdict[int, list[Write]] = defaultdict(list)

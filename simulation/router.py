@@ -1,7 +1,7 @@
 """One router of the simulation: the real routing and the real operations, without HTTP.
 
-Made by simulation.cluster, asked by simulation.client, broken by simulation.faults. Law: a router keeps nothing between
-two lives; whoever it had not answered when it died is told that the connection broke.
+Made by simulation.cluster, asked by simulation.client, broken by simulation.faults. Invariant: a router keeps nothing
+between two lives; whoever it had not answered when it died is told that the connection broke.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """One run: a cluster of real nodes and routers, clients and faults, from one seed, judged from beginning to end.
 
-Called by simulation.__main__ and by tests/simulation. Law: a run ends with every fault healed, and then everything must
-come to rest in a bounded time, hold every acknowledged write and be explained by what clients asked for.
+Called by simulation.__main__ and by tests/simulation. Invariant: a run ends with every fault healed, and then
+everything must come to rest in a bounded time, hold every acknowledged write and be explained by what clients asked
+for.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Clients that use the SDK: its own code decides when a write is sent again, to which router and with which id.
 
 Made by simulation.client in half of the seeds, for writes of single items. What lies between the SDK's decisions and a
-router's operations (frames, gRPC) is left out. Law: a router that dies or does not answer leaves a write in doubt, and
-whatever was sent to it may still happen.
+router's operations (frames, gRPC) is left out. Invariant: a router that dies or does not answer leaves a write in
+doubt, and whatever was sent to it may still happen.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What runs on a node beside its host: the daemons and the service that routers and other nodes talk to.
 
-Attached by simulation.cluster to every node process that starts. Law: wired as node.process does it; only channels and
-clocks are of the simulation.
+Attached by simulation.cluster to every node process that starts. Invariant: wired as node.process does it; only
+channels and clocks are of the simulation.
 """
 
 from __future__ import annotations

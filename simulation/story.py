@@ -1,7 +1,8 @@
 """What happened in a run, line by line, for the person who replays a seed. Pure.
 
-Filled by simulation.world when a story is wanted, shown by simulation.__main__. Law: a line is about the whole cluster,
-about one group, or about one key of a group; a narrowed story holds all lines that could concern what it is about.
+Filled by simulation.world when a story is wanted, shown by simulation.__main__. Invariant: a line is about the whole
+cluster, about one group, or about one key of a group; a narrowed story holds all lines that could concern what it is
+about.
 """
 
 from __future__ import annotations

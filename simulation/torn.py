@@ -1,6 +1,6 @@
 """The fault TORN: whoever carries a transaction dies between a vote and the end, and then who takes over dies too.
 
-Created by simulation.faults. Law: it strikes only while some partition has said yes and does not know the end.
+Created by simulation.faults. Invariant: it strikes only while some partition has said yes and does not know the end.
 """
 
 from __future__ import annotations

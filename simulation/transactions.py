@@ -1,6 +1,6 @@
 """What must hold of transactions in every moment of a run, by the log entries that partitions apply.
 
-Owned by simulation.checks; simulation.faults is told of votes, to break things between them and the end. Laws: a
+Owned by simulation.checks; simulation.faults is told of votes, to break things between them and the end. Invariants: a
 partition votes once; all partitions end a transaction alike, at one time that is later than all votes; hybrid times
 ascend strictly in each log; and while its partitions can be reached, no transaction stays open.
 """

@@ -1,6 +1,6 @@
 """How far streams have been trimmed on any replica: what a consumer that is told so is compared with.
 
-Told by simulation.checks of every state. Law: it looks and never touches, and remembers through crashes.
+Told by simulation.checks of every state. Invariant: it looks and never touches, and remembers through crashes.
 """
 
 from __future__ import annotations
@@ -15,8 +15,6 @@ from wire import catalog_pb2
 
 
 class Trims:
-    """Those of one run."""
-
     def __init__(self) -> None:
         self._stream_ids: dict[str, int] = {}
         self._catalog_version = 0

@@ -1,7 +1,7 @@
 """A process that runs the seeds it is told on its standard input and writes one line of JSON for each.
 
-Started by simulation.pool, one a core. Law: it ends when its input does, so that none outlives who started it; what
-breaks in a run is an outcome of that seed, not the end of the worker.
+Started by simulation.pool, one a core. Invariant: it ends when its input does, so that none outlives who started it;
+what breaks in a run is an outcome of that seed, not the end of the worker.
 """
 
 from __future__ import annotations

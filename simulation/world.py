@@ -1,8 +1,8 @@
 """Virtual time: one queue of events, one digest of what happened and, when somebody will read it, its story.
 
-Created by simulation.run for every seed; everything that happens in a run is an event of this queue. Law: nothing here
-or above reads a clock, hashes an address or iterates over a set of strings, so that a seed gives the same digest in
-every process, whether its story is kept or not.
+Created by simulation.run for every seed; everything that happens in a run is an event of this queue. Invariant: nothing
+here or above reads a clock, hashes an address or iterates over a set of strings, so that a seed gives the same digest
+in every process, whether its story is kept or not.
 """
 
 from __future__ import annotations

@@ -72,7 +72,7 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture(scope="module")
 def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., LocalCluster]]:
-    """Makes started clusters (arguments of harness.cluster.LocalCluster) that end with the module."""
+    """Makes started clusters (arguments of local.harness.cluster.LocalCluster) that end with the module."""
     from local.harness.cluster import LocalCluster
 
     with ExitStack() as made:
@@ -116,7 +116,7 @@ def npm_packages() -> Callable[[Path], Path]:
 
 @pytest.fixture(scope="session")
 def program() -> Callable[[str], Path]:
-    """Returns the path of a third-party program of harness.programs, such as `nginx`; skips the test without it."""
+    """Returns the path of a third-party program of third_party_programs, such as `nginx`; skips the test without it."""
     from third_party_programs import NoProgram, find_program
 
     def find(name: str) -> Path:

@@ -1,6 +1,6 @@
 """The sections of cluster.yaml that say where backups, exports and imports lie.
 
-Law: folders, addresses and credentials are named here, never in a request.
+Invariant: folders, addresses and credentials are named here, never in a request.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The catalog's state machine: tables, partitions and nodes, changed only by commands in the catalog group's log.
 
-Applied by node's catalog machine on every replica. Laws: apply is deterministic and total (a refusal is a result, never
-an exception: one poisoned entry would stop the catalog for ever); the version grows by one exactly when the state
+Applied by node's catalog machine on every replica. Invariants: apply is deterministic and total (a refusal is a result,
+never an exception: one poisoned entry would stop the catalog for ever); the version grows by one exactly when the state
 changes; table ids are never used twice.
 """
 

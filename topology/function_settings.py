@@ -1,6 +1,6 @@
 """The sections of cluster.yaml that say where changes may be sent: functions, failure destinations, Kinesis.
 
-Law: code and addresses are named here or in the data folder, never in a request.
+Invariant: code and addresses are named here or in the data folder, never in a request.
 """
 
 from __future__ import annotations

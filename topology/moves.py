@@ -1,8 +1,8 @@
 """What a command makes of where one partition's replicas are: its next record, the same one, or a refusal.
 
 Called by topology.catalog. The catalog says where replicas shall be (a target) and where they are (what the partition's
-own log says, by the index at which it says so). Law: pure and total; a record of replicas is only ever replaced by one
-of a later index, so what a late or repeated command says is never believed twice.
+own log says, by the index at which it says so). Invariant: pure and total; a record of replicas is only ever replaced
+by one of a later index, so what a late or repeated command says is never believed twice.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Which nodes hold which partition: weighted rendezvous hashing with a bounded load, one replica in each of three AZs.
 
-Called by topology.catalog at bootstrap and, with the placement there is, when nodes join or leave. Laws: replicas of a
-partition are never in one AZ; a joining node takes only its share and nothing moves between nodes that stay; the same
-input gives the same output in every process.
+Called by topology.catalog at bootstrap and, with the placement there is, when nodes join or leave. Invariants: replicas
+of a partition are never in one AZ; a joining node takes only its share and nothing moves between nodes that stay; the
+same input gives the same output in every process.
 
 Rendezvous hashing: Thaler and Ravishankar, "Using name-based mappings to increase hit rates" (1998); weights: score
 -weight / ln(hash); the bound on load: Mirrokni et al., "Consistent hashing with bounded loads" (2016).

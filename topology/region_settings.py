@@ -1,6 +1,6 @@
 """The section of cluster.yaml that says which regions are other clusters.
 
-Laws: every region that is not named under `others` is served here; no refusal repeats the token.
+Invariants: every region that is not named under `others` is served here; no refusal repeats the token.
 """
 
 from __future__ import annotations

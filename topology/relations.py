@@ -1,7 +1,7 @@
 """What must hold between the values of cluster.yaml, each rule with its reason.
 
-Called by topology.settings after every single value is right. Law: a rule yields the path of the key to change and a
-reason that a reader can act on; it never raises.
+Called by topology.settings after every single value is right. Invariant: a rule yields the path of the key to change
+and a reason that a reader can act on; it never raises.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How long a partition remembers the request ids of the writes that it applied.
 
 Used by node.machine, which forgets by it, and by topology.relations, which keeps the time of an operation far below it.
-Law: the same on every replica of a cluster, for what is forgotten is part of the replicated state.
+Invariant: the same on every replica of a cluster, for what is forgotten is part of the replicated state.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The consistent-hash ring: which partition owns a 128-bit hash.
 
-Called by routers for every operation and by nodes to check that an operation came to the right place. Law: boundaries
-cover the whole ring without gap or overlap; the same boundaries give the same answer in every process.
+Called by routers for every operation and by nodes to check that an operation came to the right place. Invariant:
+boundaries cover the whole ring without gap or overlap; the same boundaries give the same answer in every process.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What people mean by the values that they write in a file's sections. Pure.
 
-The base of every section of cluster.yaml, of workloads and of scenarios. Laws: a value is taken as what its key wants
-only where there is one way to read it (`"6"` for a number, `AUTO` for `auto`); a number is never made of a truth value,
-nor a name of a number.
+The base of every section of cluster.yaml, of workloads and of scenarios. Invariants: a value is taken as what its key
+wants only where there is one way to read it (`"6"` for a number, `AUTO` for `auto`); a number is never made of a truth
+value, nor a name of a number.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """cluster.yaml: its schema, every default in one place, and the loader that names the line of each mistake.
 
-Read at start by every process (node, router, the trizone command). Law: a file that loads is a cluster that can run;
-what cannot work is refused here with the line and the reason, never discovered under load.
+Read at start by every process (node, router, the trizone command). Invariant: a file that loads is a cluster that can
+run; what cannot work is refused here with the line and the reason, never discovered under load.
 
 Units are in the names: `_ms` milliseconds, `_us` microseconds, `_bytes` bytes.
 """
@@ -129,7 +129,7 @@ class PartitionSettings(Section):
 
     count: Annotated[int, Field(ge=1, le=1024)] = 6
     replicas: int = 3
-    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (tools.resolve); what nobody
+    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.resolve); what nobody
     # resolved is spread.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
 
@@ -187,7 +187,7 @@ class TimeoutSettings(Section):
 
 
 class LimitSettings(Section):
-    """Law 8: every queue has a named limit."""
+    """Invariant 8: every queue has a named limit."""
 
     request_body_bytes_max: Annotated[int, Field(ge=1024, le=32 * MIB)] = 16 * MIB
     operations_in_flight_max: Annotated[int, Field(ge=1, le=1_000_000)] = 8192

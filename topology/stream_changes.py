@@ -1,7 +1,7 @@
 """What commands make of the catalog's streams.
 
-Called by topology.catalog, on the catalog that it owns. Law: a stream's state only moves on, and its id is never used
-again, so that a command or a partition that is late cannot bring one back.
+Called by topology.catalog, on the catalog that it owns. Invariant: a stream's state only moves on, and its id is never
+used again, so that a command or a partition that is late cannot bring one back.
 """
 
 from __future__ import annotations

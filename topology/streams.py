@@ -1,6 +1,6 @@
 """What readers need to know of each stream, computed once for each catalog version.
 
-Law: immutable; a new catalog shares the unchanged streams with the one before.
+Invariant: immutable; a new catalog shares the unchanged streams with the one before.
 """
 
 from __future__ import annotations

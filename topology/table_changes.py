@@ -1,8 +1,8 @@
 """What commands make of one table: its next version, or nothing.
 
-Called by topology.catalog, which looks tables up and keeps the result. Pure. Laws: a table message is never modified, a
-change makes a new one whose revision is one higher; the same message back means that there was nothing to change, None
-that the command asks for what cannot be.
+Called by topology.catalog, which looks tables up and keeps the result. Pure. Invariants: a table message is never
+modified, a change makes a new one whose revision is one higher; the same message back means that there was nothing to
+change, None that the command asks for what cannot be.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a router or node needs to know of each table, by name and by id, computed once for each catalog version.
 
-Called when a catalog arrives; read on the hot path as plain dict lookups. Law: immutable; a new catalog makes a new
-value that shares the unchanged tables with the old one, so that one CreateTable among thousands costs little.
+Called when a catalog arrives; read on the hot path as plain dict lookups. Invariant: immutable; a new catalog makes a
+new value that shares the unchanged tables with the old one, so that one CreateTable among thousands costs little.
 """
 
 from __future__ import annotations

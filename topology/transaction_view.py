@@ -1,6 +1,6 @@
 """The transactions of a whole cluster, from what each node says of the partitions that it leads. Pure.
 
-Called by tools.transaction_commands and router.admin, so that the command and the console never differ. Law: nothing is
+Called by cli.transactions and server.admin, so that the command and the console never differ. Invariant: nothing is
 invented: a partition whose leader said nothing is named, for a transaction may wait for it. The cluster's own
 transactions, on its internal tables, are left out.
 """
@@ -25,8 +25,6 @@ STALLED_MS = 1000
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """One item."""
-
     # Both empty: the table is deleted.
     region: str
     table: str
@@ -113,7 +111,6 @@ class TransactionsView:
 
     @property
     def summary(self) -> str:
-        """One line."""
         stalled = f"{self.stalled} stalled" if self.stalled else "none stalled"
         by_leaders = f"{self.recovered} recovered by leaders"
         return f"{len(self.open)} open, {stalled}; since the nodes started: {self.conflicts} conflicts, {by_leaders}"

@@ -1,8 +1,9 @@
 """What becomes of a transaction, by the votes of its partitions. Pure.
 
 Used by routers, which carry transactions through, and by leaders, which finish those that a router has left
-(router.transactions, node.leader.recovery). Law: a partition votes once, in its log. A transaction is committed exactly
-when all its partitions voted yes, at the largest time of their votes plus one; so everybody who asks finds the same.
+(router.transactions, node.leader.recovery). Invariant: a partition votes once, in its log. A transaction is committed
+exactly when all its partitions voted yes, at the largest time of their votes plus one; so everybody who asks finds the
+same.
 """
 
 from __future__ import annotations

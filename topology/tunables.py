@@ -1,7 +1,7 @@
 """Settings of cluster.yaml that a command may replace while the cluster runs: what holds now. Pure.
 
-Asked by nodes and routers with each new catalog, where the commands' values are. Law: what a command said holds, after
-restarts too, until another one gives the word back to the file.
+Asked by nodes and routers with each new catalog, where the commands' values are. Invariant: what a command said holds,
+after restarts too, until another one gives the word back to the file.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """YAML to plain values, remembering the line of every key.
 
-Called by the loaders of cluster.yaml, workloads and scenarios. Law: no Python object is ever built from a tag, a
+Called by the loaders of cluster.yaml, workloads and scenarios. Invariant: no Python object is ever built from a tag, a
 duplicate key is a problem and not a silent overwrite, and every key that was read has a line to show in an error.
 """
 

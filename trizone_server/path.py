@@ -1,8 +1,8 @@
 """Where Python looks for modules, so that `cli`, `node` or `router` are those of Trizone.
 
 Used by trizone_server.__main__ and trizone_server.run before anything else is imported. Any project may have folders or
-files with these names: what is installed has them inside this package, and only processes of ours see them. Law: no
-module of the folder a person stands in, or of PYTHONPATH, comes before ours or before what we depend on.
+files with these names: what is installed has them inside this package, and only processes of ours see them. Invariant:
+no module of the folder a person stands in, or of PYTHONPATH, comes before ours or before what we depend on.
 """
 
 from __future__ import annotations

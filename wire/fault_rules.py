@@ -1,7 +1,7 @@
 """Fault rules in one line each: what nodes are told to break (node.faults).
 
-Made by `trizone fault`, chaos runs and the router's console. Law: every rule has an end (`for_s`), so that whoever set
-it may die.
+Made by `trizone fault`, chaos runs and the router's console. Invariant: every rule has an end (`for_s`), so that
+whoever set it may die.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Levels: what the processes of a cluster may say and store while programs of two versions run side by side.
 
 The catalog holds the cluster's level. A program reads every level up to LEVEL and writes only what the cluster's
-allows; the level rises when every process reads the next one (node.background.upgrades). Law: whatever is added to
-messages, log entries, catalog commands or stored records stands here with the level that brought it, and whoever is
+allows; the level rises when every process reads the next one (node.background.upgrades). Invariant: whatever is added
+to messages, log entries, catalog commands or stored records stands here with the level that brought it, and whoever is
 about to write it asks first.
 """
 

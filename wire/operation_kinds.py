@@ -1,7 +1,7 @@
 """What the kinds of operations mean, for routers and nodes: one row for each. Pure.
 
-Read by router.routing and by node. Law: a kind that is sent has its row here, and a set below is never written out by
-hand elsewhere, so that router and node cannot take one operation for two things.
+Read by router.routing and by node. Invariant: a kind that is sent has its row here, and a set below is never written
+out by hand elsewhere, so that router and node cannot take one operation for two things.
 """
 
 from __future__ import annotations

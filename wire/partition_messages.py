@@ -1,7 +1,7 @@
 """What the leaders of two partitions say to each other, and its bytes.
 
 Made and read by node.indexing; carried beside Raft's messages on the same streams (replication.transport), addressed to
-the group that is to take it. Law: a message is complete in itself, and may be lost, late or repeated.
+the group that is to take it. Invariant: a message is complete in itself, and may be lost, late or repeated.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The gRPC services by name, without generated service classes: method paths and typed handlers.
 
-Used by the shells of node, router, replication and tools. Law: this is the only place where a method path is spelt.
+Used by the shells of node, router, replication and tools. Invariant: this is the only place where a method path is
+spelt.
 """
 
 from __future__ import annotations

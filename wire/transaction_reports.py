@@ -1,7 +1,7 @@
 """Asks nodes what transactions their partitions take part in.
 
-Called by `trizone transactions` and by the console. Law: an answer or the reason why there is none, always within the
-given time; all are asked at once, so that a dead node delays the others no longer than that.
+Called by `trizone transactions` and by the console. Invariant: an answer or the reason why there is none, always within
+the given time; all are asked at once, so that a dead node delays the others no longer than that.
 """
 
 from __future__ import annotations

@@ -18,7 +18,6 @@ VERSION_BYTES: Final = _VERSION.size
 
 
 def encode_version(time: int, place: int, member_id: int) -> bytes:
-    """That of one write."""
     return _pack(time, place, member_id)
 
 

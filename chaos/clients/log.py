@@ -1,7 +1,7 @@
 """Everything the clients of one run saw, in memory: operations for the charts, calls for the checkers.
 
 Written by the load's thread, read by the progress display beside it (counters only) and, when the load has ended, by
-chaos.runner. Law: nothing is judged here.
+chaos.runner. Invariant: nothing is judged here.
 """
 
 from __future__ import annotations

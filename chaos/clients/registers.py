@@ -1,8 +1,8 @@
 """Clients under load that know what they may see: counting writers and strong readers, one register a key.
 
 Used by the fault tests. Every key has one writer, which writes 1, 2, 3, ... and tries a number again until it is
-acknowledged; readers read strongly all the time. Law: a client may be refused or be told that the outcome is unknown,
-but it never sees an acknowledged number missing, a number going back, or one that nobody wrote.
+acknowledged; readers read strongly all the time. Invariant: a client may be refused or be told that the outcome is
+unknown, but it never sees an acknowledged number missing, a number going back, or one that nobody wrote.
 
 Source of the idea: Jepsen's register and counter workloads, reduced to one writer a key so that each read can be judged
 by itself.

@@ -1,7 +1,7 @@
 """How the workloads talk to the cluster: one call, one judged answer.
 
-Made by chaos.load, used by chaos.workloads. Laws: a request is sent once; only when no byte of it left is the next
-router tried, as a load balancer would; what an answer means is decided here and nowhere else.
+Made by chaos.load, used by chaos.workloads. Invariants: a request is sent once; only when no byte of it left is the
+next router tried, as a load balancer would; what an answer means is decided here and nowhere else.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Faults of what goes on without a client: the workers of routers, and the archive that they write to.
 
-Law: no object is lost by them; an archive that was away comes back as it was.
+Invariant: no object is lost by them; an archive that was away comes back as it was.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What a fault is: setup, inject, heal; and what it may use.
 
-Implemented by the other modules of this package, run by chaos.executor on the main thread. Laws: `heal` may be called
-at any time after `inject` began, also when that failed half way, and more than once; a fault acts through its arena
-only.
+Implemented by the other modules of this package, run by chaos.executor on the main thread. Invariants: `heal` may be
+called at any time after `inject` began, also when that failed half way, and more than once; a fault acts through its
+arena only.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Arena(Protocol):
         """This process will end by itself with this status, and that is right; `is_counted`: the scenario says so."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add fault rules on a node (tools.faults). Raises TargetError."""
+        """Add fault rules on a node (local.faults). Raises TargetError."""
 
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
         """Heal these rules. A node that is down has none."""

@@ -1,7 +1,7 @@
 """Faults of real networks, made by a container engine.
 
-Law: what is disconnected is connected again, whatever else happened to it meanwhile. (Links between local processes are
-cut in the nodes' own transport, by the fault-injection service.)
+Invariant: what is disconnected is connected again, whatever else happened to it meanwhile. (Links between local
+processes are cut in the nodes' own transport, by the fault-injection service.)
 """
 
 from __future__ import annotations

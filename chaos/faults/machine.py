@@ -1,8 +1,8 @@
 """Faults of the machine under a node: its disk, its clock, its processor.
 
 The disk that is full is a real limit of the operating system where the target shows its processes; the rest goes
-through the nodes' fault-injection service. Law: a node whose disk cannot be trusted must end itself with status 1;
-that it does is waited for, and its end is part of what is expected.
+through the nodes' fault-injection service. Invariant: a node whose disk cannot be trusted must end itself with status
+1; that it does is waited for, and its end is part of what is expected.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """A fault that is another one each time, chosen by the seed.
 
-Law: what is chosen and whom it hits follows from the seed and the moment; each choice is healed like any other fault.
+Invariant: what is chosen and whom it hits follows from the seed and the moment; each choice is healed like any other
+fault.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Faults of the streams between processes: cut, slowed, lossy; through the nodes' fault-injection service.
 
-A group of processes is parted from another. Laws: each cut is made at both of its ends where both are nodes, so that a
-node that is started again stays cut off; every rule ends by itself some time after it should have been healed.
+A group of processes is parted from another. Invariants: each cut is made at both of its ends where both are nodes, so
+that a node that is started again stays cut off; every rule ends by itself some time after it should have been healed.
 """
 
 from __future__ import annotations

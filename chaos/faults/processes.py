@@ -1,6 +1,6 @@
 """Faults of processes: killed, paused, stopped, restarted.
 
-An AZ that dies is `kill` with an AZ as its victim. Law: what a fault took down, it brings back.
+An AZ that dies is `kill` with an AZ as its victim. Invariant: what a fault took down, it brings back.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The loss of a whole region.
 
-Law: its disks stay; it comes back with all that it had acknowledged.
+Invariant: its disks stay; it comes back with all that it had acknowledged.
 """
 
 from __future__ import annotations

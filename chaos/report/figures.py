@@ -1,7 +1,8 @@
 """The charts of a report, as the JSON that plotly.js draws. Pure.
 
-Called by chaos.report.page. Laws: one time axis for all that happened over time, with the faults shaded in every row;
-colours are told apart by colour-blind eyes and on light and dark ground; names are escaped, since plotly reads tags.
+Called by chaos.report.page. Invariants: one time axis for all that happened over time, with the faults shaded in every
+row; colours are told apart by colour-blind eyes and on light and dark ground; names are escaped, since plotly reads
+tags.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """One HTML page of a result, which needs nothing else: no network, no other file. Pure but for its template.
 
-Called by chaos.saved and by `trizone chaos report`. Laws: whatever a result says is text, never markup; what a chart
-shows is said in words or in a table too.
+Called by chaos.saved and by `trizone chaos report`. Invariants: whatever a result says is text, never markup; what a
+chart shows is said in words or in a table too.
 """
 
 from __future__ import annotations

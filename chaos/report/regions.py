@@ -1,6 +1,6 @@
 """The chart and the table of how far each region was behind each other one. Pure.
 
-Called by chaos.report.page. Law: what a region did not answer itself is drawn differently from what it did.
+Called by chaos.report.page. Invariant: what a region did not answer itself is drawn differently from what it did.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """What a cluster must be able to do so that it can be hurt: the contract of chaos.targets.local and .compose.
 
-Called by chaos.runner and chaos.faults. Laws: every call is made from the main thread, except `status`, which a sampler
-calls beside it; what a call says has happened when it returns; `close` leaves nothing behind and says so when it does.
+Called by chaos.runner and chaos.faults. Invariants: every call is made from the main thread, except `status`, which a
+sampler calls beside it; what a call says has happened when it returns; `close` leaves nothing behind and says so when
+it does.
 """
 
 from __future__ import annotations
@@ -133,7 +134,7 @@ class Target(Protocol):
         """All that the process has logged, JSON lines."""
 
     def fault_token_path(self) -> Path:
-        """The file with the secret of the fault-injection service (tools.faults)."""
+        """The file with the secret of the fault-injection service (local.faults)."""
 
 
 def behind(status: ClusterStatus) -> list[tuple[str, int]]:

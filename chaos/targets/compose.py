@@ -1,8 +1,8 @@
 """A cluster of containers, to be hurt: deploy/compose.yaml under a name of its own.
 
-Made by chaos.cli and the tests. Laws: pauses, kills and cuts are the engine's own (freezer, SIGKILL, networks
-disconnected), nothing is pretended; ends are learned from the engine's events, and those that were asked for are not
-told; `close` leaves no container, network or volume of this run.
+Made by cli.chaos.commands and the tests. Invariants: pauses, kills and cuts are the engine's own (freezer, SIGKILL,
+networks disconnected), nothing is pretended; ends are learned from the engine's events, and those that were asked for
+are not told; `close` leaves no container, network or volume of this run.
 """
 
 from __future__ import annotations

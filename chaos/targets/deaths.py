@@ -1,7 +1,8 @@
 """Who ended by itself, learned from the engine's events.
 
-Owned by chaos.targets.compose. Law: every death is told once: to whoever asked for it, or by `unasked`. The engine
-tells of a death some time after it; whoever asked for one waits for the telling, so that no one takes it for another.
+Owned by chaos.targets.compose. Invariant: every death is told once: to whoever asked for it, or by `unasked`. The
+engine tells of a death some time after it; whoever asked for one waits for the telling, so that no one takes it for
+another.
 """
 
 from __future__ import annotations

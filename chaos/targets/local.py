@@ -1,7 +1,7 @@
 """A cluster of local processes in a folder of its own, to be hurt.
 
-Made by chaos.cli and the tests. Law: processes die with this one (harness.cluster), so a runner that is killed leaves
-nothing; which ends were asked for is known, so any other end is told.
+Made by cli.chaos.commands and the tests. Invariant: processes die with this one (local.harness.cluster), so a runner
+that is killed leaves nothing; which ends were asked for is known, so any other end is told.
 """
 
 from __future__ import annotations

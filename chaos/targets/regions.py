@@ -1,7 +1,7 @@
 """A cluster of local processes for each of several regions.
 
-Made by chaos.cli for a scenario with `regions`. Law: the first region is *the* cluster for every fault and workload
-that knows nothing of regions; the others are started, watched and closed with it.
+Made by cli.chaos.commands for a scenario with `regions`. Invariant: the first region is *the* cluster for every fault
+and workload that knows nothing of regions; the others are started, watched and closed with it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """After everything: does every replica hold the same? Read at eventual consistency through each router.
 
 Called by chaos.load when no fault is active, no client writes and no replica lags. A router reads from the replica
-nearest to it, so every node with a router in its AZ is compared. Law: when one of these was not, nothing is decided.
+nearest to it, so every node with a router in its AZ is compared. Invariant: when one of these was not, nothing is
+decided.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Backups and point-in-time restores of the table while money moves between its accounts (chaos.workloads.transfers).
 
-Laws: every backup that was begun becomes AVAILABLE, and every restore ACTIVE; each bank in a restored table has its
-total, every transfer that was acknowledged before its moment, and none that was sent after it.
+Invariants: every backup that was begun becomes AVAILABLE, and every restore ACTIVE; each bank in a restored table has
+its total, every transfer that was acknowledged before its moment, and none that was sent after it.
 """
 
 from __future__ import annotations

@@ -38,7 +38,6 @@ class Bank:
             await put_surely(self._session, key, {f"a{n}": {"N": str(OPENING_BALANCE)} for n in range(ACCOUNTS)})
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:

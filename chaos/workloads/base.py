@@ -1,7 +1,7 @@
 """What a workload is: setup, clients that run until the load ends, and a check afterwards.
 
-Source of the shape: FoundationDB's workloads. Made by chaos.load from the scenario. Laws: randomness is an argument; a
-client never judges by itself what another one saw: verdicts are made from the whole history.
+Source of the shape: FoundationDB's workloads. Made by chaos.load from the scenario. Invariants: randomness is an
+argument; a client never judges by itself what another one saw: verdicts are made from the whole history.
 """
 
 from __future__ import annotations

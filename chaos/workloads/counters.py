@@ -29,7 +29,6 @@ class Counters:
         """Keys begin without a value, which counts as 0."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:

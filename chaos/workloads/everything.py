@@ -124,7 +124,6 @@ class PythonFunction:
             raise GaveUp(f"trizone trigger add: {done.stderr.strip()}")
 
     async def received(self) -> list[Json]:
-        """See FunctionHost."""
         return await asyncio.to_thread(self._read_calls)
 
     def _read_calls(self) -> list[Json]:

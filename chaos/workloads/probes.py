@@ -1,7 +1,7 @@
 """Open-loop probes: requests at a fixed rate whatever became of those before, one key a partition.
 
-From them comes the time without a success of each partition. Law: no coordinated omission: a request that hangs delays
-no later one, and a request that could not be sent in time counts from when it was due.
+From them comes the time without a success of each partition. Invariant: no coordinated omission: a request that hangs
+delays no later one, and a request that could not be sent in time counts from when it was due.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The clients' table as a global one: every region puts and deletes the same items, and watches the others' beats.
 
-Judged by histories.regions and chaos.region_lag. Law: an item is written for a few seconds and then never again, so
-that no later write covers what a region brings back from before its loss.
+Judged by histories.regions and chaos.region_lag. Invariant: an item is written for a few seconds and then never again,
+so that no later write covers what a region brings back from before its loss.
 """
 
 from __future__ import annotations

@@ -36,7 +36,6 @@ class Registers:
         """Keys begin without a value."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def check(self) -> list[Verdict]:

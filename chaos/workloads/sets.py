@@ -34,7 +34,6 @@ class Sets:
         """Items begin with their first element."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:

@@ -94,7 +94,6 @@ class Transfers:
                 await put_surely(self._session, key, {"balance": {"N": str(OPENING_BALANCE)}, "transfers": {"N": "0"}})
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     def acknowledged(self) -> dict[str, int]:

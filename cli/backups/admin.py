@@ -1,6 +1,6 @@
 """What `trizone backup` asks of a cluster, through the admin port of one of its routers.
 
-Law: every failure is a CommandError that says what to do next.
+Invariant: every failure is a CommandError that says what to do next.
 """
 
 from __future__ import annotations

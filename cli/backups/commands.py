@@ -1,6 +1,7 @@
 """`trizone backup`: make, list, restore, schedule and delete backups, and switch point-in-time recovery.
 
-Added to the command through the entry points `trizone.commands`. Law: with --json, standard output is one JSON object.
+Loaded lazily by cli.main. Invariant: with --json, standard output is one JSON
+object.
 """
 
 from __future__ import annotations

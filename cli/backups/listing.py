@@ -1,6 +1,6 @@
 """The tables that `trizone backup` prints, from the cluster's report. Pure.
 
-Law: names and messages are shown as text; a time that is shown as restorable is so.
+Invariant: names and messages are shown as text; a time that is shown as restorable is so.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The archive that `--from` names: read without its cluster, and copied from into this cluster's.
 
-Law: nothing is written to it, and a manifest that cannot be read hides no other backup.
+Invariant: nothing is written to it, and a manifest that cannot be read hides no other backup.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Progress bars of `trizone backup`, on standard error.
 
-Law: the cluster does the work and the command only looks on, so neither Ctrl-C nor a router's end stops it.
+Invariant: the cluster does the work and the command only looks on, so neither Ctrl-C nor a router's end stops it.
 """
 
 from __future__ import annotations

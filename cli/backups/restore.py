@@ -1,6 +1,6 @@
 """`trizone backup restore`: a new table from a backup, or from a table as it was at some second.
 
-Law: it ends well only when the table is whole, or `--no-wait` was given.
+Invariant: it ends well only when the table is whole, or `--no-wait` was given.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A time as a person types it after `--at`. Pure, but for this machine's time zone.
 
-Law: what could mean two moments is refused.
+Invariant: what could mean two moments is refused.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`trizone chaos`: list, run, report.
 
-Loaded by tools.cli through the entry point `trizone.commands`, and by `python -m chaos`. Law: exit code 0 when
+Loaded lazily by cli.main, and by `python -m chaos`. Invariant: exit code 0 when
 everything held, 1 when something did not, 2 for wrong usage.
 """
 

@@ -1,6 +1,6 @@
 """What a person sees while a run goes on: a live table on a terminal, plain lines in a pipe.
 
-Used by chaos.cli. Law: printing never fails a run.
+Used by cli.chaos.commands. Invariant: printing never fails a run.
 """
 
 from __future__ import annotations

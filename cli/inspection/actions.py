@@ -1,6 +1,6 @@
 """One thing that a log entry does, for people and for programs. Pure.
 
-Used by inspection.entries and inspection.transactions.
+Used by cli.inspection.entries and cli.inspection.transactions.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Do the replicas of a partition agree, as far as they are applied, and where do they differ?
 
-Called by `trizone inspect compare` with the views of stopped nodes. Law: two replicas at the same applied index must
-have the same pairs under the same logical keys; where one is behind, what the entries between them write is left out of
-the comparison, and nothing else.
+Called by `trizone inspect compare` with the views of stopped nodes. Invariant: two replicas at the same applied index
+must have the same pairs under the same logical keys; where one is behind, what the entries between them write is left
+out of the comparison, and nothing else.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`trizone inspect`: what the disks of a stopped cluster hold.
 
-Loaded by tools.cli through the entry point `trizone.commands`. Laws: nothing below the data folder is changed; a
+Loaded by cli.main through the entry point `trizone.commands`. Invariants: nothing below the data folder is changed; a
 running node is refused; damage is told where it is, and the exit code is 1 when something could not be read or differs.
 """
 

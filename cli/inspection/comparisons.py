@@ -1,6 +1,6 @@
 """How the comparison of two replicas is told. Pure.
 
-Called by `trizone inspect compare`. Law: a difference names the row, and who has what of it.
+Called by `trizone inspect compare`. Invariant: a difference names the row, and who has what of it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """In which condition is a cluster's data folder?
 
-Called by `trizone doctor`. Laws: reads only; a running node's store is left alone, and whatever is wrong with one thing
-does not keep the others from being looked at.
+Called by `trizone doctor`. Invariants: reads only; a running node's store is left alone, and whatever is wrong with one
+thing does not keep the others from being looked at.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def owner_finding(path: Path) -> Finding:
 
 
 def data_findings(node: Mapping[str, object], cluster_id: str, option: str, up_option: str = "") -> Iterator[Finding]:
-    """The data of one node, as inspection.listings.node_document tells of it."""
+    """The data of one node, as cli.inspection.listings.node_document tells of it."""
     name = str(node["name"])
     about, size = f"data of {name}", f"{int(str(node['bytes'])) / 1e6:.1f} MB"
     if is_evidence(name):

@@ -1,7 +1,7 @@
 """What a log entry does, for people and for programs. Pure.
 
-Called by `trizone inspect log` for every entry that it shows. Law: everything an entry holds is mentioned; one that
-this program cannot read is shown as such and stops nothing.
+Called by `trizone inspect log` for every entry that it shows. Invariant: everything an entry holds is mentioned; one
+that this program cannot read is shown as such and stops nothing.
 """
 
 from __future__ import annotations

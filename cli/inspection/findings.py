@@ -1,7 +1,7 @@
 """What `trizone doctor` finds: a fact, how bad it is, and what to do. Pure.
 
-Made by inspection.installation, inspection.machine and inspection.condition, shown by inspection.doctor. Law: whatever
-is not OK has an advice that can be followed.
+Made by cli.inspection.installation, cli.inspection.machine and cli.inspection.condition, shown by
+cli.inspection.doctor. Invariant: whatever is not OK has an advice that can be followed.
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ class Level(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One line."""
-
     level: Level
     about: str
     text: str

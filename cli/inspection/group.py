@@ -1,7 +1,7 @@
 """`trizone inspect DIR COMMAND ...` besides `trizone inspect COMMAND ... --data DIR`.
 
-The class of inspection.cli's group of commands. Law: only a word that is no command, before one that is or alone, is
-taken for a folder; everything else is an error as in any other command.
+The class of cli.inspection.commands's group of commands. Invariant: only a word that is no command, before one that is
+or alone, is taken for a folder; everything else is an error as in any other command.
 """
 
 from __future__ import annotations

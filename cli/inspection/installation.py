@@ -1,7 +1,7 @@
 """Is what is installed what this version was made and measured with?
 
-Called by `trizone doctor`. Law: looks at what is really there (the running interpreter, the files of the packages), not
-at what should have been installed.
+Called by `trizone doctor`. Invariant: looks at what is really there (the running interpreter, the files of the
+packages), not at what should have been installed.
 """
 
 from __future__ import annotations

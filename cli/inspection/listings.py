@@ -1,6 +1,6 @@
 """What `trizone inspect` shows of nodes and replicas: values for programs, and tables of them for people.
 
-Called by inspection.cli. Law: both say the same; a table only leaves out what has no room.
+Called by cli.inspection.commands. Invariant: both say the same; a table only leaves out what has no room.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Can a cluster work well on this machine, with its data in this folder?
 
-Called by `trizone doctor`. Law: what can be measured is measured (a port is bound, a sync is timed) where the cluster
-would do it, and nothing is left behind.
+Called by `trizone doctor`. Invariant: what can be measured is measured (a port is bound, a sync is timed) where the
+cluster would do it, and nothing is left behind.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What the numbers in a store stand for: tables, indexes, and the keys of their rows.
 
-Made from a catalog, used by everything of `trizone inspect` that shows rows or log entries. Law: what has no name any
-more (a deleted table) or is no key keeps its number or its bytes; nothing is guessed.
+Made from a catalog, used by everything of `trizone inspect` that shows rows or log entries. Invariant: what has no name
+any more (a deleted table) or is no key keeps its number or its bytes; nothing is guessed.
 """
 
 from __future__ import annotations

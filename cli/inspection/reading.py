@@ -1,7 +1,7 @@
 """Reads on behind damage: everything that a store still gives, and where it gives nothing.
 
-Used by inspection.replicas and inspection.agreement on the views of stopped nodes. Law: what cannot be read is said as
-a Gap, in its place; nothing is ever left out in silence.
+Used by cli.inspection.replicas and cli.inspection.agreement on the views of stopped nodes. Invariant: what cannot be
+read is said as a Gap, in its place; nothing is ever left out in silence.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """One replica as its node's disk has it: term, vote, members, log, and how far it is applied.
 
-Used by the commands of inspection.cli on the view of a stopped node. Law: reads the same records as a node does
-(replication.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told, not raised.
+Used by the commands of cli.inspection.commands on the view of a stopped node. Invariant: reads the same records as a
+node does (replication.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told, not
+raised.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The rows of a table as a node's disk has them.
 
-Called by `trizone inspect items`. Law: an item is shown as it is stored (canonical DynamoDB JSON); a row that cannot be
-read is told in its place.
+Called by `trizone inspect items`. Invariant: an item is shown as it is stored (canonical DynamoDB JSON); a row that
+cannot be read is told in its place.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Finds the nodes' folders in a cluster's data folder, and opens those of stopped nodes for looking.
 
-Used by every `trizone inspect` command. Laws: the folder of a running node is refused, for what it holds changes while
-it is read; nothing below the data folder is changed.
+Used by every `trizone inspect` command. Invariants: the folder of a running node is refused, for what it holds changes
+while it is read; nothing below the data folder is changed.
 """
 
 from __future__ import annotations

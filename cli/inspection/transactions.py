@@ -1,7 +1,7 @@
 """What partitions have in their logs and stores of transactions, in words and as values.
 
-Used by inspection.entries (log) and by `trizone inspect transactions` (rows). Law: a row that cannot be read is told in
-its place.
+Used by cli.inspection.entries (log) and by `trizone inspect transactions` (rows). Invariant: a row that cannot be read
+is told in its place.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`trizone load`: run, list, compare, report.
 
-Loaded by tools.cli through the entry point `trizone.commands`, and by `python -m load`. Law: exit code 0 when the load
-ran as asked and nothing that was verified is missing, 1 otherwise, 2 for wrong usage.
+Loaded lazily by cli.main, and by `python -m load`. Invariant: exit code 0 when the
+load ran as asked and nothing that was verified is missing, 1 otherwise, 2 for wrong usage.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The tables of a result and of a comparison, as a person sees them.
 
-Used by load.cli. Law: every error that was counted is shown, or said to be left out.
+Used by cli.load.commands. Invariant: every error that was counted is shown, or said to be left out.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The options of `trizone load run`, as typer reads them.
 
-Used by load.cli only.
+Used by cli.load.commands only.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What a person sees of a load: while it runs: a live table on a terminal, lines elsewhere.
 
-Used by load.cli. Law: printing never slows the load down: workers have processes of their own.
+Used by cli.load.commands. Invariant: printing never slows the load down: workers have processes of their own.
 """
 
 from __future__ import annotations

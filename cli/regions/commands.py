@@ -1,6 +1,6 @@
 """`trizone region`: how far regions are behind each other, and the knobs for programs that are tested against that.
 
-Added to the command by tools.cli. Law: a change that only one end of a link has taken is never told as a success.
+Added to the command by cli.main. Invariant: a change that only one end of a link has taken is never told as a success.
 """
 
 from __future__ import annotations

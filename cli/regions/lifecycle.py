@@ -1,7 +1,7 @@
 """Several regions in one data folder: `trizone up --regions`, and `start`, `stop` and `kill` of a whole region.
 
-Called by tools.cli. Laws: each region is an ordinary cluster in a subfolder; no settings are written unless those of
-all regions fit; when one region does not start, what was started of the others is stopped again.
+Called by cli.main. Invariants: each region is an ordinary cluster in a subfolder; no settings are written unless those
+of all regions fit; when one region does not start, what was started of the others is stopped again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The overview of regions (router.regions.overview) in tables and lines for `trizone region`. Pure.
+"""The overview of regions (services.global_tables.overview) in tables and lines for `trizone region`. Pure.
 
-Law: a lag that is not known is shown as that.
+Invariant: a lag that is not known is shown as that.
 """
 
 from __future__ import annotations

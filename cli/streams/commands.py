@@ -1,7 +1,7 @@
 """`trizone stream`: print a table's changes, list streams, and the knobs for programs that are tested against them.
 
-Added to the command by tools.cli. Law: shards are followed by the SDK alone, which only `tail` imports: everything else
-works where it is not installed.
+Added to the command by cli.main. Invariant: shards are followed by the SDK alone, which only `tail` imports: everything
+else works where it is not installed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Streams and their records as lines, tables and values. Pure.
 
-Called by tools.stream_commands. Law: what users have stored is shown as text; nothing of it can steer a terminal.
+Called by cli.streams.commands. Invariant: what users have stored is shown as text; nothing of it can steer a terminal.
 """
 
 from __future__ import annotations

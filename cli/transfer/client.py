@@ -1,6 +1,6 @@
 """The DynamoDB requests of `trizone import` and `trizone export`, sent to the cluster's own routers.
 
-Items stay in DynamoDB JSON all the way, which an SDK would convert twice. Law: no request does harm when it is
+Items stay in DynamoDB JSON all the way, which an SDK would convert twice. Invariant: no request does harm when it is
 sent twice, so any failure can be retried on the next router.
 """
 

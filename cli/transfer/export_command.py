@@ -1,6 +1,6 @@
 """`trizone export`: write the items of a table to a local file.
 
-Law: the file appears whole or not at all, whether the command fails or is interrupted.
+Invariant: the file appears whole or not at all, whether the command fails or is interrupted.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`trizone import`: write the items of local files into a table.
 
-Laws: every file is checked to its end before the first item is written, so a wrong encoding never leaves half a table;
-of records with the same key the last one stays.
+Invariants: every file is checked to its end before the first item is written, so a wrong encoding never leaves half a
+table; of records with the same key the last one stays.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Items as the text of a file: DynamoDB JSON, Ion or CSV. Pure.
 
-Law: a string never becomes a spreadsheet formula unless the user asks for that.
+Invariant: a string never becomes a spreadsheet formula unless the user asks for that.
 """
 
 from __future__ import annotations

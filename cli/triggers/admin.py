@@ -1,6 +1,6 @@
 """What `trizone trigger` asks of a cluster: calls to a router, and names registered in the data folder.
 
-Law: every failure is a CommandError that says what to do next.
+Invariant: every failure is a CommandError that says what to do next.
 """
 
 from __future__ import annotations

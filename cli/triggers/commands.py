@@ -1,6 +1,6 @@
 """`trizone trigger`: add, look at, pause and remove the functions that run for a table's changes.
 
-Added to the command through the entry points `trizone.commands`. Law: what a function said is shown as text.
+Loaded lazily by cli.main. Invariant: what a function said is shown as text.
 """
 
 from __future__ import annotations

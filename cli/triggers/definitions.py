@@ -1,6 +1,6 @@
 """From the arguments of `trizone trigger add` to the function and failure destination that it registers.
 
-Law: every failure is a CommandError that names the wrong argument.
+Invariant: every failure is a CommandError that names the wrong argument.
 """
 
 from __future__ import annotations

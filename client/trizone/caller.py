@@ -1,7 +1,7 @@
 """One call from its beginning to its end: which router, how often, and what became of it.
 
-Used by both clients. Laws: a write that may have happened is sent again only with its request id, or its token, which
-makes it happen once; what is not known at the end is said, as OutcomeUnknown; retries stay within their budget.
+Used by both clients. Invariants: a write that may have happened is sent again only with its request id, or its token,
+which makes it happen once; what is not known at the end is said, as OutcomeUnknown; retries stay within their budget.
 """
 
 from __future__ import annotations

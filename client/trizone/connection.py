@@ -1,7 +1,7 @@
 """The stream to one router: calls of one loop turn leave in one frame, answers find their callers.
 
-Owned by trizone.routers, which makes it again when it breaks. Laws: no task for a call; every call ends with an answer,
-by its time or with the stream; one that was never handed to the stream is told apart, for nothing became of it.
+Owned by trizone.routers, which makes it again when it breaks. Invariants: no task for a call; every call ends with an
+answer, by its time or with the stream; one that was never handed to the stream is told apart, for nothing became of it.
 """
 
 from __future__ import annotations

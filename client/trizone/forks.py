@@ -1,8 +1,8 @@
 """A process that forks: its children learn at once that they cannot go on with gRPC.
 
 Asked by both clients for every call. gRPC's threads and locks are not there in a child of a process that has used it:
-calls would wait for ever, and a client of the child's own would crash it. Law: whoever forked before any client was
-opened is not concerned.
+calls would wait for ever, and a client of the child's own would crash it. Invariant: whoever forked before any client
+was opened is not concerned.
 """
 
 from __future__ import annotations

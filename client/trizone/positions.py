@@ -1,7 +1,7 @@
 """Where a reader stands in a stream: sequence numbers, the lineage of shards, checkpoints. Pure.
 
-Used by trizone.shards and trizone.changes. Law: a position is always a sequence number, never an iterator or a word
-such as LATEST: it does not expire, and the cluster can tell whether anything behind it was trimmed.
+Used by trizone.shards and trizone.changes. Invariant: a position is always a sequence number, never an iterator or a
+word such as LATEST: it does not expire, and the cluster can tell whether anything behind it was trimmed.
 """
 
 from __future__ import annotations

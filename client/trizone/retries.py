@@ -1,7 +1,7 @@
 """When to try again, and when to ask a second router. Pure: time and randomness are arguments.
 
-Used by trizone.caller. Law: whatever the servers do, retries and hedges stay a bounded share of what the program asks
-for, so that a client never multiplies the load of a cluster in trouble.
+Used by trizone.caller. Invariant: whatever the servers do, retries and hedges stay a bounded share of what the program
+asks for, so that a client never multiplies the load of a cluster in trouble.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The routers that a client knows: a session with each, the nearest first.
 
-Owned by a client, asked by trizone.caller for every call. Law: a router that is lost is tried again for as long as the
-client lives, with pauses that grow and are drawn at random.
+Owned by a client, asked by trizone.caller for every call. Invariant: a router that is lost is tried again for as long
+as the client lives, with pauses that grow and are drawn at random.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads all shards of a stream side by side, and each child behind its parent.
 
-Used by trizone.changes. Laws: at most one page of each lineage waits in memory; whatever fails, a shard is read on from
-the sequence number behind its last record, so nothing is skipped or read twice.
+Used by trizone.changes. Invariants: at most one page of each lineage waits in memory; whatever fails, a shard is read
+on from the sequence number behind its last record, so nothing is skipped or read twice.
 """
 
 from __future__ import annotations

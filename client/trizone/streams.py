@@ -1,6 +1,6 @@
 """Asking about a stream: which one a table has, its shards, and where a reader begins.
 
-Used by trizone.changes and trizone.shards. Law: all of it only reads, so any of it may be asked again.
+Used by trizone.changes and trizone.shards. Invariant: all of it only reads, so any of it may be asked again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Expressions of DynamoDB: condition, update and projection. See OVERVIEW.md.
 
-The router parses and checks, the leader parses (from its own cache) and evaluates. Law: pure functions of their
+The router parses and checks, the leader parses (from its own cache) and evaluates. Invariant: pure functions of their
 arguments; every refusal is a DynamoError with the service's text; nothing handed in is changed.
 """
 

@@ -1,7 +1,7 @@
 """Updates as closures, and the application of one to an item.
 
 compile_update is called by dynamo.expressions.parse_update; apply_compiled by dynamo.expressions.apply_update on the
-leader. Laws: every right side sees the item as it was; the item handed in is not changed;
+leader. Invariants: every right side sees the item as it was; the item handed in is not changed;
 an update that fails changes nothing.
 """
 

@@ -1,7 +1,7 @@
 """What can be judged of a request's expressions without an item: placeholders, operand types, paths, key attributes.
 
-Called once a request by the router, through check_expressions; the leader evaluates without checking again. Law: a
-request that passes here fails later only because of what its item contains. Errors come in the service's order: the
+Called once a request by the router, through check_expressions; the leader evaluates without checking again. Invariant:
+a request that passes here fails later only because of what its item contains. Errors come in the service's order: the
 maps of placeholders, then expression by expression the first faulty clause, then unused placeholders, then key
 attributes.
 """

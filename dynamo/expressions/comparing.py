@@ -1,9 +1,9 @@
 """What comparators and functions say of two values, in time that does not grow with how often a condition asks.
 
 Called by the closures of dynamo.expressions.evaluation. An item can hold a list of two hundred thousand elements, and
-a condition can ask three hundred times about it. Law: whatever costs time in proportion to a value (the elements of a
-list by type, the bytes behind base64, the form by which documents are compared) is made at most once for each value and
-evaluation, and kept in a Memo; equality is that of dynamo.values.equal_values.
+a condition can ask three hundred times about it. Invariant: whatever costs time in proportion to a value (the elements
+of a list by type, the bytes behind base64, the form by which documents are compared) is made at most once for each
+value and evaluation, and kept in a Memo; equality is that of dynamo.values.equal_values.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What the parsers hand out: compiled expressions, and the placeholders of one request to run them with.
 
-Built by dynamo.expressions.parse_*, held in its cache, used by any number of requests at once. Law: immutable; a
+Built by dynamo.expressions.parse_*, held in its cache, used by any number of requests at once. Invariant: immutable; a
 compiled expression knows no request, so whatever differs between two requests comes through Bindings.
 """
 

@@ -1,7 +1,7 @@
 """The grammar of conditions: ConditionExpression, and with another parameter name FilterExpression and key conditions.
 
 Called by dynamo.expressions.parse_condition. Precedence, tightest first: comparison, BETWEEN, IN, functions; NOT; AND;
-OR. Law: parenthesised levels are a list, not a recursion, because 4 KB of text can open four thousand of them.
+OR. Invariant: parenthesised levels are a list, not a recursion, because 4 KB of text can open four thousand of them.
 """
 
 from __future__ import annotations

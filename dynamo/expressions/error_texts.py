@@ -1,7 +1,7 @@
 """Builders of the error texts that name the expression they stand in.
 
-Called by the parsers and by the checks of this package. Law: the text is DynamoDB's, to the character, including the
-semicolon that some of them end with (recorded answers of the service).
+Called by the parsers and by the checks of this package. Invariant: the text is DynamoDB's, to the character, including
+the semicolon that some of them end with (recorded answers of the service).
 """
 
 from __future__ import annotations

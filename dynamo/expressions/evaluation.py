@@ -1,6 +1,6 @@
 """Conditions as closures: a tree is turned into Python functions once, a request only calls them.
 
-compile_condition is called by dynamo.expressions.parse_condition, the result by `matches`. Law: total for every
+compile_condition is called by dynamo.expressions.parse_condition, the result by `matches`. Invariant: total for every
 canonical item; a missing attribute or a type that does not fit makes a condition false, never an error, because only
 what the request itself contains is judged, and that by dynamo.expressions.check. What an evaluation works out of large
 values it keeps in its Bindings (dynamo.expressions.comparing).

@@ -1,8 +1,8 @@
 """Text of an expression to tokens.
 
-Called by the parser only. Law: every character of the text is white space or part of exactly one token, so an error can
-name the token and its neighbours as the service does; a character outside the language becomes a token of its own that
-no rule accepts.
+Called by the parser only. Invariant: every character of the text is white space or part of exactly one token, so an
+error can name the token and its neighbours as the service does; a character outside the language becomes a token of its
+own that no rule accepts.
 """
 
 from __future__ import annotations

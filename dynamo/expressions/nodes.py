@@ -1,7 +1,7 @@
 """The syntax trees of expressions: plain values, built once per text and shared by every request that sends it.
 
-Built by the parsers, read by the compiler and the checks. Law: immutable, and placeholders stay unresolved, because one
-tree serves requests with different ExpressionAttributeNames and ExpressionAttributeValues.
+Built by the parsers, read by the compiler and the checks. Invariant: immutable, and placeholders stay unresolved,
+because one tree serves requests with different ExpressionAttributeNames and ExpressionAttributeValues.
 """
 
 from __future__ import annotations

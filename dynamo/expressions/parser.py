@@ -1,7 +1,7 @@
 """What every expression grammar shares: the token stream, document paths, operands, function calls, faults.
 
 The grammars of condition, update and projection derive from Parser; dynamo.expressions calls them through a cache.
-Laws: nothing recurses with the input, open parentheses and calls live on explicit stacks, so no text exhausts the
+Invariants: nothing recurses with the input, open parentheses and calls live on explicit stacks, so no text exhausts the
 Python stack; a syntax error is raised where it is met, any other fault is noted and raised after the whole text has
 parsed, in the order in which the service reports them.
 """

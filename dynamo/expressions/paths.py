@@ -1,6 +1,6 @@
 """Document paths at work: reading a value, choosing a part of an item, changing an item along its paths.
 
-Called by the evaluation of conditions and updates. Law: an item is never changed in place; what a change does not
+Called by the evaluation of conditions and updates. Invariant: an item is never changed in place; what a change does not
 touch is shared between the old and the new item, and only the containers along the changed paths are copied.
 """
 

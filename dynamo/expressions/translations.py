@@ -5,8 +5,8 @@ parameter can name every attribute of an item, so its text is no expression of t
 times as much an attribute, but one line for each attribute: an operator or action and its placeholders, so that names
 and values stay out of the text and parameters of one shape share one parse.
 
-Law: what a line means is a node of the expression language. A text begins with MARK, which no grammar takes: from a
-client it is the syntax error that any other stray character is.
+Invariant: what a line means is a node of the expression language. A text begins with MARK, which no grammar takes: from
+a client it is the syntax error that any other stray character is.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """PartiQL for DynamoDB: statements to native requests. See OVERVIEW.md.
 
-Called by router.operations.statements. Law: pure functions of their arguments; every refusal is a DynamoError with the
-service's text, in the service's order: the text of the statement, its parameters, then its table.
+Called by router.operations.statements. Invariant: pure functions of their arguments; every refusal is a DynamoError
+with the service's text, in the service's order: the text of the statement, its parameters, then its table.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Which key ranges a WHERE reads: its alternatives, each with a partition key value and perhaps a sort key range.
 
-Called by the planner of SELECT. Law: the union of the branches is exactly what the WHERE selects; a branch whose range
-is wider than its conditions keeps them as filters. A WHERE of which any alternative names no partition key value has no
-branches: it is a scan.
+Called by the planner of SELECT. Invariant: the union of the branches is exactly what the WHERE selects; a branch whose
+range is wider than its conditions keeps them as filters. A WHERE of which any alternative names no partition key value
+has no branches: it is a scan.
 """
 
 from __future__ import annotations

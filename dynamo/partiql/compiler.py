@@ -1,7 +1,7 @@
 """From the syntax tree of a statement to what can be run.
 
-Called by dynamo.partiql.parse_statement through a cache. Law: everything that can be said of a statement without its
-parameters and its table is said here, once for each text.
+Called by dynamo.partiql.parse_statement through a cache. Invariant: everything that can be said of a statement without
+its parameters and its table is said here, once for each text.
 """
 
 from __future__ import annotations

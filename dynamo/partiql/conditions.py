@@ -1,6 +1,6 @@
 """The WHERE of a statement to a condition of the expression language.
 
-Called by the compiler. Law: the result means what the statement says, in the nodes of dynamo.expressions with the
+Called by the compiler. Invariant: the result means what the statement says, in the nodes of dynamo.expressions with the
 attributes' own names; which operands fit which operator is left to the checks of dynamo.expressions.
 """
 

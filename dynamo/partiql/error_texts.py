@@ -1,8 +1,8 @@
 """Error texts of PartiQL statements.
 
-Called by the parser, the compiler and the planner. Law: the text is the service's, to the character. Sources: answers
-of the real service recorded by public conformance suites (paritysuite/dynamodb-conformance, floci), else the answers
-of DynamoDB Local.
+Called by the parser, the compiler and the planner. Invariant: the text is the service's, to the character. Sources:
+answers of the real service recorded by public conformance suites (paritysuite/dynamodb-conformance, floci), else the
+answers of DynamoDB Local.
 """
 
 from __future__ import annotations

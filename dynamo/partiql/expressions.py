@@ -1,7 +1,7 @@
 """The grammar of PartiQL expressions.
 
-Called by the grammar of statements. Law: one token of look-ahead; levels of the grammar and of the tree that comes of
-it are both counted (operators in a row make a deep tree of a flat text), so no text exhausts the Python stack.
+Called by the grammar of statements. Invariant: one token of look-ahead; levels of the grammar and of the tree that
+comes of it are both counted (operators in a row make a deep tree of a flat text), so no text exhausts the Python stack.
 """
 
 from __future__ import annotations

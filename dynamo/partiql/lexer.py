@@ -1,7 +1,7 @@
 """Text of a PartiQL statement to tokens.
 
-Called by the parser only. Law: white space and comments end here; a character or a literal outside the language is a
-fault of the whole statement, told without detail as the service does.
+Called by the parser only. Invariant: white space and comments end here; a character or a literal outside the language
+is a fault of the whole statement, told without detail as the service does.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Literals of a statement to attribute values.
 
-Called by the compiler. Law: what comes out is canonical (dynamo.values); a fault names the place inside the literal as
-the service does, `root` for the literal itself.
+Called by the compiler. Invariant: what comes out is canonical (dynamo.values); a fault names the place inside the
+literal as the service does, `root` for the literal itself.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The grammar of PartiQL statements.
 
-Called by dynamo.partiql.parse_statement through a cache. Law: faults of the grammar are told where they are met; every
-other fault of the statement is noted and told once the whole text has parsed.
+Called by dynamo.partiql.parse_statement through a cache. Invariant: faults of the grammar are told where they are met;
+every other fault of the statement is noted and told once the whole text has parsed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """A bound SELECT and its table to native reads.
 
-Called by router.operations.statements. Law: a native request means exactly what the statement says, or the read carries
-a residual condition that the caller applies to what comes back; requests are as the public operations take them.
+Called by router.operations.statements. Invariant: a native request means exactly what the statement says, or the read
+carries a residual condition that the caller applies to what comes back; requests are as the public operations take
+them.
 """
 
 from __future__ import annotations

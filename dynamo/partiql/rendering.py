@@ -1,8 +1,8 @@
 """Conditions and updates of statements to texts of the expression language.
 
-Called by the compiler for the checks and by the planner for native requests. Law: one renderer serves all expressions
-of one request, so that a name has one placeholder; the same tree always gives the same text, so that the caches of
-dynamo.expressions hold it.
+Called by the compiler for the checks and by the planner for native requests. Invariant: one renderer serves all
+expressions of one request, so that a name has one placeholder; the same tree always gives the same text, so that the
+caches of dynamo.expressions hold it.
 """
 
 from __future__ import annotations

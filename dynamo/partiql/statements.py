@@ -1,6 +1,6 @@
 """A statement as it can be run: compiled once for each text, without its parameters and its table.
 
-Made by the compiler, read by the planner. Law: immutable and compared by identity; values of the text stand under
+Made by the compiler, read by the planner. Invariant: immutable and compared by identity; values of the text stand under
 placeholders :0, :1 ..., parameters under :p0, :p1 ...; names in conditions and paths are the attributes' own.
 """
 

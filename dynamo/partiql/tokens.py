@@ -1,7 +1,8 @@
 """NextToken of a SELECT: where the next page begins, bound to the statement that it belongs to.
 
-Called by router.operations.statements. Law: a token is opaque to clients, carries its version, and serves only the same
-statement with the same parameters; Limit and ConsistentRead may differ between pages (recorded on the real service).
+Called by router.operations.statements. Invariant: a token is opaque to clients, carries its version, and serves only
+the same statement with the same parameters; Limit and ConsistentRead may differ between pages (recorded on the real
+service).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The SET and REMOVE of a statement to actions of the expression language.
 
-Called by the compiler. Law: set_add and set_delete become ADD and DELETE, everything else keeps its form; operand types
-are left to the checks of dynamo.expressions.
+Called by the compiler. Invariant: set_add and set_delete become ADD and DELETE, everything else keeps its form; operand
+types are left to the checks of dynamo.expressions.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A bound INSERT, UPDATE or DELETE and its table to a native write.
 
-Called by router.operations.statements. Law: one statement is one write of one item, named by its whole key; what else
-the WHERE says is the condition of the write.
+Called by router.operations.statements. Invariant: one statement is one write of one item, named by its whole key; what
+else the WHERE says is the condition of the write.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The expressions of one Query or Scan, parsed and checked in the service's order.
 
-Called by the router before the table is looked up. Law: one expression is judged completely before the next is even
-parsed: the key condition, then the filter, then the projection; what only the placeholders show comes last.
+Called by the router before the table is looked up. Invariant: one expression is judged completely before the next is
+even parsed: the key condition, then the filter, then the projection; what only the placeholders show comes last.
 """
 
 from __future__ import annotations

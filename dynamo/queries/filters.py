@@ -1,8 +1,8 @@
 """Filters of Query and Scan, and paths that must not go into key attributes.
 
-Called by the router when table and index are known. Law: a filter of a Query says nothing about the key attributes of
-what is queried, those are the business of the key conditions; and no path looks into a key attribute, as keys are
-scalars.
+Called by the router when table and index are known. Invariant: a filter of a Query says nothing about the key
+attributes of what is queried, those are the business of the key conditions; and no path looks into a key attribute, as
+keys are scalars.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Key conditions: which entries of a table or index a Query is about.
 
 KeyConditionExpression and the legacy KeyConditions both become KeyConditions, by attribute name; bind_key_conditions
-fits them to the keys of what is queried. Called by the router for Query and by PartiQL. Law: the structure of a text is
-judged once and cached, a request only looks up its placeholders.
+fits them to the keys of what is queried. Called by the router for Query and by PartiQL. Invariant: the structure of a
+text is judged once and cached, a request only looks up its placeholders.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The keys of what is read: a table or one of its indexes, and where its entries lie.
 
-Made by the router for each Query and Scan; read by the rest of this package. Law: byte order of entries is the order
-of the sort attributes, then of the table's key.
+Made by the router for each Query and Scan; read by the rest of this package. Invariant: byte order of entries is the
+order of the sort attributes, then of the table's key.
 
     table    hash | partition key, delimited | sort key raw
     local    hash | table partition key, delimited | index sort key, delimited | table sort key raw

@@ -1,8 +1,9 @@
 """Legacy parameters (Expected, filters, AttributeUpdates, AttributesToGet, KeyConditions) as expressions.
 
-Called by the router before the table is looked up. Law: what a legacy parameter means is said by an expression, so
-leader and replicas know only expressions; the text depends on the shape of the parameter only, so that its parsed form
-is found in the cache. Only this module makes translations (dynamo.expressions.translations), which no client can write.
+Called by the router before the table is looked up. Invariant: what a legacy parameter means is said by an expression,
+so leader and replicas know only expressions; the text depends on the shape of the parameter only, so that its parsed
+form is found in the cache. Only this module makes translations (dynamo.expressions.translations), which no client can
+write.
 
 Placeholders of conditions are #c0 and :c0, of updates #u0 and :u0, of projections #p0: names and values of several
 translations can be joined.

@@ -1,6 +1,6 @@
 """Ranges of keys: from a bound key condition to the bytes that a node reads, and on from where a page ended.
 
-Called by dynamo.queries.start_keys and by the router. Law: a range holds exactly the entries that the condition
+Called by dynamo.queries.start_keys and by the router. Invariant: a range holds exactly the entries that the condition
 describes, so nodes never look at key values. Ranges are below the id of the table or index; `start` is inclusive, `end`
 exclusive, and an empty `end` is the end of everything.
 """

@@ -1,7 +1,7 @@
 """What a Query or Scan gives back: Select, AttributesToGet, ProjectionExpression, and what an index can give.
 
-Called by the router: check_select before the table is looked up, the others after. Law: nothing is promised that the
-index does not hold, except from a local index, which fetches the item from the table that lies beside it.
+Called by the router: check_select before the table is looked up, the others after. Invariant: nothing is promised that
+the index does not hold, except from a local index, which fetches the item from the table that lies beside it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """ExclusiveStartKey: what a client may send to go on with a Query or Scan, and what is left to read after it.
 
-Called by the router once the table is known; canonical_start_key before that. Law: the complaints come in the order
-recorded from the service (dynalite's test/query.js and test/scan.js), conditions and start key attribute by attribute.
+Called by the router once the table is known; canonical_start_key before that. Invariant: the complaints come in the
+order recorded from the service (dynalite's test/query.js and test/scan.js), conditions and start key attribute by
+attribute.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Second pass over a request: required members, lengths, ranges, patterns, enumerations, all reported together.
 
-Called by dynamo.requests.validator on what dynamo.requests.reading returned. Law: violations come in the service's
-order and words, at most ten ("2 validation errors detected: Value ... at ... failed to satisfy constraint: ...").
+Called by dynamo.requests.validator on what dynamo.requests.reading returned. Invariant: violations come in the
+service's order and words, at most ten ("2 validation errors detected: Value ... at ... failed to satisfy constraint:
+...").
 """
 
 from __future__ import annotations

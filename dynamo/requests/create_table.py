@@ -1,7 +1,7 @@
 """CreateTable beyond the model: key schema, indexes, billing, and what this version does not offer.
 
-Called by the router's CreateTable with a body that its validator accepted. Law: what is not built is refused by name,
-never accepted and ignored, so nobody believes to have encryption that is not there.
+Called by the router's CreateTable with a body that its validator accepted. Invariant: what is not built is refused by
+name, never accepted and ignored, so nobody believes to have encryption that is not there.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Where the service differs from its public model: stricter limits, other orders, other rules for table names.
 
-Read once by dynamo.requests.model. Law: the model decides; only what was seen in the service's own answers is written
-here (among them the recorded answers in the test suite of dynalite).
+Read once by dynamo.requests.model. Invariant: the model decides; only what was seen in the service's own answers is
+written here (among them the recorded answers in the test suite of dynalite).
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Whether the attributes of a write fit the keys of the table's indexes, in DynamoDB's words.
 
-Called by the router for whole items (PutItem, BatchWriteItem) and by the leader after an update. Law: an attribute that
-is missing is no fault, one that is there must fit every index that it keys; among several faults a wrong type is
-reported before an empty or an oversized value, and of several indexes the first by name (seen on the real service).
+Called by the router for whole items (PutItem, BatchWriteItem) and by the leader after an update. Invariant: an
+attribute that is missing is no fault, one that is there must fit every index that it keys; among several faults a wrong
+type is reported before an empty or an oversized value, and of several indexes the first by name (seen on the real
+service).
 """
 
 from __future__ import annotations

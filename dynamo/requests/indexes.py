@@ -1,7 +1,8 @@
 """Indexes as CreateTable and UpdateTable ask for them: key schemas, projections, how many.
 
-Called by dynamo.requests.create_table and by the router's UpdateTable. Law: texts and their order are the service's,
-recorded in the dynalite test-suite and, for keys of several attributes, by public probes of the real service.
+Called by dynamo.requests.create_table and by the router's UpdateTable. Invariant: texts and their order are the
+service's, recorded in the dynalite test-suite and, for keys of several attributes, by public probes of the real
+service.
 """
 
 from __future__ import annotations

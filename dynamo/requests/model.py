@@ -1,7 +1,8 @@
 """The official service model as a tree of shapes, one tree for each operation.
 
-Called by dynamo.requests.validator when the first request of an operation arrives. Law: shapes come from botocore's
-copy of the model, joined with dynamo.requests.differences; nothing about an operation is typed by hand elsewhere.
+Called by dynamo.requests.validator when the first request of an operation arrives. Invariant: shapes come from
+botocore's copy of the model, joined with dynamo.requests.differences; nothing about an operation is typed by hand
+elsewhere.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """First pass over a request: JSON types, and the form every later step sees.
 
-Called by dynamo.requests.validator when a request is not plainly valid. Law: the result has no null and no unknown
-member, booleans and whole numbers are what they say, attribute values are type-checked in full but otherwise untouched;
-the first wrong type in the body's order ends the request with SerializationException.
+Called by dynamo.requests.validator when a request is not plainly valid. Invariant: the result has no null and no
+unknown member, booleans and whole numbers are what they say, attribute values are type-checked in full but otherwise
+untouched; the first wrong type in the body's order ends the request with SerializationException.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """ReplicaUpdates of UpdateTable, with witnesses and consistency, as far as the request alone tells.
 
-Law: texts are the service's where they are known (public probes of the real service).
+Invariant: texts are the service's where they are known (public probes of the real service).
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Throughput of tables and indexes: which of its forms a billing mode allows, and within which bounds.
 
-Called by dynamo.requests.create_table and by the router's UpdateTable. Law: pure rules about what a request says; what
-changes, and when, is the caller's. Sources of the texts: the dynalite test-suite, public probes of the real service.
+Called by dynamo.requests.create_table and by the router's UpdateTable. Invariant: pure rules about what a request says;
+what changes, and when, is the caller's. Sources of the texts: the dynalite test-suite, public probes of the real
+service.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """UpdateTable as far as the request alone tells: what it must say, what may stand together, what is not built.
 
-Called by the router's UpdateTable with a body that its validator accepted, before it looks for the table. Law: texts
-and their order are the service's (dynalite test-suite, public probes of the real service).
+Called by the router's UpdateTable with a body that its validator accepted, before it looks for the table. Invariant:
+texts and their order are the service's (dynalite test-suite, public probes of the real service).
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Validates the body of a request against the service model.
 
-Called by the router once a request. Law: what `validate` returns satisfies the model, except that attribute values
-(Item, Key, ExpressionAttributeValues, ...) are left to dynamo.values.canonical_item: their insides are looked at here
-only when the request is not plainly valid, because a wrong JSON type anywhere is reported before any other violation.
+Called by the router once a request. Invariant: what `validate` returns satisfies the model, except that attribute
+values (Item, Key, ExpressionAttributeValues, ...) are left to dynamo.values.canonical_item: their insides are looked at
+here only when the request is not plainly valid, because a wrong JSON type anywhere is reported before any other
+violation.
 """
 
 from __future__ import annotations

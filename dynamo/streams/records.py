@@ -1,6 +1,6 @@
 """The JSON of stream records. Images are spliced in as they are stored.
 
-Law: a record is the same whenever and from whichever replica it is read.
+Invariant: a record is the same whenever and from whichever replica it is read.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The contract between the load and what carries it: one API call with plain DynamoDB JSON, one answer.
 
-Implemented by http.py and sdk.py. Laws: whatever is not a success raises CallFailed; `is_unknown` is False only when
-the call certainly had no effect.
+Implemented by http.py and sdk.py. Invariants: whatever is not a success raises CallFailed; `is_unknown` is False only
+when the call certainly had no effect.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """DynamoDB's HTTP protocol over kept connections: nothing is retried, so every failure is seen and counted.
 
-Made by load.drivers.make. Law: only a request that certainly had no effect goes to another router.
+Made by load.drivers.make_driver. Invariant: only a request that certainly had no effect goes to another router.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The charts of a load's report, as the JSON that plotly.js draws. Pure.
 
-Called by load.report.page. Law: colours are told apart by colour-blind eyes and on light and dark ground, and an
+Called by load.report.page. Invariant: colours are told apart by colour-blind eyes and on light and dark ground, and an
 operation has the same one in every chart of every run.
 """
 

@@ -1,6 +1,6 @@
 """One HTML page of a result, which needs nothing else: no network, no other file. Pure but for its template.
 
-Called by load.saved. Law: what a chart shows is said in a table too.
+Called by load.saved. Invariant: what a chart shows is said in a table too.
 """
 
 from __future__ import annotations

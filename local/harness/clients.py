@@ -1,6 +1,6 @@
 """boto3 clients as a user makes them, with dummy credentials and without patience.
 
-Used by harness.cluster and the tests of the `trizone` command.
+Used by local.harness.cluster and the tests of the `trizone` command.
 """
 
 from __future__ import annotations

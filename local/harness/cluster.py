@@ -1,7 +1,7 @@
 """A real cluster in a folder of its own: started, watched, hurt and stopped through the code behind `trizone`.
 
-Used by the fixtures of tests/conftest.py. Laws: processes are started from the main thread only and die with this one
-(the kernel ties a child to the thread that made it, tools.launch), so a killed test run leaves nothing behind; what
+Used by the fixtures of tests/conftest.py. Invariants: processes are started from the main thread only and die with this
+one (the kernel ties a child to the thread that made it, local.launch), so a killed test run leaves nothing behind; what
 `close` finds still running after it stopped everything is an error.
 """
 
@@ -58,7 +58,7 @@ class LocalCluster:
         overrides: Overrides | None = None,
         data_folders: Mapping[str, Path] | None = None,
     ) -> None:
-        """Nothing runs yet; `folder` must not be another cluster's. The rest: harness.settings.settings_text."""
+        """Nothing runs yet; `folder` must not be another cluster's. The rest: local.harness.settings.settings_text."""
         self.data = folder / "data"
         self._config = folder / "cluster.yaml"
         self._nodes = nodes

@@ -1,7 +1,7 @@
 """One HTTP connection to a router on asyncio, and the pool of them: bytes out, bytes in, nothing retried.
 
-Used by chaos.clients.session and load.drivers. Law: whether a request had left when its connection failed is never
-lost: `Unsent` says that it certainly had no effect, `Lost` that nobody knows.
+Used by chaos.clients.session and load.drivers. Invariant: whether a request had left when its connection failed is
+never lost: `Unsent` says that it certainly had no effect, `Lost` that nobody knows.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """A DynamoDB client of raw bytes: what an SDK hides (headers, checksums, connections), and faster than an SDK.
 
-Used by the cluster tests and harness.load. Law: nothing is retried and nothing repaired: what came back is shown.
+Used by the cluster tests and chaos.clients.registers. Invariant: nothing is retried and nothing repaired: what came
+back is shown.
 """
 
 from __future__ import annotations

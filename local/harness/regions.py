@@ -14,7 +14,7 @@ from local.region_layout import connected
 
 
 class LocalRegions:
-    """The laws of harness.cluster hold. `regions[name]` is a region's cluster."""
+    """The laws of local.harness.cluster hold. `regions[name]` is a region's cluster."""
 
     def __init__(
         self, folder: Path, names: Sequence[str], *, routers: int = 1, overrides: Overrides | None = None

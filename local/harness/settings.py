@@ -1,6 +1,7 @@
 """The cluster.yaml of a test's cluster, and ports for it.
 
-Called by harness.cluster. Law: no port is fixed: any number of test clusters run side by side, beside a user's own.
+Called by local.harness.cluster. Invariant: no port is fixed: any number of test clusters run side by side, beside a
+user's own.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from local.ports import is_free, spare_ports
 
 HOST = "127.0.0.1"
 ZONES = ("az-a", "az-b", "az-c")
-# Never bound: a new folder started with another HTTP port gets free ports for all of these (tools.resolve).
+# Never bound: a new folder started with another HTTP port gets free ports for all of these (local.resolve).
 _FILE_PORT = 1024
 
 Overrides = Mapping[str, object]
@@ -70,7 +71,7 @@ def with_leaders_spread(document: Mapping[str, object]) -> dict[str, object]:
 
 def free_http_port(folder: Path, count: int, taken: Collection[int] = ()) -> int:
     """The first of `count` consecutive free ports that a cluster may choose. Raises RuntimeError without any."""
-    # Another place than tools.resolve looks for the other ports of this folder.
+    # Another place than local.resolve looks for the other ports of this folder.
     ports = spare_ports(folder / "http")
     usable = set(ports).difference(taken)
     for port in ports:

@@ -1,6 +1,7 @@
 """Waiting for a fact about other processes.
 
-Used by harness.cluster and the cluster tests. Law: every wait has an end, and says what it waited for when it comes.
+Used by local.harness.cluster and the cluster tests. Invariant: every wait has an end, and says what it waited for when
+it comes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Rids the store of trimmed stream records and dropped versions: RocksDB compacts only while more is written.
 
-Started by node.process. Law: it takes at most a tenth of the time, in a thread.
+Started by node.process. Invariant: it takes at most a tenth of the time, in a thread.
 """
 
 from __future__ import annotations

@@ -4,9 +4,9 @@ Started by node.process; `sweep` is also called by node.service when an operator
 reading rows as they lie, in slices of a millisecond with pauses between, and deleted by the leader as any write is,
 which judges the newest item again: one that was given more time meanwhile stays.
 
-Laws: an expired item is visible until it was swept; a sweep never holds the loop longer than a slice, and never has
-more than EXPIRES_IN_FLIGHT_MAX deletions under way. No slice is looked at of a table that the newest catalog of this
-node no longer has time to live for, or by another attribute: what was disabled stops within a slice.
+Invariants: an expired item is visible until it was swept; a sweep never holds the loop longer than a slice, and never
+has more than EXPIRES_IN_FLIGHT_MAX deletions under way. No slice is looked at of a table that the newest catalog of
+this node no longer has time to live for, or by another attribute: what was disabled stops within a slice.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Leadership where the placement wants it, and the catalog's first entry.
 
 Runs on every node, started by node.process. A leadership goes to the node that the partition prefers once that one has
-been connected and caught up for a while. Law: a transfer pauses writes for a moment, so it is rare and never repeated
-in a hurry; it moves nothing while a preferred leader is unwell.
+been connected and caught up for a while. Invariant: a transfer pauses writes for a moment, so it is rare and never
+repeated in a hurry; it moves nothing while a preferred leader is unwell.
 """
 
 from __future__ import annotations

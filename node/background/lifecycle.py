@@ -1,8 +1,8 @@
 """What tables and indexes that come and go need next: log entries in a partition, commands in the catalog. Pure.
 
 Called by node.background.tables on every node: for each data partition it leads (`entries_for`, `add_progress`), and on
-the catalog's leader (`commands_for`). Law: everything is derived anew from the catalog and from what partitions have
-applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
+the catalog's leader (`commands_for`). Invariant: everything is derived anew from the catalog and from what partitions
+have applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
 """
 
 from __future__ import annotations

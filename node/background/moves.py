@@ -1,8 +1,8 @@
 """What a partition needs next to have its replicas where the catalog wants them. Pure.
 
 Called by node.background.replicas in every partition that a node leads, and by node.background.tables for what is said
-to the catalog. Law: everything is derived anew from the group's membership and the catalog, so that whoever leads next
-goes on where the last one stopped, and what an abandoned move left behind is cleared away by the same steps.
+to the catalog. Invariant: everything is derived anew from the group's membership and the catalog, so that whoever leads
+next goes on where the last one stopped, and what an abandoned move left behind is cleared away by the same steps.
 """
 
 from __future__ import annotations

@@ -3,8 +3,9 @@
 Runs on every node, started by node.process. What the next step is says node.background.moves; this proposes it, and
 node.background.tables tells the catalog when the last one is done.
 
-Laws: nothing is remembered that a crash could take away. A step is taken only by a catalog that the catalog's leader
-confirmed since this leadership began: a leader with an older one would bring back what its predecessor has moved.
+Invariants: nothing is remembered that a crash could take away. A step is taken only by a catalog that the catalog's
+leader confirmed since this leadership began: a leader with an older one would bring back what its predecessor has
+moved.
 """
 
 from __future__ import annotations

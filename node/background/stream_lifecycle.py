@@ -1,7 +1,7 @@
 """What streams need next: commands in a partition's log, and in the catalog. Pure but for the store that it reads.
 
-Called by node.background.streams. Law: everything is derived anew from the catalog, the time and what a partition has
-applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
+Called by node.background.streams. Invariant: everything is derived anew from the catalog, the time and what a partition
+has applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Keeps the streams of the partitions that a node leads where the catalog and the time want them.
 
-Driven by node.background.tables; what is next is decided by node.background.stream_lifecycle. Law: one look judges the
-streams that come or go, and a few of the others, which take turns.
+Driven by node.background.tables; what is next is decided by node.background.stream_lifecycle. Invariant: one look
+judges the streams that come or go, and a few of the others, which take turns.
 """
 
 from __future__ import annotations

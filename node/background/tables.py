@@ -6,7 +6,7 @@ and its routers serve from, how far those partitions are, and where their replic
 proposes the next state of a table or index when all partitions are ready for it, and the replicas that it heard of.
 What is next is decided by node.background.lifecycle, node.background.moves and node.background.streams.
 
-Law: reports are soft state, repeated until they have had their effect; only log entries decide.
+Invariant: reports are soft state, repeated until they have had their effect; only log entries decide.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """When the cluster's level may rise: as soon as every node and router reads the next one, and somebody says so. Pure.
 
-Called by node.background.tables on the catalog's leader. Law: a level once written is never taken back, so a process
-that nobody has heard of counts as one that cannot read it.
+Called by node.background.tables on the catalog's leader. Invariant: a level once written is never taken back, so a
+process that nobody has heard of counts as one that cannot read it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Puts fault rules in force and ends them when their time is over.
 
-Made by node.process where `fault_injection.enabled` is true, told by node.faults.service. Law: after a rule's end, by
-call or by time, nothing of it is left: links, disk and clocks are told together.
+Made by node.process where `fault_injection.enabled` is true, told by node.faults.service. Invariant: after a rule's
+end, by call or by time, nothing of it is left: links, disk and clocks are told together.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Every stream of a node passes through here where fault injection is on: opened, shaped, told of new rules.
 
 Wired by node.process around the handlers and calls of replication.transport.grpc, node.service and
-node.background.tables, which do not know of it. Law: the only way in and out for a frame is the pipe of its end, so a
-cut leaves no side door; the management calls (status, faults) stay open, as a console of a machine does.
+node.background.tables, which do not know of it. Invariant: the only way in and out for a frame is the pipe of its end,
+so a cut leaves no side door; the management calls (status, faults) stay open, as a console of a machine does.
 """
 
 from __future__ import annotations

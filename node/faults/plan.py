@@ -1,6 +1,6 @@
 """Which fault rules are in force, and what they do together. Pure: time is an argument.
 
-Kept by node.faults.injector. Laws: every rule ends by itself, so that a chaos run that was killed leaves nothing
+Kept by node.faults.injector. Invariants: every rule ends by itself, so that a chaos run that was killed leaves nothing
 broken; a rule that is refused changes nothing, and the refusal says what to write instead.
 """
 

@@ -1,7 +1,7 @@
 """The process does to itself what `kill -9` and `kill -STOP` do from outside.
 
-Called by node.faults.injector, a moment after the answer to the call that asked for it. Law: a stopped process goes on
-by itself: who wakes it is started before it stops, and stops it.
+Called by node.faults.injector, a moment after the answer to the call that asked for it. Invariant: a stopped process
+goes on by itself: who wakes it is started before it stops, and stops it.
 """
 
 from __future__ import annotations

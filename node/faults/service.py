@@ -1,7 +1,7 @@
 """The gRPC face of fault injection, and who may use it.
 
 Registered by node.process only where `fault_injection.enabled` is true: elsewhere the service does not exist
-(UNIMPLEMENTED). Law: no call does or tells anything before its token was compared, in constant time.
+(UNIMPLEMENTED). Invariant: no call does or tells anything before its token was compared, in constant time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A store that fails or dawdles when a fault rule says so.
 
-Put around the real store by node.process where fault injection is on. Law: what it refuses raises, as a disk would:
-the node must stop, never go on. Reads cost nothing more: they are the inner store's own.
+Put around the real store by node.process where fault injection is on. Invariant: what it refuses raises, as a disk
+would: the node must stop, never go on. Reads cost nothing more: they are the inner store's own.
 """
 
 from __future__ import annotations

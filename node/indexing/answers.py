@@ -1,6 +1,6 @@
 """Answers to writes that wait for their entries in global indexes, where somebody asked for that (index_wait_ms).
 
-Owned by node.replica. Law: the write is committed and applied, so the answer is the same whenever it leaves:
+Owned by node.replica. Invariant: the write is committed and applied, so the answer is the same whenever it leaves:
 when the entries are there, when the time is over, or when this leader is none any more. As many wait as changes do.
 """
 
@@ -25,8 +25,6 @@ class _Held:
 
 
 class HeldAnswers:
-    """Those of one partition."""
-
     def __init__(self) -> None:
         self._held: deque[_Held] = deque()
 

@@ -1,7 +1,7 @@
 """One step of filling a global index with the items that were there before it. Pure.
 
-Called by node.indexing.leader in a turn, after the writes of that turn are judged. Law: a step holds the newest state
-of each item, what is under way included, and is proposed behind it; a write that is judged later carries its own
+Called by node.indexing.leader in a turn, after the writes of that turn are judged. Invariant: a step holds the newest
+state of each item, what is under way included, and is proposed behind it; a write that is judged later carries its own
 change. So the order of the log is the order of every entry's changes, and no item is missed.
 """
 

@@ -1,7 +1,7 @@
 """Where partitions lie, as this node knows it: what feeds and changes of global indexes are addressed by.
 
-Made by node.host, asked by node.leader and node.indexing. Law: the ring is the catalog's; without a catalog nothing
-is located, and a write that needs it is refused rather than sent astray.
+Made by node.host, asked by node.leader and node.indexing. Invariant: the ring is the catalog's; without a catalog
+nothing is located, and a write that needs it is refused rather than sent astray.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ Driven by node.indexing.leader with the time and the outbox. Each target gets it
 next batch when it has told how far it is. A few small ones do not wait for that: they leave at once, with those before
 them, so that a read of the index right after the write finds them on their way.
 
-Law: a batch begins with the first record that the target is not known to have applied and leaves none out, so whatever
-is lost, sent twice or sent by a leader that is none any more, the target sees no gap and skips what it has.
+Invariant: a batch begins with the first record that the target is not known to have applied and leaves none out, so
+whatever is lost, sent twice or sent by a leader that is none any more, the target sees no gap and skips what it has.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Feeds that other partitions send to this one: each becomes a log entry here, and its sender is told.
 
-Owned by node.replica. Law: what is applied is accepted whoever asks and whoever leads, for applied means committed;
-anything else is taken only by a leader that is ready, and answered when its entry has ended.
+Owned by node.replica. Invariant: what is applied is accepted whoever asks and whoever leads, for applied means
+committed; anything else is taken only by a leader that is ready, and answered when its entry has ended.
 """
 
 from __future__ import annotations
@@ -16,8 +16,6 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 
 
 class IncomingFeeds:
-    """Those of one replica."""
-
     def __init__(
         self,
         group: RaftReplica,

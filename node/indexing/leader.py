@@ -1,8 +1,8 @@
 """The leader's part in indexes besides judging writes: it sends its outbox and backfills.
 
-Owned by node.leader.leadership, which gives it a moment at the end of each turn. Law: it acts on what is applied and
-written; everything that it decides becomes a log entry, and what it remembers between entries ends with the leadership:
-what was proposed last may not have come to be.
+Owned by node.leader.leadership, which gives it a moment at the end of each turn. Invariant: it acts on what is applied
+and written; everything that it decides becomes a log entry, and what it remembers between entries ends with the
+leadership: what was proposed last may not have come to be.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """How much of a node's disk goes to writes that bring megabytes for indexes. Pure.
 
-One for each node, shared by the partitions that lead there (node.leader.admission). Law: after every time in which such
-changes kept the disks busy comes as long a time for all other writes, so that one table with many indexes slows down
-itself and hardly anybody else.
+One for each node, shared by the partitions that lead there (node.leader.admission). Invariant: after every time in
+which such changes kept the disks busy comes as long a time for all other writes, so that one table with many indexes
+slows down itself and hardly anybody else.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Writes of one partition from their arrival to their answer: which may come in, which wait, which are sent away. Pure.
 
-Owned by node.replica. Law: what a partition holds and what it has under way in the log are bounded in bytes of what
-really lies in the log, which is many times what arrived when a write changes many indexes; a write that is sent away
-has not happened, and nothing large is put into a log that does not move, for then nobody could say what became of it.
+Owned by node.replica. Invariant: what a partition holds and what it has under way in the log are bounded in bytes of
+what really lies in the log, which is many times what arrived when a write changes many indexes; a write that is sent
+away has not happened, and nothing large is put into a log that does not move, for then nobody could say what became of
+it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The actions of one transaction in one partition, judged by the newest items: what the partition votes.
 
-Used by node.leader.transaction_judges. Law: judged as single writes are, one after the other, and nothing of it is in
-the entry before all of it is known.
+Used by node.leader.transaction_judges. Invariant: judged as single writes are, one after the other, and nothing of it
+is in the entry before all of it is known.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """TransactGetItems in one round, where one node leads all its partitions.
 
-Called by node.host between two turns, when the store shows one moment of all partitions. Laws: items are read first and
-their leaders are confirmed afterwards, so that all led at that moment; whatever is in doubt is answered
+Called by node.host between two turns, when the store shows one moment of all partitions. Invariants: items are read
+first and their leaders are confirmed afterwards, so that all led at that moment; whatever is in doubt is answered
 TRANSACTION_CONFLICT, and the router takes the two rounds that it takes between nodes.
 """
 

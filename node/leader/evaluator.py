@@ -5,7 +5,7 @@ at once. Otherwise it raises Deferred, and the partition judges nothing else unt
 next turn if only this turn's budget was used up, or when a thread has done the work. The results so far are kept, so
 each attempt gets further.
 
-Law: the thread runs only pure functions, and a result is used only for the inputs that it was computed from.
+Invariant: the thread runs only pure functions, and a result is used only for the inputs that it was computed from.
 """
 
 from __future__ import annotations
@@ -32,8 +32,6 @@ class Deferred(Exception):
 
 
 class Evaluator:
-    """That of one leadership."""
-
     def __init__(self, newest: Callable[[bytes], bytes | None], compute: Compute, resume: Callable[[], None]) -> None:
         """`resume` is called when a deferred operation can be judged again."""
         self._newest = newest

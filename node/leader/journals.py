@@ -1,6 +1,6 @@
 """What a leader does for strong tables: it keeps acceptors of their journals, and judges writes for their proposers.
 
-Called by node.leader.judge. Law: an acceptor's reply is given when all that it saw and changed is committed.
+Called by node.leader.judge. Invariant: an acceptor's reply is given when all that it saw and changed is committed.
 """
 
 from __future__ import annotations

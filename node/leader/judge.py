@@ -4,7 +4,7 @@ Called by node.leader.leadership for each write, in order. Pure but for the entr
 answers nobody and stores nothing. A feature with operations of its own brings a module with its judge, and a row in
 JUDGES.
 
-Law: what can fail or be deferred (node.leader.evaluator) does so before anything of the write is in the entry.
+Invariant: what can fail or be deferred (node.leader.evaluator) does so before anything of the write is in the entry.
 """
 
 from __future__ import annotations

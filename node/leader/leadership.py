@@ -3,11 +3,11 @@
 Made by node.replica when the replica is ready to lead, and closed once, when it leads no more. Each turn it judges what
 arrived, proposes it as one log entry, and answers when that is committed.
 
-Laws: what a next leadership must not inherit lies here, and ends with it. A write is answered OK only after commit and
-apply. An answer that only reads (a strong get, a failed condition) is given only when, after its arrival, a quorum
-confirmed this leader and everything it saw is committed: it rides on an entry appended after it, or on a read barrier.
-A repeat of a write is never proposed when the write is applied or under way, nor when nobody can know that any more;
-nor is a write whose id is a client's, for it may be one.
+Invariants: what a next leadership must not inherit lies here, and ends with it. A write is answered OK only after
+commit and apply. An answer that only reads (a strong get, a failed condition) is given only when, after its arrival, a
+quorum confirmed this leader and everything it saw is committed: it rides on an entry appended after it, or on a read
+barrier. A repeat of a write is never proposed when the write is applied or under way, nor when nobody can know that any
+more; nor is a write whose id is a client's, for it may be one.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The newest value at every key of a partition: what its leader has under way, else what is stored.
 
 Owned by node.leader.leadership. Writes are judged against it, so that many entries can be under way at once and no item
-needs a lock. Law: a value stays until the last entry that holds it has ended.
+needs a lock. Invariant: a value stays until the last entry that holds it has ended.
 """
 
 from __future__ import annotations
@@ -14,8 +14,6 @@ from node.storage import keyspace
 
 
 class PendingValues:
-    """Those of one leadership."""
-
     __slots__ = ("_stored", "under_way")
 
     def __init__(self, stored: Callable[[bytes], bytes | None]) -> None:

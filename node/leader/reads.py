@@ -4,7 +4,7 @@ Used by node.replica and, for the turns, by node.turns. Such a read changes noth
 that this leader still leads, and neither a step of the engine nor a place in the batch. The rounds that get that word
 are shared by all groups (replication.read_rounds).
 
-Law: a round begins after the reads that it confirms arrived, and what they see was written by an earlier turn.
+Invariant: a round begins after the reads that it confirms arrived, and what they see was written by an earlier turn.
 """
 
 from __future__ import annotations
@@ -75,8 +75,6 @@ class Reading(Protocol):
 
 
 class StrongReads:
-    """Those of one node."""
-
     def __init__(self, partitions: Mapping[int, Reading], rounds: ReadRounds) -> None:
         self._partitions = partitions
         self._rounds = rounds

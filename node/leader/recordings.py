@@ -1,7 +1,7 @@
 """What a leader does for a stream that a worker ships: it says which time is closed, and logs what has been shipped.
 
-Law: no change of a closed time is still to come. Later entries are stamped later, and a transaction's time is later
-than each of its votes.
+Invariant: no change of a closed time is still to come. Later entries are stamped later, and a transaction's time is
+later than each of its votes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Transactions that their router has left: a leader asks all partitions for their votes and brings them to the end.
 
 Owned by node.leader.leadership, which gives it a moment at the end of each turn. Any partition's leader may do it, also
-several at once and beside a living router: all find the same votes, so the same end (topology.transactions). Law: it
-decides nothing by itself, and keeps nothing that a next leadership would need.
+several at once and beside a living router: all find the same votes, so the same end (topology.transactions). Invariant:
+it decides nothing by itself, and keeps nothing that a next leadership would need.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The open transactions of a partition while it is led: their votes, what they lock, and how they end.
 
-Owned by node.leader.leadership; the judges are those of node.leader.judge for the kinds of transactions. Laws: a
+Owned by node.leader.leadership; the judges are those of node.leader.judge for the kinds of transactions. Invariants: a
 partition votes once on a transaction, in its log, and a yes locks its items from that moment in the turn. An end is
 never refused but for what is not known yet, and works out what the writes do to indexes: that may have changed since
 the vote. What a vote saw is proven as every write's is: the answer leaves when the entry is committed.
@@ -49,8 +49,6 @@ def keys_of(items: Iterable[log_pb2.Mutation | log_pb2.ItemKey]) -> list[bytes]:
 
 
 class Transactions:
-    """Those of one leadership."""
-
     __slots__ = ("_claims", "_open_bytes", "_pending", "_state", "locks", "open", "opened", "statistics")
 
     def __init__(self, state: PartitionState, pending: PendingValues, statistics: TransactionStatistics) -> None:

@@ -1,6 +1,6 @@
 """The transfer of a leadership to another replica: new work waits until the target has the whole log.
 
-Owned by node.replica. Law: the pause ends, whether the leadership was transferred, refused or lost.
+Owned by node.replica. Invariant: the pause ends, whether the leadership was transferred, refused or lost.
 """
 
 from __future__ import annotations

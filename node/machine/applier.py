@@ -1,7 +1,7 @@
 """Turns the contents of a committed log entry into writes: items, transactions, table drops and index records.
 
-Called by node.machine.state for every entry. Invariant: applying is total and deterministic (law 1), so an entry has
-the same effect on every replica and never fails.
+Called by node.machine.state for every entry. Invariant: applying is total and deterministic (invariant 1), so an entry
+has the same effect on every replica and never fails.
 """
 
 from __future__ import annotations

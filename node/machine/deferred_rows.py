@@ -3,7 +3,7 @@
 Owned by node.machine.history. Under load a row is shipped and trimmed within seconds, while its entry is still in the
 log: three replicas need not store its changes a second time (docs/decisions/0033).
 
-Laws: behind `stored_index`, every deferrable entry of the log with a write of the table is one deferred row, so a
+Invariants: behind `stored_index`, every deferrable entry of the log with a write of the table is one deferred row, so a
 restart finds them again. A row is stored no later than in the batch that cuts its entry from the log. When that is
 differs between replicas; what readers get does not.
 """

@@ -3,9 +3,9 @@
 Owned by node.machine.state. Every replica compares a write with the item that it replaces, so the log holds no old
 images, and a stream begins exactly at the entry that opens it (docs/decisions/0032).
 
-Law: a change is recorded in the batch that applies it, or deferred (node.machine.deferred_rows); a write that leaves
-its item as it was is no change.
-Streams for the archive and outboxes of global tables take every write uncompared (docs/decisions/0033 and 0034).
+Invariant: a change is recorded in the batch that applies it, or deferred (node.machine.deferred_rows); a write that
+leaves its item as it was is no change. Streams for the archive and outboxes of global tables take every write
+uncompared (docs/decisions/0033 and 0034).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What one replica knows of indexes: definitions, backfills, feed positions, the outbox. Applies their log entries.
 
 Owned by node.machine.generation; writes go to the shared batch. Small records are kept in memory too, of the
-outbox only which sequences it holds: its values are read when they are sent. Law: like all of apply, total and
+outbox only which sequences it holds: its values are read when they are sent. Invariant: like all of apply, total and
 deterministic; the order within one entry is the order of the calls.
 """
 

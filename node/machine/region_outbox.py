@@ -1,8 +1,8 @@
 """A global table in one partition: the writes that other regions have to get, and the versions of its items.
 
 Owned by node.machine.history. Versions lie under the outbox's id as items do under their table's, also those of deleted
-items. Law: a write's version is its place in the outbox, and positions rise above every version that was merged; so a
-write beats all that this partition has seen, without reading anything (docs/decisions/0034).
+items. Invariant: a write's version is its place in the outbox, and positions rise above every version that was merged;
+so a write beats all that this partition has seen, without reading anything (docs/decisions/0034).
 """
 
 from __future__ import annotations

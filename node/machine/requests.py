@@ -2,8 +2,8 @@
 
 Owned by node.machine.generation; writes go to the batch. One record for each log entry, beside the outbox: what
 comes and goes must not lie in the way of scans of DATA. In memory are the ids alone; answers are read when they are
-asked for. Law: like all of apply, total and deterministic. What is forgotten follows from the log alone, goes by range,
-and leaves its time behind: of a write that may be among it nobody can say any more whether it was applied.
+asked for. Invariant: like all of apply, total and deterministic. What is forgotten follows from the log alone, goes by
+range, and leaves its time behind: of a write that may be among it nobody can say any more whether it was applied.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """One stream in one partition: its shards, and its changes in rows by position.
 
-Owned by node.machine.history. Laws: like all of apply, total and deterministic; positions ascend strictly, whatever the
-times of entries are; nothing reads outside the rows that are left, for a scan is slow where it meets trimmed ones.
+Owned by node.machine.history. Invariants: like all of apply, total and deterministic; positions ascend strictly,
+whatever the times of entries are; nothing reads outside the rows that are left, for a scan is slow where it meets
+trimmed ones.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What a partition keeps of transactions: its votes, and the tokens of those that it is the first partition of.
 
-Owned by node.machine.generation; node.machine.applier performs the writes that it returns. Laws: like all of
+Owned by node.machine.generation; node.machine.applier performs the writes that it returns. Invariants: like all of
 apply, total and deterministic. A vote outlives every request that could vote again: what is forgotten follows from the
 log alone and leaves its time behind, and of a transaction begun by then only the rows that are left tell anything. A
 committed one is forgotten only when all its partitions have applied it, for until then one may ask.
@@ -44,8 +44,6 @@ class Row:
 
 
 class TransactionRecords:
-    """Those of one partition."""
-
     def __init__(self, store: Store, group_id: int) -> None:
         self._store = store
         self._group_id = group_id

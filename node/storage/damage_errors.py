@@ -1,8 +1,8 @@
 """Which errors are damage, by what RocksDB's texts and the system's error numbers say. Pure.
 
-Called by node.storage.rocks and node.damage, for rocksdict hands a status over as its text alone. Laws: a store whose
-data cannot be had any more is damaged, whatever the error is called, or its node would end at each start for ever; one
-that merely cannot be reached now is not, or a whole store would be set aside for a full disk.
+Called by node.storage.rocks and node.damage, for rocksdict hands a status over as its text alone. Invariants: a store
+whose data cannot be had any more is damaged, whatever the error is called, or its node would end at each start for
+ever; one that merely cannot be reached now is not, or a whole store would be set aside for a full disk.
 
 A text: `Corruption: ...`, `IO error: <what was done>: <file>: <the system's words>`, also one within the other.
 """

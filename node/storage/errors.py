@@ -1,7 +1,7 @@
 """What every store raises. Pure.
 
-Raised by node.storage.rocks and node.storage.memory. Law: a store that raised is not used any more: what it holds is
-known again only after it was opened anew.
+Raised by node.storage.rocks and node.storage.memory. Invariant: a store that raised is not used any more: what it holds
+is known again only after it was opened anew.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Asked by node.storage.rocks after each batch. Replicas of a partition get the same writes, so left to itself RocksDB
 fills, flushes and compacts on all three nodes in the same second: no majority is quick then, and writes take seconds.
-Law: while a store is in its own slot no replica of its partitions is, for they are in the other zones; one that fills
-faster than slots come flushes all the same, at a size that is no other zone's.
+Invariant: while a store is in its own slot no replica of its partitions is, for they are in the other zones; one that
+fills faster than slots come flushes all the same, at a size that is no other zone's.
 
 The slots follow the wall clock: nothing is said between nodes, and one that restarts is in step at once. A clock that
 is wrong by seconds costs speed, nothing else.

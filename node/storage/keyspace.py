@@ -12,7 +12,7 @@ and changes (wire.changes); bytes are those of all its rows up to this one. Vers
 changes (node.machine.deferred_rows). Under stream 0, by id, the shards of each.
 The versions of a global table's items lie in DATA, under the id of its outbox, which is a stream.
 
-Law: logical keys are equal on all replicas, but for rows that may be deferred; physical prefixes need not be.
+Invariant: logical keys are equal on all replicas, but for rows that may be deferred; physical prefixes need not be.
 """
 
 from __future__ import annotations

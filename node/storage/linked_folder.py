@@ -1,7 +1,7 @@
 """A store's files under other names, so that reading it changes nothing where it lies; and who holds a store.
 
-Used by node.storage.rocks.RocksView and by whoever looks at a stopped node's folder. Law: the folder itself is only
-read: what RocksDB or rocksdict write meanwhile (a configuration, a log, a repaired manifest) is written beside the
+Used by node.storage.rocks.RocksView and by whoever looks at a stopped node's folder. Invariant: the folder itself is
+only read: what RocksDB or rocksdict write meanwhile (a configuration, a log, a repaired manifest) is written beside the
 links and goes with them.
 """
 

@@ -1,8 +1,8 @@
 """The in-memory twin of node.storage.rocks: the same contract, with a journal that power loss tears.
 
-Used by tests and the simulation, never by a real node. Law: passes the same contract tests as the real store; what it
-does beyond them (crash, tear, run full) is what a disk under RocksDB does: batches are appended to one journal, a
-journal is lost from some byte on, and a batch that lost a byte is dropped whole.
+Used by tests and the simulation, never by a real node. Invariant: passes the same contract tests as the real store;
+what it does beyond them (crash, tear, run full) is what a disk under RocksDB does: batches are appended to one journal,
+a journal is lost from some byte on, and a batch that lost a byte is dropped whole.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The only place that knows RocksDB: one database a node, five column families, one shared write batch.
 
 Opened by node.startup, used by node.host on the event loop; syncs, flushes and compactions run in threads (rocksdict
-releases the interpreter lock for them, but not in get, put and write). Law: everything goes through the write-ahead log
-in batch order, and all families are flushed together, so that what survives a crash is always a prefix of the batches.
+releases the interpreter lock for them, but not in get, put and write). Invariant: everything goes through the
+write-ahead log in batch order, and all families are flushed together, so that what survives a crash is always a prefix
+of the batches.
 
 What RocksDB does not notice by itself is a log that ends too early: a damaged record in the middle of the write-ahead
 log is taken for its end, and what was synced behind it is gone without a word. So each sync notes how far it covers

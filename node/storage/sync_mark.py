@@ -1,8 +1,8 @@
 """How far the write-ahead log was synced, noted beside it: the one thing the log cannot say about its own end.
 
-Used by node.storage.rocks: noted in the sync's thread after each sync, compared when the store is opened. Laws: the
-mark never claims more than a finished sync covers, so a torn tail is never taken for damage; it is not synced itself,
-so after a power cut it may claim less: damage that hides only writes of the last seconds before goes unnoticed.
+Used by node.storage.rocks: noted in the sync's thread after each sync, compared when the store is opened. Invariants:
+the mark never claims more than a finished sync covers, so a torn tail is never taken for damage; it is not synced
+itself, so after a power cut it may claim less: damage that hides only writes of the last seconds before goes unnoticed.
 
 File `SYNCED`: `magic(8) sequence(8) crc(4)`, written in place with one write.
 """

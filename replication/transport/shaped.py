@@ -1,8 +1,8 @@
 """Streams whose frames pass through fault rules: the shell around replication.transport.shaping.
 
 Built by node.faults.links, and only where fault injection is switched on; without it no stream knows of this module.
-Laws: a pipe holds a bounded number of bytes and then stops taking, as a full socket does; whoever waits on a pipe is
-woken by a change of the rules.
+Invariants: a pipe holds a bounded number of bytes and then stops taking, as a full socket does; whoever waits on a pipe
+is woken by a change of the rules.
 """
 
 from __future__ import annotations

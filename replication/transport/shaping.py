@@ -1,8 +1,8 @@
 """When a frame may pass that a fault rule delays, loses or silences. Pure: time and randomness are arguments.
 
-Used by replication.transport.shaped for one direction of one stream. Law 3 holds under every rule: frames pass in the
-order in which they came, and none is ever missing from the middle of a stream. What a network drops, TCP sends again:
-it shows as delay, and in the end as a broken stream.
+Used by replication.transport.shaped for one direction of one stream. Invariant 3 holds under every rule: frames pass in
+the order in which they came, and none is ever missing from the middle of a stream. What a network drops, TCP sends
+again: it shows as delay, and in the end as a broken stream.
 """
 
 from __future__ import annotations

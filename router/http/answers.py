@@ -1,7 +1,7 @@
 """Answer bytes: status line, headers, body, error bodies.
 
-Called by router.http.protocol. Pure. Law: every answer has its length, its checksum, the date and a request id of its
-own, and the two headers a DynamoDB SDK checks (`x-amzn-RequestId`, `x-amz-crc32`) describe the body behind them.
+Called by router.http.protocol. Pure. Invariant: every answer has its length, its checksum, the date and a request id of
+its own, and the two headers a DynamoDB SDK checks (`x-amzn-RequestId`, `x-amz-crc32`) describe the body behind them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Region and access key out of the SigV4 Authorization header.
 
-Called by router.http.protocol for every request. Pure. Law: never raises; a header that cannot be read gives the
+Called by router.http.protocol for every request. Pure. Invariant: never raises; a header that cannot be read gives the
 default scope, since signatures are not checked by this version.
 """
 

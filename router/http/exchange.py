@@ -1,6 +1,6 @@
 """One request and its answer.
 
-Made by router.http.protocol and its reader of requests, handed to the operations as their `Call`. Law: answered
+Made by router.http.protocol and its reader of requests, handed to the operations as their `Call`. Invariant: answered
 exactly once; a second answer is dropped (an operation that failed after it had answered must not shift the answers of a
 pipelined connection).
 """

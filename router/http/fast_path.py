@@ -1,8 +1,8 @@
 """One whole request as AWS SDKs and load generators send it, taken apart in one step.
 
 Called by router.http.protocol for what one read brought, before its parser sees it: a parser that calls back for every
-header costs more than all else that HTTP does. Pure. Law: what is taken here means the same to the parser, and whatever
-could mean anything else (another method, an unknown header, a piece of a request, two of them) is left to it.
+header costs more than all else that HTTP does. Pure. Invariant: what is taken here means the same to the parser, and
+whatever could mean anything else (another method, an unknown header, a piece of a request, two of them) is left to it.
 """
 
 from __future__ import annotations

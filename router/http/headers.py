@@ -1,7 +1,7 @@
 """The request headers this server reads, and a head written again without its offer to upgrade.
 
-Used by router.http.request_reader and router.http.protocol. Pure. Law: a header that is not named here has no influence
-on an answer.
+Used by router.http.request_reader and router.http.protocol. Pure. Invariant: a header that is not named here has no
+influence on an answer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The listening sockets of the HTTP door. Owned by router.process."""
+"""The listening sockets of the HTTP door. Owned by server.router_process."""
 
 from __future__ import annotations
 

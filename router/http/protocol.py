@@ -1,7 +1,8 @@
 """One HTTP/1.1 connection: bytes in, requests out, answers in request order.
 
-Made by router.http.server for every connection, on the event loop. Law: whatever a peer sends, it gets an answer or its
-connection is closed; nothing it sends raises out of here, and what it can make us hold is bounded by router.limits.
+Made by router.http.server for every connection, on the event loop. Invariant: whatever a peer sends, it gets an answer
+or its connection is closed; nothing it sends raises out of here, and what it can make us hold is bounded by
+router.limits.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Bodies of the answers that HTTP itself gives, before any operation sees the request.
 
-Used by router.http.protocol. Law: a client that reads only `__type` and `message` learns what was wrong.
+Used by router.http.protocol. Invariant: a client that reads only `__type` and `message` learns what was wrong.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """From the bytes of one connection to its requests, through httptools, within the limits of router.limits.
 
-Fed by router.http.protocol with what the fast path does not take. Law: what a peer sends can make us hold only what is
-bounded here; whatever breaks a limit is refused before more of it is read.
+Fed by router.http.protocol with what the fast path does not take. Invariant: what a peer sends can make us hold only
+what is bounded here; whatever breaks a limit is refused before more of it is read.
 """
 
 from __future__ import annotations

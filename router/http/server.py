@@ -1,7 +1,7 @@
 """What the connections of the HTTP door share.
 
-Owned by router.process. Law: connections, buffered body bytes and waiting times are bounded; one timer sweeps all
-connections, and one call a loop turn flushes all answers.
+Owned by server.router_process. Invariant: connections, buffered body bytes and waiting times are bounded; one timer
+sweeps all connections, and one call a loop turn flushes all answers.
 """
 
 from __future__ import annotations

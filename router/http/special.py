@@ -1,7 +1,7 @@
 """Requests that ask something of their answer: compression, to be read by web pages, or who served them.
 
-Made by router.http.protocol instead of an Exchange, so that all others pay nothing for it. Law: every answer has what
-was asked for, an error too.
+Made by router.http.protocol instead of an Exchange, so that all others pay nothing for it. Invariant: every answer has
+what was asked for, an error too.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The true state of what a table does not have here: contributor insights.
 
-Called by router.operations.registry. Law: reading the state of such a feature is answered truthfully (none, disabled,
-not found); an operation that would change it is an UnknownOperationException, never a success without effect.
+Called by router.operations.registry. Invariant: reading the state of such a feature is answered truthfully (none,
+disabled, not found); an operation that would change it is an UnknownOperationException, never a success without effect.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The actions of transactions, each read as the single operation that it looks like.
 
-Called by transact_get, transact_write and statements.execute_transaction. Law: complaints come in the service's order:
-first what is wrong with any action as such, then tables, then what does not fit its table, which cancels.
+Called by transact_get, transact_write and statements.execute_transaction. Invariant: complaints come in the service's
+order: first what is wrong with any action as such, then tables, then what does not fit its table, which cancels.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Which large requests begin now, which wait and which are refused, so that the router lives within its memory.
 
 Used by router.operations.registry for requests with large bodies and for reads whose answers may have megabytes; small
-requests never come here. Laws: a write without room is refused at once, for waiting would hold its body; a read without
-room waits, for it costs nothing yet, at most as long as an operation may take; whatever begins is counted until it is
-answered.
+requests never come here. Invariants: a write without room is refused at once, for waiting would hold its body; a read
+without room waits, for it costs nothing yet, at most as long as an operation may take; whatever begins is counted until
+it is answered.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """What BatchGetItem and BatchWriteItem share: operations that are all sent at once, joined when the last has ended.
 
-Called by router.operations.batch_get and batch_write. Law: an item without a verdict is given back as unprocessed,
-as the client sent it (numbers normalised), never guessed; the call is answered once, when every item has ended.
+Called by router.operations.batch_get and batch_write. Invariant: an item without a verdict is given back as
+unprocessed, as the client sent it (numbers normalised), never guessed; the call is answered once, when every item has
+ended.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """What an operation sees of a request, and what it needs to work.
 
-`Call` is implemented by router.http.exchange; nothing here knows HTTP. Law: an operation answers its call exactly once.
+`Call` is implemented by router.http.exchange; nothing here knows HTTP. Invariant: an operation answers its call exactly
+once.
 """
 
 from __future__ import annotations
@@ -136,7 +137,7 @@ class Services:
     read_together: ReadTogether
     # Whether the settings name an endpoint of Kinesis.
     has_kinesis: bool = False
-    # Runs an operation of router.backups, by its name; None: this process serves none.
+    # Starts a feature's task by name (services.jobs.task_runner). None if this process runs no tasks.
     run_task: Callable[[str, Call, dict[str, Any]], None] | None = None
 
 

@@ -1,7 +1,7 @@
 """How transactions answer when they do not succeed.
 
-Called by the operations of transactions. Law: a reason for each action in the order of the client's, `None` for those
-that nothing was wrong with; SDKs repeat what is in progress, and nothing that was cancelled.
+Called by the operations of transactions. Invariant: a reason for each action in the order of the client's, `None` for
+those that nothing was wrong with; SDKs repeat what is in progress, and nothing that was cancelled.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """One command to the catalog group, answered by a callback.
 
-Called by CreateTable and DeleteTable. Law: a command whose outcome is unknown is repeated only when the caller says
-that it is idempotent (CreateTable carries a uuid by which it knows its own table again).
+Called by CreateTable and DeleteTable. Invariant: a command whose outcome is unknown is repeated only when the caller
+says that it is idempotent (CreateTable carries a uuid by which it knows its own table again).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """One change of a table: worked out from what is known, sent with the revision it was worked out from.
 
-Called by everything that changes a table after it was made. Law: the catalog takes a change only at the revision that
-its maker saw, so no two changes overwrite each other; the loser works its change out again. A refusal that depends on
-the table is given only on the word of a catalog read that began after the request did.
+Called by everything that changes a table after it was made. Invariant: the catalog takes a change only at the revision
+that its maker saw, so no two changes overwrite each other; the loser works its change out again. A refusal that depends
+on the table is given only on the word of a catalog read that began after the request did.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The operations on settings and features of tables, by name.
 
-Read by router.operations.registry. Law: every name is one of the service's.
+Read by router.operations.registry. Invariant: every name is one of the service's.
 """
 
 from __future__ import annotations

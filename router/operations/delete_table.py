@@ -1,8 +1,8 @@
 """DeleteTable (API reference): one catalog command, answered when the table is gone.
 
 Called by router.operations.registry. The answer says DELETING and is held until the copy no longer shows the table (at
-most timeouts.table_activation_ms), for the same reason as in create_table. Law: a table is deleted only at the revision
-whose deletion protection was judged here, so none that any router has set and acknowledged is overlooked.
+most timeouts.table_activation_ms), for the same reason as in create_table. Invariant: a table is deleted only at the
+revision whose deletion protection was judged here, so none that any router has set and acknowledged is overlooked.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """GlobalSecondaryIndexUpdates of UpdateTable, judged against the table.
 
-Called by router.operations.update_table. Pure: the time is an argument. Law: one index comes or goes at a time.
+Called by router.operations.update_table. Pure: the time is an argument. Invariant: one index comes or goes at a time.
 """
 
 from __future__ import annotations

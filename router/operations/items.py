@@ -1,7 +1,7 @@
 """What the four item operations share: pending operations that answer a call, capacity, error mapping.
 
-Called by the item operations. Law: a node's verdict is rendered once, here; an outcome that is not known is a 500 and a
-refusal a 503, never a success and never a failed condition.
+Called by the item operations. Invariant: a node's verdict is rendered once, here; an outcome that is not known is a 500
+and a refusal a 503, never a success and never a failed condition.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Requests of many thousand values: judged and read in threads, so that nobody else waits for them.
 
-Asked by router.operations.registry for every body of some size. Laws: what cannot be legal is refused by counting,
-before it is read; one such request is read at a time; its operation touches the router on the event loop only.
+Asked by router.operations.registry for every body of some size. Invariants: what cannot be legal is refused by
+counting, before it is read; one such request is read at a time; its operation touches the router on the event loop
+only.
 """
 
 from __future__ import annotations

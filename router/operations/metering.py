@@ -1,7 +1,7 @@
 """ConsumedCapacity and ItemCollectionMetrics of an answer, from what the nodes measured.
 
-Called by the item, batch and range operations when a request asks for them. Law: a table is named as the request named
-it; an index is listed when it took units. Source: API reference, ConsumedCapacity and ItemCollectionMetrics.
+Called by the item, batch and range operations when a request asks for them. Invariant: a table is named as the request
+named it; an index is listed when it took units. Source: API reference, ConsumedCapacity and ItemCollectionMetrics.
 """
 
 from __future__ import annotations

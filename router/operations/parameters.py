@@ -1,6 +1,6 @@
 """Expression parameters: which may stand together, parsed and checked once for each request.
 
-Called by the item and range operations. Law: the order of complaints is the service's: mixing of old and new
+Called by the item and range operations. Invariant: the order of complaints is the service's: mixing of old and new
 parameters, then placeholders without expressions, then the expressions themselves.
 """
 

@@ -1,7 +1,7 @@
 """What Query and Scan share: what is read, the operation that reads it, and the answer of one page.
 
-Called by router.operations.query and scan. Law: items stay the bytes the node sent; an answer is put together from
-them without decoding.
+Called by router.operations.query and scan. Invariant: items stay the bytes the node sent; an answer is put together
+from them without decoding.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A Query or Scan read from its request: expressions or legacy parameters, start key, selection.
 
-Called by router.operations.query and scan. Law: what can be said without the table is said before it is looked up, in
-the service's order; what comes of both kinds of parameters is the same.
+Called by router.operations.query and scan. Invariant: what can be said without the table is said before it is looked
+up, in the service's order; what comes of both kinds of parameters is the same.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """From an action's name to its operation: parse, validate, run, and turn whatever is raised into an answer.
 
-Called by router.http.server for every POST. Law: every call is answered; an exception that is not the client's doing is
-logged and answered 500, and never reaches the event loop.
+Called by router.http.server for every POST. Invariant: every call is answered; an exception that is not the client's
+doing is logged and answered 500, and never reaches the event loop.
 """
 
 from __future__ import annotations

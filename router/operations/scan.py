@@ -1,7 +1,7 @@
 """Scan (API reference: Scan): a page of a whole table or index, or of one segment of it, in ring order.
 
 Called by router.operations.registry. Which partitions are asked, and when, is decided in router.operations.scan_merge.
-Law: at most one answer of each partition is held, and nothing of a page once it is answered.
+Invariant: at most one answer of each partition is held, and nothing of a page once it is answered.
 """
 
 from __future__ import annotations

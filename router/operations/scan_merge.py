@@ -1,8 +1,8 @@
 """Which partitions a page of a Scan asks, with how much room, and how their answers become one page. Pure.
 
-Called by router.operations.scan, one ScanMerge for each request. Law: the page is what one walk over the ring in order
-would give: an answer is merged only when everything before it is, and one that was read with more room than is left
-is thrown away and asked for again with exactly what is left, so that no entry is lost or given twice.
+Called by router.operations.scan, one ScanMerge for each request. Invariant: the page is what one walk over the ring in
+order would give: an answer is merged only when everything before it is, and one that was read with more room than is
+left is thrown away and asked for again with exactly what is left, so that no entry is lost or given twice.
 """
 
 from __future__ import annotations

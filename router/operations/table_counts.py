@@ -2,8 +2,8 @@
 
 Called by the operations that describe tables. Nothing of it is stored and no write knows of it: replicas are asked for
 pages without items, as Select COUNT reads them, so a count is as true after restarts, failovers and moves, and of data
-of any age. Laws: a table is counted only because it was asked for, and never for more than a small share of the time;
-whoever asks gets an answer soon, from the last count if the next takes longer.
+of any age. Invariants: a table is counted only because it was asked for, and never for more than a small share of the
+time; whoever asks gets an answer soon, from the last count if the next takes longer.
 """
 
 from __future__ import annotations

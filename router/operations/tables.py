@@ -1,7 +1,7 @@
 """Finding the table a request names.
 
-Called by every operation. Laws: a table is denied only on the word of a catalog read that began after the request did;
-an ARN of another account never names a table of ours.
+Called by every operation. Invariants: a table is denied only on the word of a catalog read that began after the request
+did; an ARN of another account never names a table of ours.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What an UpdateTable does to the throughput of a table or index, and the record that is kept of it.
 
-Called by router.operations.update_table. Pure: the time is an argument. Law: at most four decreases in a UTC day, then
-one in an hour (API reference, ProvisionedThroughputDescription); a refused one leaves no trace.
+Called by router.operations.update_table. Pure: the time is an argument. Invariant: at most four decreases in a UTC day,
+then one in an hour (API reference, ProvisionedThroughputDescription); a refused one leaves no trace.
 """
 
 from __future__ import annotations

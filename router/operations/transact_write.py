@@ -1,6 +1,6 @@
 """TransactWriteItems (API reference: TransactWriteItems): up to 100 writes and checks, all of them or none.
 
-Called by router.operations.registry; statements.execute_transaction writes through `write` too. Law: the order of
+Called by router.operations.registry; statements.execute_transaction writes through `write` too. Invariant: the order of
 complaints is the service's: the shape, expressions, tables, then what is wrong with the items.
 """
 

@@ -1,7 +1,7 @@
 """Refuses clients that address a region which is another cluster.
 
-Stands between the front doors and the operations. Law: such a request is neither forwarded nor served from an empty
-name space of that name, where a write would seem to succeed and never reach its region.
+Stands between the front doors and the operations. Invariant: such a request is neither forwarded nor served from an
+empty name space of that name, where a write would seem to succeed and never reach its region.
 """
 
 from __future__ import annotations

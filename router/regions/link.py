@@ -1,6 +1,6 @@
 """Calls from one region to another, whether that is in this cluster or elsewhere.
 
-Laws: a method runs at most once for a call, so the next router is tried only when it surely has not; a method is
+Invariants: a method runs at most once for a call, so the next router is tried only when it surely has not; a method is
 cancelled when its time is over or its caller's connection ends.
 """
 

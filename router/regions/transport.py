@@ -1,6 +1,6 @@
 """The caller's end of the streams to other routers: one for each address, opened by its first call.
 
-Laws: no request is written before the router has accepted the hello, so one that hangs leaves few calls in doubt;
+Invariants: no request is written before the router has accepted the hello, so one that hangs leaves few calls in doubt;
 nobody waits for a router that is known to be away, which is dialled in the background until it is back.
 """
 

@@ -1,6 +1,6 @@
 """The shell around router.routing.batching: wakes the writers of all streams when a batch leaves.
 
-Owned by router.routing.dispatcher, called by every NodeLink. Law: what waits leaves, by a batch, by the timer, or
+Owned by router.routing.dispatcher, called by every NodeLink. Invariant: what waits leaves, by a batch, by the timer, or
 when turns of the event loop bring nothing more.
 """
 

@@ -6,9 +6,9 @@ an answer before they ask again therefore do best when they are served together:
 waits until half of all are answered, and leaves to all nodes at the same moment. Where nodes share few cores, writes
 also wait until the router has read what has arrived: two batches cannot be worked on side by side there.
 
-Law: with few operations under way none waits for an answer, so a lone client never does; and none waits for one longer
-than answers lately took, nor than HOLD_S_MAX. A stream that has gone silent holds nobody up, nor do pages of Query and
-Scan, which take their own time.
+Invariant: with few operations under way none waits for an answer, so a lone client never does; and none waits for one
+longer than answers lately took, nor than HOLD_S_MAX. A stream that has gone silent holds nobody up, nor do pages of
+Query and Scan, which take their own time.
 """
 
 from __future__ import annotations

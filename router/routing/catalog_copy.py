@@ -1,7 +1,7 @@
 """The router's copy of the catalog: tables by name, partition map, and who waits for a change.
 
 Written by router.routing.dispatcher when a node sends a catalog, read by router.operations on the hot path. Pure (time
-is an argument). Law: the copy only ever moves to a higher version, and all of it at once.
+is an argument). Invariant: the copy only ever moves to a higher version, and all of it at once.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Strong catalog reads for names this router does not know.
 
-Called by router.operations before a table is denied. Law: a request is answered from a read that began after the
+Called by router.operations before a table is denied. Invariant: a request is answered from a read that began after the
 request arrived; one read is under way at a time and serves everyone who was waiting when it began, and reads begin no
 more often than limits.CATALOG_READ_INTERVAL_MS.
 """

@@ -1,7 +1,7 @@
 """The shell around router.routing.state: clock, timer, streams, catalog copy.
 
-Owned by router.process; router.operations submit to it. Law: only this module and node_link act; what to do is decided
-in RoutingState and CatalogCopy.
+Owned by server.router_process; router.operations submit to it. Invariant: only this module and node_link act; what to
+do is decided in RoutingState and CatalogCopy.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The operations that wait for the stream to one node, and which of them the next frame takes.
 
-Owned by router.routing.node_link, filled by router.routing.state. Law: what is in a frame is marked as sent.
+Owned by router.routing.node_link, filled by router.routing.state. Invariant: what is in a frame is marked as sent.
 """
 
 from __future__ import annotations

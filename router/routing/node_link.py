@@ -1,8 +1,8 @@
 """The stream to one node: connect, greet, bundle operations into frames, hand results back, reconnect.
 
 Owned by router.routing.dispatcher. A thin shell: every decision is in router.routing.state and router.routing.batching.
-Laws: operations of one batch share one frame and frames leave in order; a frame is marked sent before its write begins,
-so a failed write never passes for an operation that was not sent.
+Invariants: operations of one batch share one frame and frames leave in order; a frame is marked sent before its write
+begins, so a failed write never passes for an operation that was not sent.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Which partition owns a key, and where its replicas are: one immutable value for each catalog version.
 
-Called by router.operations (locate, hot path) and router.routing.state. Pure. Law: made from one catalog only, so that
-a key is never routed by half an old and half a new map.
+Called by router.operations (locate, hot path) and router.routing.state. Pure. Invariant: made from one catalog only, so
+that a key is never routed by half an old and half a new map.
 """
 
 from __future__ import annotations

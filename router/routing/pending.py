@@ -1,7 +1,7 @@
 """One operation on its way to a node and back.
 
-Made by router.operations, carried by router.routing. Law: exactly one of `complete` and `give_up` is called, once; what
-happened to a write is never guessed (`Failure.UNKNOWN` is its own outcome).
+Made by router.operations, carried by router.routing. Invariant: exactly one of `complete` and `give_up` is called,
+once; what happened to a write is never guessed (`Failure.UNKNOWN` is its own outcome).
 """
 
 from __future__ import annotations

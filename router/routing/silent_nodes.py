@@ -1,7 +1,7 @@
 """Nodes that are connected and say nothing: which operations wait for them in vain, and whom new reads avoid.
 
-Kept by router.routing.state, which moves what is found here. Pure: time is an argument. Law: a node counts as silent
-only by what it owes; one that still answers others is slow, and is given its time.
+Kept by router.routing.state, which moves what is found here. Pure: time is an argument. Invariant: a node counts as
+silent only by what it owes; one that still answers others is slow, and is given its time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Routing decisions: where each operation goes now, what waits, what is tried again, what is given up.
 
 Called by router.routing.dispatcher on the event loop; acts through the `Stream` port. Pure: no clock (time is an
-argument), no random, no socket. Laws:
+argument), no random, no socket. Invariants:
 
 - A write that was handed to a stream is sent again only if a node said that it was not proposed, or, in doubt, as a
   repeat: with its request id, which the partition remembers, and only if each time that it was sent it was meant for

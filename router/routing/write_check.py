@@ -2,8 +2,8 @@
 
 Asked by router.http for `trizone status`, health checks and consoles. Connections alone do not tell: a paused or cut
 off node keeps its own for seconds, and a leader may have lost its followers. So each partition is read strongly, which
-takes what a write takes but for the disk: a leader that this router reaches and a majority that follows it. Law: one
-round of reads is under way at a time, whoever asks meanwhile shares it, and each ends within limits.WRITE_CHECK_MS.
+takes what a write takes but for the disk: a leader that this router reaches and a majority that follows it. Invariant:
+one round of reads is under way at a time, whoever asks meanwhile shares it, and each ends within limits.WRITE_CHECK_MS.
 """
 
 from __future__ import annotations

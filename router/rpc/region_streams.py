@@ -1,7 +1,7 @@
 """The receiving end of the streams of other regions, and of this cluster's other routers and workers.
 
-Served by router.rpc.server. Laws: nothing runs before the hello is accepted; streams, calls and unsent answers are
-bounded; at a stop calls under way are answered, and new ones are passed on to the next router.
+Served by router.rpc.server. Invariants: nothing runs before the hello is accepted; streams, calls and unsent answers
+are bounded; at a stop calls under way are answered, and new ones are passed on to the next router.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The gRPC server for SDK clients: one stream for each, read and written by one task each.
 
-Owned by router.process. A thin shell around router.rpc.session. Laws: nothing is awaited for a single call; sessions
-are bounded, and one whose client does not read is cut; at a stop clients are told first, and due answers leave.
+Owned by server.router_process. A thin shell around router.rpc.session. Invariants: nothing is awaited for a single
+call; sessions are bounded, and one whose client does not read is cut; at a stop clients are told first, and due answers
+leave.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """One client's stream: its calls, and the answers that wait to leave.
 
-Made by router.rpc.server for every stream; a call is the operations' `Call`. Laws: a call is answered once; answers of
-one loop turn leave in one frame; what a client that does not read can make this process hold is bounded, for nothing
-more is read from it.
+Made by router.rpc.server for every stream; a call is the operations' `Call`. Invariants: a call is answered once;
+answers of one loop turn leave in one frame; what a client that does not read can make this process hold is bounded, for
+nothing more is read from it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Counts the transactions of a router: how they end, and since when the open ones wait.
 
-Wraps what router.core hands to the operations, so that router.transactions itself counts nothing. Law: written on the
-event loop, read by scrapes in their own thread.
+Wraps what server.core hands to the operations, so that router.transactions itself counts nothing. Invariant: written on
+the event loop, read by scrapes in their own thread.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """TransactGetItems over partitions: two rounds that write nothing, and prove that all items were there together.
 
 Made once for each router, used by router.operations. The first round reads and lets each partition watch the items, the
-second asks whether any has changed since. Law: when none has, all were as read at every moment between the rounds.
-Where one node leads all partitions, it is first asked to do it in one round (node.leader.colocated_reads).
+second asks whether any has changed since. Invariant: when none has, all were as read at every moment between the
+rounds. Where one node leads all partitions, it is first asked to do it in one round (node.leader.colocated_reads).
 """
 
 from __future__ import annotations

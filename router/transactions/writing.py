@@ -1,8 +1,8 @@
 """TransactWriteItems over partitions: votes, then the end, as topology.transactions says.
 
-Made once for each router, used by router.operations. Laws: a transaction is called off only when a partition has voted
-no, for else a leader that recovers may find that all said yes; it is called committed when all partitions have applied
-it, so that every strong read from then on sees it.
+Made once for each router, used by router.operations. Invariants: a transaction is called off only when a partition has
+voted no, for else a leader that recovers may find that all said yes; it is called committed when all partitions have
+applied it, so that every strong read from then on sees it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """A docker engine of our own, where none runs: started, waited for, and taken away with what it changed on the machine.
 
-Called by deploy.prove. Laws: an engine that answers already is used and never touched; ours keeps to its own socket and
-folders; after `stop` the machine's firewall and forwarding are as they were. What it has pulled and built stays in the
-cache folder for the next time.
+Called by scripts.compose.prove. Invariants: an engine that answers already is used and never touched; ours keeps to its
+own socket and folders; after `stop` the machine's firewall and forwarding are as they were. What it has pulled and
+built stays in the cache folder for the next time.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`make engine`: a docker engine of our own in the foreground, for `make up-compose` where none runs.
 
-Run by people, as root. Law: it ends with Ctrl-C or SIGTERM, and with it its containers and what it changed on the
+Run by people, as root. Invariant: it ends with Ctrl-C or SIGTERM, and with it its containers and what it changed on the
 machine.
 Exit status: 0 after it was asked to end, 3 when this machine cannot run one.
 """

@@ -1,8 +1,8 @@
 """`make up-compose`: the cluster in containers, also where no image registry can be reached.
 
 Run by people. Builds the image of this source tree on a base that is at hand, finds or makes those of what stands
-beside, and hands over to `docker compose up`. Law: what cannot be had is left out and named, and the database never is.
-Exit status: that of compose; 1 when an image cannot be built, 3 when this machine has no engine.
+beside, and hands over to `docker compose up`. Invariant: what cannot be had is left out and named, and the database
+never is. Exit status: that of compose; 1 when an image cannot be built, 3 when this machine has no engine.
 """
 
 from __future__ import annotations

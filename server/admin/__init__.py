@@ -1,1 +1,1 @@
-"""router.admin: see OVERVIEW.md."""
+"""server.admin: see OVERVIEW.md."""

@@ -1,8 +1,8 @@
 """The admin port's web application: `/metrics` for Prometheus, `/` the console, `/api/` what its page asks.
 
-Served by router.admin.server, made by router.admin.console. Laws: `/metrics` is prometheus_client's own and untouched;
-every other request passes router.admin.guard first; an answer is JSON or a file of the package, with headers that keep
-strangers out.
+Served by server.admin.server, made by server.admin.console. Invariants: `/metrics` is prometheus_client's own and
+untouched; every other request passes server.admin.guard first; an answer is JSON or a file of the package, with headers
+that keep strangers out.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _POSTED = (
     "/api/transactions",
     "/api/triggers",
 )
-# In the WSGI environment: the peer's end of the connection, and ours (router.admin.server).
+# In the WSGI environment: the peer's end of the connection, and ours (server.admin.server).
 CONNECTION_ENDS = "trizone.connection_ends"
 # No script, style, frame or connection but our own, and in nobody's frame.
 _HEADERS = [
@@ -83,7 +83,7 @@ class Reply:
 
 
 class Console(Protocol):
-    """What the application serves (router.admin.console)."""
+    """What the application serves (server.admin.console)."""
 
     token: str
     cluster_id: str

@@ -1,6 +1,6 @@
 """Backups, recovery and schedules for the console's page, `trizone backup` and `trizone status`.
 
-Law: a cluster that never had a job is answered from the router's copy of the catalog: no node is asked.
+Invariant: a cluster that never had a job is answered from the router's copy of the catalog: no node is asked.
 """
 
 from __future__ import annotations

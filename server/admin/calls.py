@@ -1,7 +1,7 @@
 """A DynamoDB request of the console, handed from its thread to the router's event loop and back.
 
-Called by router.admin.app. Law: the console's requests take the way of every other one (`Operations.dispatch`), so
-that it shows what a client would get; its thread waits, the loop never does.
+Called by server.admin.app. Invariant: the console's requests take the way of every other one (`Operations.dispatch`),
+so that it shows what a client would get; its thread waits, the loop never does.
 """
 
 from __future__ import annotations

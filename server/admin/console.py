@@ -1,7 +1,7 @@
 """The console of one router, wired: snapshots, requests, faults, and the server they are reached through.
 
-Made by router.process. Law: what is opened here is closed by `stop`; the event loop only runs the console's
-requests and its checks of background work.
+Made by server.router_process. Invariant: what is opened here is closed by `stop`; the event loop only runs the
+console's requests and its checks of background work.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Identity:
 
 
 class RouterConsole:
-    """router.admin.app.Console of one router process. Made on its running loop."""
+    """server.admin.app.Console of one router process. Made on its running loop."""
 
     def __init__(
         self,

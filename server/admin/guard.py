@@ -1,7 +1,7 @@
 """Who may ask the console what: the defence of a port that can read all data and break nodes.
 
-Called by router.admin.app for every request but `/metrics`. Pure. Law: a page of another site, open in the browser of
-somebody who can reach this port, reads nothing and changes nothing here.
+Called by server.admin.app for every request but `/metrics`. Pure. Invariant: a page of another site, open in the
+browser of somebody who can reach this port, reads nothing and changes nothing here.
 
 Three doors: the Host must be one that no stranger's name server can point at us (DNS rebinding); what the browser says
 of where a request comes from must be this page; what changes or reads items carries a token that only this page was

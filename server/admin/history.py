@@ -1,6 +1,6 @@
 """What the console remembers while no page is open: events, the samples of its charts, and since when a node is down.
 
-Fed by router.admin.snapshots. Pure: time is an argument. It is kept in memory and bounded, so it starts again with the
+Fed by server.admin.snapshots. Pure: time is an argument. It is kept in memory and bounded, so it starts again with the
 router's process.
 """
 
@@ -22,7 +22,7 @@ GOOD, BAD, LEADER = "good", "bad", "leader"
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """The cluster at one moment. Nodes and partitions are as router.admin.cluster_view describes them."""
+    """The cluster at one moment. Nodes and partitions are as server.admin.cluster_view describes them."""
 
     at_ms: int
     nodes: Sequence[Json]
@@ -41,8 +41,6 @@ class Change(NamedTuple):
 
 
 class History:
-    """That of one router process."""
-
     def __init__(self, router_id: str) -> None:
         self._router_id = router_id
         self._before: Observation | None = None

@@ -1,7 +1,7 @@
 """Named limits of the admin port, with their units.
 
-Used by every module of router.admin. Law: a console that is left open, or opened a hundred times, costs a bounded part
-of the router and of the nodes.
+Used by every module of server.admin. Invariant: a console that is left open, or opened a hundred times, costs a bounded
+part of the router and of the nodes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Asks nodes how they are, and tells them what to break: the admin port's own calls, apart from the streams for data.
 
-Used by router.admin.watcher (state) and router.admin.faults. Runs in threads of the admin port. Law: a node that says
-nothing delays nobody: there is one question to each at a time, and what is not answered yet is read at a later
+Used by server.admin.watcher (state) and server.admin.faults. Runs in threads of the admin port. Invariant: a node that
+says nothing delays nobody: there is one question to each at a time, and what is not answered yet is read at a later
 snapshot.
 """
 

@@ -1,7 +1,7 @@
 """Whose process is at the other end of a connection within this machine: the kernel's table of sockets says it.
 
-Called by router.admin.console, which lends the fault token to nobody but the router's own user. Law: where it cannot be
-known (another machine, another system than Linux, a connection that its peer has closed) the answer is no.
+Called by server.admin.console, which lends the fault token to nobody but the router's own user. Invariant: where it
+cannot be known (another machine, another system than Linux, a connection that its peer has closed) the answer is no.
 """
 
 from __future__ import annotations

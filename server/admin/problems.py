@@ -1,6 +1,6 @@
 """Polls the state of triggers, backups and regions for the console's header.
 
-Used by router.admin.snapshots in its thread, which never waits for the result. A cluster without jobs and without other
+Used by server.admin.snapshots in its thread, which never waits for the result. A cluster without jobs and without other
 regions is checked without asking any node.
 """
 

@@ -1,6 +1,6 @@
 """Regions and their links for the console's page, `trizone region` and Prometheus.
 
-Law: a scrape asks no other region, and without a global table neither the event loop nor a node.
+Invariant: a scrape asks no other region, and without a global table neither the event loop nor a node.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What the routers of the cluster say: what the others have counted, and whether each of them takes writes.
 
-Used by router.admin.snapshots. Law: a router that is slow or gone delays nobody for longer than limits.SNAPSHOT_WAIT_S;
-its answer is read at a later snapshot, or never.
+Used by server.admin.snapshots. Invariant: a router that is slow or gone delays nobody for longer than
+limits.SNAPSHOT_WAIT_S; its answer is read at a later snapshot, or never.
 """
 
 from __future__ import annotations

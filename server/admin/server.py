@@ -1,7 +1,7 @@
 """The admin port: a bounded number of threads, each answering one connection.
 
-Started and stopped by router.process. Law: the event loop that answers DynamoDB clients does nothing for it but what
-router.admin.calls hands over; a peer that is slow, silent or gone costs one thread for a bounded time.
+Started and stopped by server.router_process. Invariant: the event loop that answers DynamoDB clients does nothing for
+it but what server.admin.calls hands over; a peer that is slow, silent or gone costs one thread for a bounded time.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """One snapshot of the cluster: nodes, partitions, routers and requests as the JSON that the console's page draws.
 
-Made by router.admin.console, called by router.admin.watcher in its thread. Law: what belongs to
+Made by server.admin.console, called by server.admin.watcher in its thread. Invariant: what belongs to
 the event loop is only read, and only where it is replaced as a whole or is a plain number.
 """
 

@@ -1,7 +1,7 @@
 """Request rates and latencies of the last seconds, from what every router counts since its start.
 
-Fed by router.admin.watcher. Pure: time is an argument. Law: a router that started again, or was not heard for a while,
-makes no rate negative and none absurd: only what it counted between two snapshots is in.
+Fed by server.admin.watcher. Pure: time is an argument. Invariant: a router that started again, or was not heard for a
+while, makes no rate negative and none absurd: only what it counted between two snapshots is in.
 """
 
 from __future__ import annotations

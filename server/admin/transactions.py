@@ -1,7 +1,7 @@
 """The transactions of the cluster for the console's page, asked of all nodes.
 
-Made by router.admin.console, used by the threads of the admin port. Law: the nodes are asked once at a time and at most
-every ANSWER_KEPT_S, however many pages are open; with none nobody is asked.
+Made by server.admin.console, used by the threads of the admin port. Invariant: the nodes are asked once at a time and
+at most every ANSWER_KEPT_S, however many pages are open; with none nobody is asked.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Triggers and streams for the console's page.
 
-Law: the thread of the admin port waits, the event loop never does.
+Invariant: the thread of the admin port waits, the event loop never does.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The thread that observes the cluster for the console, and hands its snapshots to every open page.
 
-`Feed` is read by router.admin.app in the threads of the pages. While a page is open there are two snapshots a second.
+`Feed` is read by server.admin.app in the threads of the pages. While a page is open there are two snapshots a second.
 Otherwise the thread only records the history, less often and with fewer questions.
 """
 
@@ -18,7 +18,7 @@ log = get_logger()
 
 
 class Snapshots(Protocol):
-    """What the thread calls (router.admin.snapshots)."""
+    """What the thread calls (server.admin.snapshots)."""
 
     @property
     def record_interval_s(self) -> float:

@@ -1,6 +1,6 @@
 """Copies a table from its partitions into a base, at a set pace. It goes on where an earlier worker stopped.
 
-Law: a base counts only if it is of the snapshots alone, or all changes behind its beginning are recorded.
+Invariant: a base counts only if it is of the snapshots alone, or all changes behind its beginning are recorded.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Fills the table of a restore or an import through the partitions' logs.
 
-Law: rows are final values and no client has the table yet, so whatever is written twice does no harm.
+Invariant: rows are final values and no client has the table yet, so whatever is written twice does no harm.
 """
 
 from __future__ import annotations

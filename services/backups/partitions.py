@@ -1,7 +1,7 @@
 """What the worker of a recording asks of partitions.
 
-Law: nothing here gives up. Without a majority the job's lease runs out, which cancels it; a failover must not undo a
-merge of hours.
+Invariant: nothing here gives up. Without a majority the job's lease runs out, which cancels it; a failover must not
+undo a merge of hours.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The state of a recording, which lies in the progress of its job, and the upkeep of its objects.
 
-Laws: an object counts when the saved chain names it; one is deleted only when no saved chain does and nobody reads.
+Invariants: an object counts when the saved chain names it; one is deleted only when no saved chain does and nobody
+reads.
 """
 
 from __future__ import annotations

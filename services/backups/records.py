@@ -1,7 +1,8 @@
 """Which backups there are: those being taken, and a record of each manifest in the archive.
 
-Laws: a backup is CREATING as long as its job exists; a manifest without a record gets one, which is how a new cluster
-comes by the backups of an old one; the record of a deleted backup outlives its manifest, so that it does not come back.
+Invariants: a backup is CREATING as long as its job exists; a manifest without a record gets one, which is how a new
+cluster comes by the backups of an old one; the record of a deleted backup outlives its manifest, so that it does not
+come back.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The job of a table with point-in-time recovery, from its first base to the deletion of its objects.
 
-Law: restores and exports that have begun are served, also when recovery is switched off or the table is deleted.
+Invariant: restores and exports that have begun are served, also when recovery is switched off or the table is deleted.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ from topology.settings import DAY_MS
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     cluster, job = context.cluster, lease.job
     await cluster.confirm()
     recording = Recording(context, lease, f"recovery/{cluster.cluster_id}/{job.id}/")

@@ -1,7 +1,7 @@
 """UpdateContinuousBackups and DescribeContinuousBackups (API reference), and the times that can be restored.
 
-The table's settings name its recording. Law: switching recovery off only takes that name away; the recording's worker
-ends it when no restore or export needs it any more.
+The table's settings name its recording. Invariant: switching recovery off only takes that name away; the recording's
+worker ends it when no restore or export needs it any more.
 """
 
 from __future__ import annotations

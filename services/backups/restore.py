@@ -1,4 +1,4 @@
-"""The job of both restores. Law: the table becomes ACTIVE with all its items, or it is deleted."""
+"""The job of both restores. Invariant: the table becomes ACTIVE with all its items, or it is deleted."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ log = get_logger()
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     job = lease.job
     loader = Loader(context, lease, job.spec["uuid"])
     if "failure" not in job.progress:

@@ -1,6 +1,6 @@
 """Schedules of backups as jobs: set, removed and shown for the admin port. services.backups.schedules runs them.
 
-Law: a schedule is known by its table and its name, so setting it again changes it, and it keeps its backups.
+Invariant: a schedule is known by its table and its name, so setting it again changes it, and it keeps its backups.
 """
 
 from __future__ import annotations

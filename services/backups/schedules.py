@@ -1,7 +1,7 @@
 """The job of a schedule: a backup for each due time, and the deletion of those that newer ones replace.
 
-Law: a backup's id is its due time and a mark of schedule and table. So a worker that repeats its predecessor's step
-makes no second backup, and no name that a client chooses makes a backup the schedule's.
+Invariant: a backup's id is its due time and a mark of schedule and table. So a worker that repeats its predecessor's
+step makes no second backup, and no name that a client chooses makes a backup the schedule's.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ IDLE_LOOK_S: Final = 60.0
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     cluster, job, progress = context.cluster, lease.job, lease.job.progress
     try:
         timetable = await cluster.offload(Timetable, job.spec["cron"], job.spec["timezone"])

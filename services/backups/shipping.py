@@ -1,6 +1,6 @@
 """Brings the changes of a recording from the partitions to the archive, and closes times.
 
-Law: changes leave the nodes only when their run is durable and the saved chain names it.
+Invariant: changes leave the nodes only when their run is durable and the saved chain names it.
 """
 
 from __future__ import annotations
@@ -45,8 +45,6 @@ def reachable_time(newest: int, wall_ms: int) -> int:
 
 
 class Shipper:
-    """That of one recording."""
-
     def __init__(self, recording: Recording, *, is_eager: bool) -> None:
         """Unless `is_eager` it ships only what is asked for or takes much room: a backup seldom needs more."""
         self._recording = recording

@@ -28,7 +28,6 @@ class ClosableStore:
         self._is_closed = False
 
     def get(self, name: str) -> bytes:
-        """See ObjectStore."""
         if self._is_closed:
             raise StoreUnavailable("the job has stopped")
         return self._store.get(name)

@@ -1,6 +1,6 @@
 """Beginning a recording: a hidden stream of a table, and the job that ships it to the archive.
 
-Law: stream and job come with one catalog command, so that neither is ever left without the other.
+Invariant: stream and job come with one catalog command, so that neither is ever left without the other.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The job of CreateBackup, and what the last backup of a deleted table shares with it.
 
-Law: a backup is read back whole before its manifest is written, and what that will say is saved first: a deposed worker
-can only write the same.
+Invariant: a backup is read back whole before its manifest is written, and what that will say is saved first: a deposed
+worker can only write the same.
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ STEP_ITEMS: Final = 2048
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     await context.cluster.confirm()
     recording = Recording(context, lease, backup_root(lease.job.id))
     if await _needs_copy(recording):

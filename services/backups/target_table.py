@@ -1,4 +1,4 @@
-"""The table of a restore or an import. Law: it is CREATING until its job says that all items are in."""
+"""The table of a restore or an import. Invariant: it is CREATING until its job says that all items are in."""
 
 from __future__ import annotations
 

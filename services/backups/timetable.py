@@ -1,6 +1,6 @@
 """When a schedule is due, and which of its backups it may delete. Pure, but for reading a time zone's file.
 
-Law: a backup is deleted only when as many newer ones as are to be kept are AVAILABLE and without known damage.
+Invariant: a backup is deleted only when as many newer ones as are to be kept are AVAILABLE and without known damage.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def dated_name(stem: str, time_ms: int) -> str:
 
 
 def surplus(backups: Iterable[dict[str, Any]], keep: int) -> list[dict[str, Any]]:
-    """Those of a schedule's backups, as router.backups.status shows them, that newer ones replace."""
+    """Those of a schedule's backups, as services.backups.status shows them, that newer ones replace."""
     available = sorted((one for one in backups if one["status"] == "AVAILABLE"), key=lambda one: one["arn"])
     sound = [place for place, one in enumerate(available) if not one["damage"]]
     return available[: sound[-keep]] if len(sound) >= keep else []

@@ -1,6 +1,6 @@
 """The one job that looks after whole backups: it checks their objects, and deletes those of deleted and expired ones.
 
-Woken by router.backups.records. Law: it goes on as long as there is a record.
+Woken by services.backups.records. Invariant: it goes on as long as there is a record.
 """
 
 from __future__ import annotations
@@ -27,7 +27,6 @@ TOMBSTONE_MS: Final = 60_000
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     cluster, interval_ms = context.cluster, context.settings.archive.check_interval_ms
     while not lease.stopping.is_set() and (records := await cluster.jobs.all_of(BACKUP)):
         now_ms = cluster.clock.wall_ms()

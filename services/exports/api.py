@@ -1,6 +1,7 @@
 """ExportTableToPointInTime, DescribeExport and ListExports; services.exports does the work.
 
-Law: an ExportDescription is its job's `spec["asked"]`, which has every default filled in, and `progress["outcome"]`.
+Invariant: an ExportDescription is its job's `spec["asked"]`, which has every default filled in, and
+`progress["outcome"]`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The FilterSpecification of an export. Pure.
 
-Read by the router to refuse it, and by the worker to apply it. Law: with a key condition it is judged as a Query is,
-without one as a Scan.
+Read by the router to refuse it, and by the worker to apply it. Invariant: with a key condition it is judged as a Query
+is, without one as a Scan.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Lines cut into compressed data files, in short steps.
 
-Law: where a file ends depends on its lines alone, so every worker writes the same files.
+Invariant: where a file ends depends on its lines alone, so every worker writes the same files.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The job of an export: `_started`, data files, manifests.
 
-Laws: progress names only files that are stored; an object that is written twice has the same bytes, so a deposed
+Invariants: progress names only files that are stored; an object that is written twice has the same bytes, so a deposed
 worker does no harm; an export is COMPLETED only behind its summary.
 """
 

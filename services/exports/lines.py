@@ -1,6 +1,6 @@
 """The lines of an export's data files, from the archive's view of a table.
 
-Law: the same export gives the same lines in the same order, from whichever key it goes on.
+Invariant: the same export gives the same lines in the same order, from whichever key it goes on.
 """
 
 from __future__ import annotations

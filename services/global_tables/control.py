@@ -1,6 +1,6 @@
 """What regions ask of each other about the members of global tables: both ends of these calls.
 
-Law: a member that has departed from a region, or was turned away by it, never gets a table there again.
+Invariant: a member that has departed from a region, or was turned away by it, never gets a table there again.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """One partition of a member on its way to one peer: the outbox, and a copy where that does not tell everything.
 
-Laws: the cursor moves only behind what the peer has made durable, and is true at every `await`; sending anything twice
-does no harm.
+Invariants: the cursor moves only behind what the peer has made durable, and is true at every `await`; sending anything
+twice does no harm.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Writing what a member knows into its own catalog.
 
-Law: group, outbox, job and stream come with one catalog command, so that none is ever left without the others.
+Invariant: group, outbox, job and stream come with one catalog command, so that none is ever left without the others.
 """
 
 from __future__ import annotations

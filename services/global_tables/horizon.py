@@ -1,6 +1,6 @@
 """Drops versions, those of deleted items too, when no write that they would have to beat can come any more.
 
-Law: a time becomes the horizon only if, at one moment, all members knew of the same members, had sent each other
+Invariant: a time becomes the horizon only if, at one moment, all members knew of the same members, had sent each other
 everything up to that time, and could write nothing that early any more.
 """
 

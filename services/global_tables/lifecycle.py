@@ -1,6 +1,6 @@
 """Takes a member through its life: filled, serving, following the shared settings, handing over, gone.
 
-Law: every step is derived anew from the catalog and may be taken twice, so any worker can go on at any point.
+Invariant: every step is derived anew from the catalog and may be taken twice, so any worker can go on at any point.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a member of a global table makes of what it hears, and what follows for its table.
 
-Pure. Laws: all that is known of a member only grows, so news may be late, doubled or lost; a member is ACTIVE only
-once its table serves; a table that has served is deleted only because a client asked for it.
+Pure. Invariants: all that is known of a member only grows, so news may be late, doubled or lost; a member is ACTIVE
+only once its table serves; a table that has served is deleted only because a client asked for it.
 """
 
 from __future__ import annotations

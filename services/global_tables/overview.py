@@ -1,7 +1,7 @@
 """Regions, global tables and how far each region is behind each other one, from what the regions said. Pure.
 
-Called by router.regions.status. Law: a lag is what its sender has said a moment ago, or it is unknown (None); silence
-is never taken for being up to date.
+Called by services.global_tables.status. Invariant: a lag is what its sender has said a moment ago, or it is unknown
+(None); silence is never taken for being up to date.
 """
 
 from __future__ import annotations

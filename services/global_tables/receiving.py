@@ -1,7 +1,7 @@
 """What a member does for the jobs of its peers: it takes their writes, and says whether a time is settled.
 
-Law: the epoch of a merge is of the same catalog that showed its sender as a member. So partitions can fence what a
-removed region still sends, however old a router's catalog is.
+Invariant: the epoch of a merge is of the same catalog that showed its sender as a member. So partitions can fence what
+a removed region still sends, however old a router's catalog is.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""UpdateTable with ReplicaUpdates. Law: a request is one command to this region's catalog; jobs do the rest."""
+"""UpdateTable with ReplicaUpdates. Invariant: a request is one command to this region's catalog; jobs do the rest."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ class Sender:
     async def send(
         self, member: catalog_pb2.Member, method: str, *, rows: data_pb2.VersionedRows | None = None, clock: int = 0
     ) -> bytes:
-        """The answer to a Shipment (router.regions.receiving). Raises DynamoError."""
+        """The answer to a Shipment (services.global_tables.receiving). Raises DynamoError."""
         shipment = data_pb2.Shipment(
             table_name=self.table.name, sender_id=self.group.own_id, receiver_id=member.id, rows=rows, clock=clock
         )

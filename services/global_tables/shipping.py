@@ -1,6 +1,6 @@
 """Sends a member's writes to all its peers, whoever the catalog says they are, and trims what all have.
 
-Law: no peer waits for another.
+Invariant: no peer waits for another.
 """
 
 from __future__ import annotations
@@ -33,8 +33,6 @@ TRIM_S: Final = 15.0
 
 
 class Shipper:
-    """That of one job."""
-
     def __init__(self, context: Context, lease: Lease, table_id: int) -> None:
         self._cluster = context.cluster
         self._lease = lease

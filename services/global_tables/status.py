@@ -1,7 +1,7 @@
 """Asks all regions how they are, and delays or pauses the link between two of them.
 
-Called by router.admin.regions. Laws: these calls pass a link that is delayed or paused; a region that does not answer
-costs a short wait and is named; a cluster without global tables asks no node for its status.
+Called by server.admin.regions. Invariants: these calls pass a link that is delayed or paused; a region that does not
+answer costs a short wait and is named; a cluster without global tables asks no node for its status.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """ImportTable, DescribeImport and ListImports; services.imports.job does the work.
 
-Law: a description is its job's `spec["asked"]`, the counts of its progress, and `progress["outcome"]`.
+Invariant: a description is its job's `spec["asked"]`, the counts of its progress, and `progress["outcome"]`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The objects below a prefix as batches of items and faults, from any saved position on. Blocking.
 
-Laws: an object is read twice, first for its checksum, for damage to a compressed file may show only behind the wrong
-items that it makes; a position holds only for the bytes that it was counted in.
+Invariants: an object is read twice, first for its checksum, for damage to a compressed file may show only behind the
+wrong items that it makes; a position holds only for the bytes that it was counted in.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The job of StartBulkPutItems.
 
-Laws: only the batch behind the saved position can be written twice, and `in_doubt` is saved before it may be; an
+Invariants: only the batch behind the saved position can be written twice, and `in_doubt` is saved before it may be; an
 operation ends behind its manifest, or says that there is none.
 """
 

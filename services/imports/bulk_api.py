@@ -1,6 +1,6 @@
 """StartBulkPutItems, DescribeBulkOperation, ListBulkOperations, CancelBulkOperation; services.imports.bulk works.
 
-Laws: a table has one operation at a time; CANCELLED is said by the worker, when it writes no more.
+Invariants: a table has one operation at a time; CANCELLED is said by the worker, when it writes no more.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The reports and the manifest of a bulk put, in the service's layout.
 
-Law: files are numbered by the saved progress, so a batch that is done again replaces its own.
+Invariant: files are numbered by the saved progress, so a batch that is done again replaces its own.
 """
 
 from __future__ import annotations
@@ -30,8 +30,6 @@ _FOLDERS: Final = {"ERROR": "errors", "CONDITION_CHECK_FAILURE": "condition-chec
 
 
 class Output:
-    """That of one run of a job."""
-
     def __init__(self, cluster: Cluster, lease: Lease, bucket: ObjectStore) -> None:
         asked = lease.job.spec["asked"]
         prefix = asked["OutputS3Configuration"].get("S3KeyPrefix", "").rstrip("/")

@@ -1,6 +1,6 @@
 """A batch of a bulk put as ordinary PutItem calls.
 
-Law: records of one key are written in the order of the file, all others at once.
+Invariant: records of one key are written in the order of the file, all others at once.
 """
 
 from __future__ import annotations

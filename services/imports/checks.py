@@ -1,6 +1,6 @@
 """Whether a record is an item of a table. Pure.
 
-Law: an item is refused exactly if PutItem would refuse it; the words also name the attribute.
+Invariant: an item is refused exactly if PutItem would refuse it; the words also name the attribute.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Finds the header and the delimiter of a CSV file.
 
-Law: neither is guessed from looks. The header is the row that names the table's keys, the delimiter what makes it so.
+Invariant: neither is guessed from looks. The header is the row that names the table's keys, the delimiter what makes it
+so.
 """
 
 from __future__ import annotations

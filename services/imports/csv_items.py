@@ -1,6 +1,6 @@
 """Items from CSV: keys of the table and its indexes have their types, all else is text, an empty field is no attribute.
 
-Law: a row whose fields cannot be matched with the header one by one is a fault, for its values may have shifted.
+Invariant: a row whose fields cannot be matched with the header one by one is a fault, for its values may have shifted.
 """
 
 from __future__ import annotations

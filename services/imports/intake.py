@@ -1,6 +1,6 @@
 """What the two jobs share: their input as batches, their progress, and the failures of buckets.
 
-Law: the position and all counts move together, behind a batch's writes and reports, so nothing is counted twice.
+Invariant: the position and all counts move together, behind a batch's writes and reports, so nothing is counted twice.
 """
 
 from __future__ import annotations

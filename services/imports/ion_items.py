@@ -1,6 +1,6 @@
 """Records of Amazon Ion, text and binary.
 
-Law: the library gets pieces of bounded size that were cut here, so a bad record has a place and costs no other.
+Invariant: the library gets pieces of bounded size that were cut here, so a bad record has a place and costs no other.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The one user of amazon.ion: Ion values as records of DynamoDB JSON.
 
-Law: a value for which DynamoDB has no type is a fault, and is not turned into something similar.
+Invariant: a value for which DynamoDB has no type is a fault, and is not turned into something similar.
 """
 
 from __future__ import annotations

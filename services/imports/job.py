@@ -1,7 +1,7 @@
 """The job of ImportTable.
 
-Laws: the table becomes ACTIVE behind its last item; one that got errors and no item, or whose input failed, is gone
-before the import says FAILED; that verdict is saved before the table is touched.
+Invariants: the table becomes ACTIVE behind its last item; one that got errors and no item, or whose input failed, is
+gone before the import says FAILED; that verdict is saved before the table is touched.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Records of DynamoDB JSON: one a line, indented, in an array, or as the `Items` of a saved Scan.
 
-Law: whatever is passed over, other than punctuation between records, is told in a fault.
+Invariant: whatever is passed over, other than punctuation between records, is told in a fault.
 """
 
 from __future__ import annotations

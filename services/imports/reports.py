@@ -25,7 +25,6 @@ def report_row(bucket: str, name: str, index: int, fault: Fault) -> Json:
 
 
 def error_rows(bucket: str, batch: Batch) -> list[Json]:
-    """Those of a batch's faults."""
     return [report_row(bucket, batch.name, index, fault) for index, fault in batch.faults]
 
 

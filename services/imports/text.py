@@ -1,6 +1,7 @@
 """A text of any length, read through a window that knows its line and column.
 
-Laws: little more than one record is held, whatever the text; bytes that cannot be decoded spoil only their record.
+Invariants: little more than one record is held, whatever the text; bytes that cannot be decoded spoil only their
+record.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A child process that cannot outlive this one: a router's worker, a worker's function.
 
-Its standard input is a socket for both directions, at whose end it is to exit. Law: on Linux the kernel kills the child
-and its process group when this process ends in whatever way, even if the child hangs.
+Its standard input is a socket for both directions, at whose end it is to exit. Invariant: on Linux the kernel kills the
+child and its process group when this process ends in whatever way, even if the child hangs.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """DynamoDB's operations for coroutines in a process that has a router's core.
 
-Law: a call takes the way of every client's (`Operations.dispatch`); only here can its region be the hidden one.
+Invariant: a call takes the way of every client's (`Operations.dispatch`); only here can its region be the hidden one.
 """
 
 from __future__ import annotations

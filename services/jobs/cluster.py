@@ -49,8 +49,6 @@ class _AwaitedOperation(Pending):
 
 
 class Cluster:
-    """That of one router's core."""
-
     def __init__(
         self,
         settings: ClusterSettings,

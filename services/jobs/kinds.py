@@ -43,7 +43,7 @@ class Kind:
     kept_ms: int = 0
     # The job is deleted as soon as it is done.
     is_discarded: bool = False
-    # One-off jobs wait for their turn (services.queues); all others start at once.
+    # One-off jobs wait for their turn (services.jobs.queues); all others start at once.
     is_queued: bool = False
     urgency: Urgency | None = None
 

@@ -1,7 +1,7 @@
 """The right to work on a job, and the saving of its progress.
 
-Laws: every write of a holder is conditional on the counter that it got, so a deposed one changes nothing; a holder that
-cannot renew gives up before another may take over; no two machines' clocks are compared.
+Invariants: every write of a holder is conditional on the counter that it got, so a deposed one changes nothing; a
+holder that cannot renew gives up before another may take over; no two machines' clocks are compared.
 """
 
 from __future__ import annotations

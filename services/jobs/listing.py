@@ -1,7 +1,7 @@
 """What exports, imports and bulk operations have in common: client tokens, and lists in pages.
 
-Laws: a token names one job of a kind in a region for eight hours; a page goes on behind the last job that was given,
-whatever has been added or removed since.
+Invariants: a token names one job of a kind in a region for eight hours; a page goes on behind the last job that was
+given, whatever has been added or removed since.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Decides which one-off jobs (backups, restores, exports, imports, bulk puts) a worker starts next. Pure.
 
 A queued job is simply one whose lease nobody has taken, so waiting costs no writes and survives every restart.
-Laws: each kind has its own queue, so a slow bulk put never delays a backup; a job that keeps failing cannot starve
-the others.
+Invariants: each kind has its own queue, so a slow bulk put never delays a backup; a job that keeps failing cannot
+starve the others.
 """
 
 from __future__ import annotations

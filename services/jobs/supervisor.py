@@ -1,6 +1,7 @@
 """Keeps a router's worker (`python -m services`) running while there may be work.
 
-Owned by router.process. Law: without work there is no process and no timer; the catalog tells when to look again.
+Owned by server.router_process. Invariant: without work there is no process and no timer; the catalog tells when to look
+again.
 """
 
 from __future__ import annotations
@@ -33,8 +34,6 @@ def signs_of_work(copy: CatalogCopy) -> list[int]:
 
 
 class WorkerSupervisor:
-    """That of one router."""
-
     def __init__(self, copy: CatalogCopy, folder: Path, router_id: str) -> None:
         self._copy = copy
         self._command = [sys.executable, "-P", "-m", "trizone_server.run", "services", str(folder), router_id]

@@ -1,7 +1,7 @@
 """Jobs as items of a hidden table: what is asked for, who works on it, and how far it has come.
 
-Routers write `spec`, the holder of the lease writes `progress`. Laws: the table is made with the first job; every write
-is conditional; spec, lease and progress are one item, so deleting a job fences its worker and leaves nothing.
+Routers write `spec`, the holder of the lease writes `progress`. Invariants: the table is made with the first job; every
+write is conditional; spec, lease and progress are one item, so deleting a job fences its worker and leaves nothing.
 """
 
 from __future__ import annotations
@@ -34,8 +34,6 @@ ACTIVATION_S_MAX: Final = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One item."""
-
     kind: str
     id: str
     spec: Json

@@ -1,6 +1,6 @@
 """Finds jobs, leases them and runs them, whatever their kind.
 
-Laws: work runs only under a lease; a job that fails is begun again from its saved progress and harms no other;
+Invariants: work runs only under a lease; a job that fails is begun again from its saved progress and harms no other;
 long-lived jobs (triggers, recovery, replication) never wait for one-off jobs, neither for a turn nor for a thread.
 """
 
@@ -40,8 +40,6 @@ def _first_reason(error: BaseException) -> str:
 
 
 class Worker:
-    """That of one process."""
-
     def __init__(self, context: Context, kinds: Mapping[str, Kind]) -> None:
         self._context = context
         self._queued_context = context.with_threads(THREADS_MAX // 2)

@@ -1,6 +1,6 @@
 """Which records go together, and what follows when they fail. Pure: time is an argument.
 
-Law: records leave a lane only from its front, so those of one item are never overtaken.
+Invariant: records leave a lane only from its front, so those of one item are never overtaken.
 """
 
 from __future__ import annotations

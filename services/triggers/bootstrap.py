@@ -223,7 +223,7 @@ def _failure(error: BaseException) -> bytes:
 
 
 def _set_up_interpreter(sdk_folder: str) -> None:
-    # Trizone's top-level folders must not hide a project's own `services` or `tools`.
+    # Trizone's top-level folders must not hide a project's own `services` or `server`.
     here = Path(__file__).resolve()
     sys.path[:] = [folder for folder in sys.path if Path(folder).resolve() not in (here.parent, here.parents[2])]
     sys.meta_path.append(_SdkFinder(sdk_folder))

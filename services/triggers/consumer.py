@@ -18,8 +18,6 @@ _BEYOND_ALL_NUMBERS: Final = 10**40
 
 
 class StreamConsumer:
-    """That of one job."""
-
     def __init__(self, delivery: Delivery) -> None:
         self._delivery = delivery
         self._arn = delivery.lease.job.spec["EventSourceArn"]

@@ -1,6 +1,6 @@
 """What a failure destination is told of records that were given up: Lambda's invocation record.
 
-Law: a file is whole and on the disk before the checkpoint moves; the same batch always has the same file.
+Invariant: a file is whole and on the disk before the checkpoint moves; the same batch always has the same file.
 """
 
 from __future__ import annotations

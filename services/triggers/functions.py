@@ -46,7 +46,7 @@ _shared_by_worker: Final[WeakKeyDictionary[Context, _Shared]] = WeakKeyDictionar
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
+    """Run the job of one event source mapping."""
     spec, arn = lease.job.spec, lease.job.spec["FunctionArn"]
     status, names = Status(lease.job, context.clock), Names(context.settings, context.folder)
     try:

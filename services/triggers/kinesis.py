@@ -1,6 +1,6 @@
 """The job of a Kinesis streaming destination: a hidden stream delivered with PutRecords.
 
-Law: requests are signed with the credentials of the settings; no others are ever looked for.
+Invariant: requests are signed with the credentials of the settings; no others are ever looked for.
 """
 
 from __future__ import annotations
@@ -52,7 +52,6 @@ async def follow_catalog(context: Context, jobs: list[Job]) -> None:
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """services.worker.Kind.run."""
     status = Status(lease.job, context.clock)
     if not context.settings.kinesis.endpoint:
         status.declined(f"router {context.router_id} has no kinesis.endpoint")

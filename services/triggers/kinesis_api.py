@@ -1,7 +1,7 @@
 """Enable, Disable, Update and DescribeKinesisStreamingDestination (API reference).
 
 A destination is an entry in the table's settings and a hidden stream, which a worker reads (services.triggers.kinesis).
-Law: both change in one catalog command.
+Invariant: both change in one catalog command.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The entries of PutRecords requests: how binary values are written, and which entries are sent again after a refusal.
 
-Law: the last copy of each of an item's records reaches Kinesis in the order of the changes.
+Invariant: the last copy of each of an item's records reaches Kinesis in the order of the changes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Which shards may be read: parents before children. Pure.
 
-A checkpoint is the first sequence number that is not finished, or ENDED. Law: a shard with a checkpoint says that all
-its ancestors are finished, so theirs are dropped and checkpoints do not grow with the age of a stream.
+A checkpoint is the first sequence number that is not finished, or ENDED. Invariant: a shard with a checkpoint says that
+all its ancestors are finished, so theirs are dropped and checkpoints do not grow with the age of a stream.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The operations of Lambda on event source mappings and their tags.
 
-Called by router.triggers.rest with requests that satisfy the service model. Law: a mapping is stored together with its
-first checkpoints, so LATEST is the moment of the call, however late a worker comes.
+Called by services.triggers.rest with requests that satisfy the service model. Invariant: a mapping is stored together
+with its first checkpoints, so LATEST is the moment of the call, however late a worker comes.
 """
 
 from __future__ import annotations

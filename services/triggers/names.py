@@ -1,6 +1,6 @@
 """What the names of functions and failure destinations mean: cluster.yaml first, then files in the data folder.
 
-`trizone trigger add` writes those files, routers and workers read them. Law: a request gives a name and no more.
+`trizone trigger add` writes those files, routers and workers read them. Invariant: a request gives a name and no more.
 """
 
 from __future__ import annotations

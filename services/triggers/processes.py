@@ -1,6 +1,7 @@
 """A Python function in processes of its own (services.triggers.bootstrap), started on demand and stopped when idle.
 
-Law: whatever a function does, a call ends in time with a result or a Failure; a process that hung is never used again.
+Invariant: whatever a function does, a call ends in time with a result or a Failure; a process that hung is never used
+again.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ class Program:
 
 
 def program_of(function: FunctionSettings, arn: str, router: RouterSettings, inherited: Mapping[str, str]) -> Program:
-    """For a function whose paths are absolute (router.triggers.names)."""
+    """For a function whose paths are absolute (services.triggers.names)."""
     source, handler = handler_in(function.target)
     file = Path(source) if Path(source).is_absolute() else None
     botocore = find_spec("botocore")

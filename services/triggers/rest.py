@@ -1,6 +1,6 @@
 """Lambda's REST protocol on the router's HTTP endpoint: from method and path to an operation, and back.
 
-Called by router.http.protocol for every path but `/`. Law: what is taken is answered, errors in Lambda's form.
+Called by router.http.protocol for every path but `/`. Invariant: what is taken is answered, errors in Lambda's form.
 """
 
 from __future__ import annotations
@@ -50,8 +50,6 @@ _shape_of: Final = cache(lambda_input_shape)
 
 
 class RestApi:
-    """That of one router."""
-
     def __init__(self, mappings: Mappings, tasks: TaskOwner) -> None:
         self._mappings = mappings
         self._tasks = tasks

@@ -1,6 +1,6 @@
 """One shard on its way to a receiver: a reader that fills lanes, and a sender for each lane.
 
-Law: the checkpoint never passes a record that is not delivered, filtered out, or given up and reported.
+Invariant: the checkpoint never passes a record that is not delivered, filtered out, or given up and reported.
 """
 
 from __future__ import annotations

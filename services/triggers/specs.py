@@ -1,6 +1,7 @@
 """An event source mapping as it is asked for, stored and shown. Pure.
 
-Law: what Lambda accepts for a DynamoDB stream is accepted and described, or refused with a message that names Trizone.
+Invariant: what Lambda accepts for a DynamoDB stream is accepted and described, or refused with a message that names
+Trizone.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What people are told of a trigger; it is saved with the checkpoints.
 
-Law: however much a function says, status and log grow by a bounded amount a second.
+Invariant: however much a function says, status and log grow by a bounded amount a second.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Tumbling windows: the state that a function passes from call to call, and the final call of each window.
 
-Each shard has at most one open window, under `windows` in the job's progress. Law: a new state is stored first, and its
-name is then saved in the same write as the checkpoint. After a failover the state therefore contains exactly the
-records before the checkpoint.
+Each shard has at most one open window, under `windows` in the job's progress. Invariant: a new state is stored first,
+and its name is then saved in the same write as the checkpoint. After a failover the state therefore contains exactly
+the records before the checkpoint.
 """
 
 from __future__ import annotations

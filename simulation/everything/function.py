@@ -53,7 +53,6 @@ class RecordingFunction:
             await asyncio.sleep(_RETRY_S)
 
     async def received(self) -> list[Json]:
-        """See FunctionHost."""
         return self.records
 
     async def run_job(self, context: Context, lease: Lease) -> None:
@@ -61,7 +60,6 @@ class RecordingFunction:
         await StreamConsumer(Delivery(context, lease, self._policy, self, Status(lease.job, context.clock))).run()
 
     def encode(self, record: Json) -> bytes | None:
-        """See Receiver."""
         return orjson.dumps(record)
 
     async def send(self, batch: list[Record]) -> Failure | None:

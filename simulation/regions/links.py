@@ -1,6 +1,6 @@
 """The network between routers of all regions, in the place of router.regions.transport, and the faults of regions.
 
-Laws: a request arrives at most once, in any order and however late; one that is refused never does.
+Invariants: a request arrives at most once, in any order and however late; one that is refused never does.
 """
 
 from __future__ import annotations
@@ -37,8 +37,6 @@ def _broken() -> RegionUnreachable:
 
 
 class Links:
-    """Those of one run."""
-
     def __init__(self, world: World, regions: Mapping[str, Region], latency_s: float) -> None:
         self.faults: Counter[str] = Counter()
         # Regions that reach no other, and whose clients go on.

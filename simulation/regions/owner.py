@@ -1,4 +1,4 @@
-"""The person who adds and removes replicas while everybody writes. Law: she knows only what DescribeTable tells."""
+"""A user who adds and removes replicas during writes. Invariant: the user sees only what DescribeTable returns."""
 
 from __future__ import annotations
 
@@ -29,8 +29,6 @@ async def _pause() -> None:
 
 
 class Owner:
-    """That of one run."""
-
     def __init__(self, world: World, plan: Plan, regions: Mapping[str, Region], links: Links) -> None:
         self.counts = Counter(dict.fromkeys(("added", "removed", "removed_lost", "removed_healing"), 0))
         # Of all replicas that there ever were; and by region, of those that are meant to stay.

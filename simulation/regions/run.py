@@ -1,7 +1,7 @@
 """One run of three regions with a global table, from one seed.
 
-Called by simulation.run. Law: when the faults are over, all that was asked for comes to its end in a bounded time, the
-replicas become equal, and they hold what the answers to clients allow.
+Called by simulation.run. Invariant: when the faults are over, all that was asked for comes to its end in a bounded
+time, the replicas become equal, and they hold what the answers to clients allow.
 """
 
 from __future__ import annotations

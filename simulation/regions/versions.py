@@ -1,7 +1,7 @@
 """Every write that got a version, as it lay in its member's outbox: what the tables are compared with in the end.
 
-Told by simulation.checks of every state. Law: it looks and never touches; none of the code that sends, copies or merges
-is used here.
+Told by simulation.checks of every state. Invariant: it looks and never touches; none of the code that sends, copies or
+merges is used here.
 """
 
 from __future__ import annotations
@@ -37,8 +37,6 @@ class _Write(NamedTuple):
 
 @dataclass(slots=True)
 class _Outbox:
-    """That of one member in one partition."""
-
     opened_s: float
     position: int = 0
     trimmed_position: int = 0
@@ -47,8 +45,6 @@ class _Outbox:
 
 
 class Versions:
-    """Those of one run."""
-
     def __init__(self, world: World, regions: Mapping[str, Region]) -> None:
         # Writes that first left for an ACTIVE peer when their outbox had lost them.
         self.healed = 0

@@ -1,7 +1,7 @@
 """The clients of one replica, from before it is added until it is gone.
 
-Law: all regions write the same few keys at a time and then mostly leave them alone, so that later writes do not cover
-what went wrong.
+Invariant: all regions write the same few keys at a time and then mostly leave them alone, so that later writes do not
+cover what went wrong.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Backups: one table of accounts and notes is backed up and restored, to any millisecond, while everybody writes.
 
-Laws: when a restored table becomes ACTIVE it is, byte for byte, what the committed logs say of its moment, and has the
-bank's total; a backup has all that was acknowledged before it was asked for; whatever was accepted comes to its end.
+Invariants: when a restored table becomes ACTIVE it is, byte for byte, what the committed logs say of its moment, and
+has the bank's total; a backup has all that was acknowledged before it was asked for; whatever was accepted comes to its
+end.
 """
 
 from __future__ import annotations
@@ -39,8 +40,6 @@ def _is_known(answer: Answer) -> bool:
 
 
 class Backups(Transfers):
-    """The workload."""
-
     name = "backups"
     table = "ledger"
     # Changes that wait for the archive may fill the room for history.

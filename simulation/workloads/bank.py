@@ -1,6 +1,6 @@
 """Banks: one item each, whose attributes are accounts; money moves between two of them if there is enough.
 
-Law: every read of the whole item, strong or eventual, shows the same total and no debt; transfers that were
+Invariant: every read of the whole item, strong or eventual, shows the same total and no debt; transfers that were
 acknowledged are seen by later strong reads.
 """
 
@@ -20,8 +20,6 @@ BURSTS = (1, 1, 2, 4)
 
 
 class Bank(Workload):
-    """The workload."""
-
     name = "bank"
     table = "banks"
 

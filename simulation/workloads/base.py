@@ -1,7 +1,7 @@
 """A workload: what it sets up, what its workers do while things break, what must be true of all that they were told.
 
 Driven by simulation.run: `setup` before the first fault, `work` again and again, `finish` and `judge` when the cluster
-is quiescent. Law: a workload speaks DynamoDB to routers; only what it checks then may look into nodes.
+is quiescent. Invariant: a workload speaks DynamoDB to routers; only what it checks then may look into nodes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Counters: one is added to, one is raised only if it is what its client last saw.
 
-Law: every addition that was acknowledged is counted once, one that may have happened at most once, a refused one never;
-of clients that raise the same number only one succeeds.
+Invariant: every addition that was acknowledged is counted once, one that may have happened at most once, a refused one
+never; of clients that raise the same number only one succeeds.
 """
 
 from __future__ import annotations
@@ -26,8 +26,6 @@ def _number_in(attributes: dict[str, Any] | None) -> str | None:
 
 
 class Counters(Workload):
-    """The workload."""
-
     name = "counters"
     table = "counters"
 
@@ -38,7 +36,6 @@ class Counters(Workload):
         self._seen: dict[str, str] = {}
 
     async def setup(self) -> None:
-        """A table."""
         await self.make_table(self.table, ("k",))
 
     async def step(self, worker: int, draw: random.Random) -> None:

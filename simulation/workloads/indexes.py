@@ -1,6 +1,6 @@
 """Indexes: registers in a table with local and global indexes, more of them added, dropped and added again meanwhile.
 
-Law: what the rows of an index must be follows from the items of all partitions and the definitions alone
+Invariant: what the rows of an index must be follows from the items of all partitions and the definitions alone
 (simulation.index_rows); the moment an index counts as filled only later writes may be on their way to it.
 """
 
@@ -38,8 +38,6 @@ def _text(*names: str) -> list[dict[str, str]]:
 
 
 class Indexes(Registers):
-    """The workload."""
-
     name = "indexes"
     table = "indexed"
     letter = "w"

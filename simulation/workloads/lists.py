@@ -1,7 +1,7 @@
 """Lists that clients append to: what any read shows is the beginning of what is there in the end.
 
-Law: an element that was acknowledged is in the list once, one that may have been appended at most once, a refused one
-never; a strong read shows every element whose append had been answered before it began.
+Invariant: an element that was acknowledged is in the list once, one that may have been appended at most once, a refused
+one never; a strong read shows every element whose append had been answered before it began.
 """
 
 from __future__ import annotations
@@ -37,8 +37,6 @@ class _Read:
 
 
 class Lists(Workload):
-    """The workload."""
-
     name = "lists"
     table = "lists"
 
@@ -50,7 +48,6 @@ class Lists(Workload):
         self._final: dict[str, list[str]] = {}
 
     async def setup(self) -> None:
-        """A table."""
         await self.make_table(self.table, ("k",))
 
     async def step(self, worker: int, draw: random.Random) -> None:

@@ -1,7 +1,7 @@
 """Registers: items that are put, deleted, swapped if they are as expected, and read strongly, eventually and by Query.
 
-One table with two keys; all keys of a group are one item collection. Law: every key's history could be that of one
-copy, and an eventual read shows only what somebody had written by then.
+One table with two keys; all keys of a group are one item collection. Invariant: every key's history could be that of
+one copy, and an eventual read shows only what somebody had written by then.
 """
 
 from __future__ import annotations
@@ -37,8 +37,6 @@ def value_in(attributes: dict[str, Any] | None) -> str | None:
 
 
 class Registers(Workload):
-    """The workload."""
-
     name = "registers"
     table = "registers"
     # The letter of its values: `checks` knows what was committed by value alone, so no other may write the same.
@@ -52,7 +50,6 @@ class Registers(Workload):
         self._last_values: dict[str, str] = {}
 
     async def setup(self) -> None:
-        """A table."""
         await self.make_table(self.table, ("g", "k"))
 
     async def step(self, worker: int, draw: random.Random) -> None:

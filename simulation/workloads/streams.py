@@ -1,7 +1,8 @@
 """Streams: writes of every kind, and consumers that read their records while things break.
 
 One table has a stream of both images from its first moment. The other's is enabled and disabled amid writes, with any
-view. Law: a consumer gets every change once and in order (histories.streams), but for those that were truly trimmed.
+view. Invariant: a consumer gets every change once and in order (histories.streams), but for those that were truly
+trimmed.
 """
 
 from __future__ import annotations

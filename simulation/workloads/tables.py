@@ -1,7 +1,7 @@
 """Tables that come and go: each worker makes one, writes, drops it and makes another of the same name, again and again.
 
-Law: a strong read never shows an item of a table that is gone, whatever its name is now; while a table is ACTIVE every
-router serves it; what was acknowledged in it is there; nothing of a dropped table remains on any disk.
+Invariant: a strong read never shows an item of a table that is gone, whatever its name is now; while a table is ACTIVE
+every router serves it; what was acknowledged in it is there; nothing of a dropped table remains on any disk.
 """
 
 from __future__ import annotations
@@ -49,8 +49,6 @@ class _Owned:
 
 
 class Tables(Workload):
-    """The workload."""
-
     name = "tables"
 
     def __init__(self, *arguments: Any) -> None:

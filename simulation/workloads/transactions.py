@@ -1,8 +1,8 @@
 """Lists that transactions and single writes append to, in tables with and without indexes, beside reads of all kinds.
 
-One list wanders: whoever appends to it deletes its item and puts it elsewhere. Law: everything that clients were told
-has a serial order that agrees with the times (histories.transactions); a token has one effect, through whichever router
-and however often it is sent; and the rows of indexes are what the items say.
+One list wanders: whoever appends to it deletes its item and puts it elsewhere. Invariant: everything that clients were
+told has a serial order that agrees with the times (histories.transactions); a token has one effect, through whichever
+router and however often it is sent; and the rows of indexes are what the items say.
 """
 
 from __future__ import annotations
@@ -65,8 +65,6 @@ class _Known(NamedTuple):
 
 
 class Transactions(Workload):
-    """The workload."""
-
     name = "transactions"
 
     def __init__(self, *arguments: Any) -> None:

@@ -1,7 +1,7 @@
 """Transfers: money between items of several partitions and tables, by transactions, while single writes use the items.
 
-Law: every TransactGetItems shows the same total and no debt, and so does the end. A transfer that was acknowledged
-happened once, one with an unknown end at most once, one that was refused never.
+Invariant: every TransactGetItems shows the same total and no debt, and so does the end. A transfer that was
+acknowledged happened once, one with an unknown end at most once, one that was refused never.
 """
 
 from __future__ import annotations
@@ -33,8 +33,6 @@ def worth(item: dict[str, Any]) -> int:
 
 
 class Transfers(Workload):
-    """The workload."""
-
     name = "transfers"
     harmless_reasons: tuple[str, ...] = ("None", "TransactionConflict")
 
@@ -51,7 +49,6 @@ class Transfers(Workload):
         return {"TableName": table, "Key": {"k": {"S": owner}}}
 
     async def make_tables(self) -> None:
-        """Those of the accounts."""
         for table in TABLES:
             await self.make_table(table, ("k",))
 

@@ -1,6 +1,6 @@
 """`make bench-backups`: what backups and recovery cost writers, and their time, memory and bytes.
 
-Laws: every part and every size has a fresh cluster; ratios are medians over runs of two clusters in time slices,
+Invariants: every part and every size has a fresh cluster; ratios are medians over runs of two clusters in time slices,
 which bear the burden in turn; items are random text, for what compresses to nothing would flatter the archive.
 """
 

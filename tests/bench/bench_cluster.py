@@ -1,8 +1,8 @@
 """What the benchmark runs against: a cluster of its own, or an endpoint that is there already.
 
-Called by run.py and compare.py. Law: the cluster lives in a temporary folder on free ports beside whatever runs on
-this machine, is started and stopped by the same supervisor as `trizone up`, and nothing of it is left at the end, but
-for the folder of one that did not start.
+Called by run.py and compare.py. Invariant: the cluster lives in a temporary folder on free ports beside whatever runs
+on this machine, is started and stopped by the same supervisor as `trizone up`, and nothing of it is left at the end,
+but for the folder of one that did not start.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Running a load generator, ours or wrk, and reading what it found.
 
-Called by run.py for every line of its table. Law: whatever happens, no generator outlives the call that started it; a
-generator that fails is an error with its own words, never a row of numbers.
+Called by run.py for every line of its table. Invariant: whatever happens, no generator outlives the call that started
+it; a generator that fails is an error with its own words, never a row of numbers.
 """
 
 from __future__ import annotations

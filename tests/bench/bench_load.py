@@ -2,8 +2,9 @@
 
 Run by bench_generators as a process of its own, so that its CPU is counted apart. Speaks on its pipes: prints `ready`
 when all connections stand, begins at a line on standard input, prints one line of JSON, and stays until standard input
-ends so that its CPU time can be read. Laws: a latency is from writing a request to having its whole answer, or, with a
-rate, from the moment the request was due (bench_rate); whatever is not a 2xx is an error and counts nowhere else.
+ends so that its CPU time can be read. Invariants: a latency is from writing a request to having its whole answer, or,
+with a rate, from the moment the request was due (bench_rate); whatever is not a 2xx is an error and counts nowhere
+else.
 """
 
 from __future__ import annotations
@@ -229,7 +230,6 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def main() -> None:
-    """Entry point."""
     result = uvloop.run(load(parse()))
     print(json.dumps(result), flush=True)
     # Until the reader has seen this process's CPU time.

@@ -1,8 +1,8 @@
 """The requests of the benchmark as bytes on the wire. Pure.
 
 Used by bench_load (the load generator), by run.py and bench_tables for the tables and their checks, and by compare.py,
-which sends the same keys and values to etcd in its own dialect. Law: the same arguments give the same bytes, so that
-two runs send the same load; all bodies are built before the clock starts.
+which sends the same keys and values to etcd in its own dialect. Invariant: the same arguments give the same bytes, so
+that two runs send the same load; all bodies are built before the clock starts.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """What a load generator sends when, and what came back: a closed loop for each connection, or an open rate. Pure.
 
-Called by bench_load's connections; the clock is an argument. Law of the rate: the moment a request is due is drawn
-beforehand and never moved by an answer, and its latency counts from there. A server that stalls for a second is seen by
-every request that was due in that second, not by the one that waited (the coordinated omission of closed loops).
+Called by bench_load's connections; the clock is an argument. Invariant of the rate: the moment a request is due is
+drawn beforehand and never moved by an answer, and its latency counts from there. A server that stalls for a second is
+seen by every request that was due in that second, not by the one that waited (the coordinated omission of closed
+loops).
 """
 
 from __future__ import annotations

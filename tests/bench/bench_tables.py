@@ -1,7 +1,7 @@
 """The tables that the benchmark reads and writes: made, filled, and looked at before anything is measured.
 
-Called by run.py, by the peers that speak DynamoDB, and by goal_runs. Law: nothing is measured on a table that a strong
-read has not shown to hold what was loaded: answers 2xx that are wrong would make fine numbers.
+Called by run.py, by the peers that speak DynamoDB, and by goal_runs. Invariant: nothing is measured on a table that a
+strong read has not shown to hold what was loaded: answers 2xx that are wrong would make fine numbers.
 """
 
 from __future__ import annotations

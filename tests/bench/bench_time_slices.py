@@ -3,8 +3,8 @@
 A shared machine changes its speed by a fifth from second to second, so runs that follow each other cannot show a cost
 of a few percent. In time slices all meet the same machine, and what one does in the background falls into its own time.
 
-Laws: only clusters of our own are stopped, and each goes on at the end, whatever happens. Rates are of the time that a
-cluster ran. Latencies mean nothing, and what a cluster does by the clock it does more often for each operation.
+Invariants: only clusters of our own are stopped, and each goes on at the end, whatever happens. Rates are of the time
+that a cluster ran. Latencies mean nothing, and what a cluster does by the clock it does more often for each operation.
 """
 
 from __future__ import annotations

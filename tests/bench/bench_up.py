@@ -1,4 +1,4 @@
-"""A cluster as people start it, by `trizone up` of this or of another version. Law: nothing of it is left."""
+"""A cluster as people start it, by `trizone up` of this or of another version. Invariant: nothing of it is left."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 --   wrk ... -s bench_wrk.lua URL -- REQUESTS_FILE [THREADS]
 -- With THREADS requests are sent in order, each thread from another one on, else at random.
 -- REQUESTS_FILE holds the path, the headers (one a line), an empty line, and one body a line; see
--- bench_generators.wrk_file. Law: all requests are built before the clock starts.
+-- bench_generators.wrk_file. Invariant: all requests are built before the clock starts.
 
 local threads = 0
 local requests = {}

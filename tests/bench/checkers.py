@@ -1,7 +1,7 @@
 """How long the checkers of histories take: `make bench-checkers [ARGS=CALLS]`.
 
-Run by hand from the project's root. Law: histories of a single copy from seed 1, and the same with a lie at the end,
-which is what makes a search look everywhere.
+Run by hand from the project's root. Invariant: histories of a single copy from seed 1, and the same with a lie at the
+end, which is what makes a search look everywhere.
 """
 
 from __future__ import annotations

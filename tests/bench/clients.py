@@ -1,8 +1,8 @@
 """`make bench-sdk`: operations a second of one client process, by the SDK and by boto3, on the same cluster.
 
 Run by people and, briefly, by tests. Each library has a process of its own with so many operations under way at once:
-the SDK on one event loop, boto3 in as many threads with a connection each. They take turns, several rounds. Law: both
-do the same operations on the same table, and an operation that fails ends the run.
+the SDK on one event loop, boto3 in as many threads with a connection each. They take turns, several rounds. Invariant:
+both do the same operations on the same table, and an operation that fails ends the run.
 """
 
 from __future__ import annotations

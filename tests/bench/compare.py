@@ -3,8 +3,8 @@
 Run by people (`make bench-peers`, `make bench-goals`) and by tests. Installs and starts the peers, visits all of them
 in turn, several rounds, with the same wrk script (one thread, 64 connections, no pipelining; etcd in its own protocol
 by h2load), 100-byte values, and prints medians and ratios; then measures the goals on clusters of its own and says of
-each whether it was reached. Laws: what is printed was measured in this run; a peer must hold what it acknowledged;
-nothing is left behind but the cache of what was installed.
+each whether it was reached. Invariants: what is printed was measured in this run; a peer must hold what it
+acknowledged; nothing is left behind but the cache of what was installed.
 
 Exit status: 0 when Trizone was measured and no operation of it failed (a missed goal or a missing peer is no failure),
 1 otherwise or when interrupted, 2 for wrong arguments.

@@ -1,7 +1,8 @@
 """What a comparison found: a line for each operation and peer, medians over the rounds, ratios, the table. Pure.
 
-Called by compare.py. Laws: a throughput counts answers 2xx only; a peer that answers errors wins nothing, so a line
-with more than ERRORS_MAX of them has no ratio, neither to it nor from it; a ratio is between two medians of the table.
+Called by compare.py. Invariants: a throughput counts answers 2xx only; a peer that answers errors wins nothing, so a
+line with more than ERRORS_MAX of them has no ratio, neither to it nor from it; a ratio is between two medians of the
+table.
 """
 
 from __future__ import annotations

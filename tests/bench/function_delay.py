@@ -1,6 +1,6 @@
 """`python tests/bench/function_delay.py`: how long after a write is sent a Python function is called with it.
 
-Law: writes come at random moments, so that they do not fall into step with the worker's polling.
+Invariant: writes come at random moments, so that they do not fall into step with the worker's polling.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Measures what the goals are about on clusters of its own: a visit for each group of goals.py.
 
-Called by compare.py once the peers are gone. Laws: two figures that are compared were measured in turn, round by round,
-in the same minutes; a latency at a rate counts from when a request was due; what goes wrong in one group leaves its
-goals unmeasured and the other groups alone.
+Called by compare.py once the peers are gone. Invariants: two figures that are compared were measured in turn, round by
+round, in the same minutes; a latency at a rate counts from when a request was due; what goes wrong in one group leaves
+its goals unmeasured and the other groups alone.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What Trizone is meant to reach, and the verdict on a figure. Pure.
 
-The figures come from comparison.py (against etcd) and goal_runs.py. Law: a goal is reached only by a figure that was
-measured in this run without errors; what could not be measured says why.
+The figures come from comparison.py (against etcd) and goal_runs.py. Invariant: a goal is reached only by a figure that
+was measured in this run without errors; what could not be measured says why.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Writes the figures of docs/performance.md, and those that README.md repeats, from what `make bench-peers` measured.
 
-Run by people: `make bench-page`. Law: both pages say what one file says, so they never contradict each other; a test
-compares them.
+Run by people: `make bench-page`. Invariant: both pages say what one file says, so they never contradict each other; a
+test compares them.
 """
 
 from __future__ import annotations

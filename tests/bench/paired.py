@@ -1,6 +1,6 @@
 """This tree beside another commit, under the same load in alternation: `make bench-paired BASE=469a5f8`.
 
-A shared machine changes its speed within seconds, so only runs that follow each other can be compared. Law: every
+A shared machine changes its speed within seconds, so only runs that follow each other can be compared. Invariant: every
 figure is a median over such pairs, and which cluster is visited first changes with each pair.
 """
 

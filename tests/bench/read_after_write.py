@@ -2,7 +2,7 @@
 
 Run by people and, briefly, by tests. One client on a quiet cluster, then many under load: each writes a new item and,
 as soon as that is answered, reads it without ConsistentRead, by GetItem, by Query and by a global index in turn.
-Law: every write has a key of its own, so a read that sees the item saw this write, and no read is sent twice.
+Invariant: every write has a key of its own, so a read that sees the item saw this write, and no read is sent twice.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Run by people (`make bench`, ARGS="--seconds 5") and by tests. Starts a cluster of its own, loads items, then puts
 PutItem, strong and eventual GetItem, Query of 100 items, Scan of a segment of about as many, and transactions of two
 items in two partitions on it with 1, 16, 64 and 256 keep-alive connections, one request under way on each, and prints a
-line as soon as it is measured. Law: what is printed was measured in this run; errors are counted, never
+line as soon as it is measured. Invariant: what is printed was measured in this run; errors are counted, never
 averaged in.
 
 Exit status: 0 when no operation failed, 1 otherwise or when interrupted, 2 for wrong arguments.

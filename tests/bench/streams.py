@@ -1,7 +1,7 @@
 """`make bench-streams`: what a stream costs its writers, how soon a record is seen, and how fast one consumer reads.
 
-Laws: ratios are medians over runs that follow each other on one cluster; both tables get the same puts, nearly all of
-which change their item, for a put that changes nothing makes no record.
+Invariants: ratios are medians over runs that follow each other on one cluster; both tables get the same puts, nearly
+all of which change their item, for a put that changes nothing makes no record.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`make bench-regions`: what a global table costs its writers, and how soon a write is in the other region.
 
-Law: a run on the global table is followed by the next only when the other region has all of it, and that wait is said:
-a rate that the other region cannot follow would be no rate of a global table.
+Invariant: a run on the global table is followed by the next only when the other region has all of it, and that wait is
+said: a rate that the other region cannot follow would be no rate of a global table.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The session of javascript/session.mjs: the AWS SDK for JavaScript v3 in the versions that its lock file names.
 
-Its packages are installed by `make test-slow` (harness.npm).
+Its packages are installed by `make test-slow` (npm_packages).
 """
 
 from __future__ import annotations

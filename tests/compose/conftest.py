@@ -1,4 +1,4 @@
-"""Tests of real containers: collected by `make test-compose` only (deploy.prove), since they need an engine."""
+"""Tests of real containers: they need a Docker engine, so only `make test-compose` collects them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ collect_ignore_glob = [] if os.environ.get(SWITCH) else ["test_*.py"]
 
 @pytest.fixture(scope="session", autouse=True)
 def _pull_only_on_request() -> None:
-    """Also when pytest is called without deploy.prove."""
+    """Also when pytest is called without scripts.compose.prove."""
     os.environ.setdefault(PULL_VARIABLE, "0")
 
 

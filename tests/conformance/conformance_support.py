@@ -1,6 +1,6 @@
 """What the conformance tests share: a client, tables, AttributeValues written as Python values, refusals, patience.
 
-Used by tests/conformance and tests/clients. Law: independent of our own code, so that no fault of
+Used by tests/conformance and tests/clients. Invariant: independent of our own code, so that no fault of
 ours can hide in it.
 """
 

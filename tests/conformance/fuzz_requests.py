@@ -1,6 +1,6 @@
 """Random request bodies from the official service model: nearly right, then spoiled.
 
-Used by test_conformance_fuzz.py. Law: everything comes from the given random source, so a seed repeats a run.
+Used by test_conformance_fuzz.py. Invariant: everything comes from the given random source, so a seed repeats a run.
 """
 
 from __future__ import annotations

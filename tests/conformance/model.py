@@ -1,6 +1,6 @@
 """A table with indexes as DynamoDB's documentation describes it, in plain Python: the judge of random sequences.
 
-Used by test_model_sequences.py. Law: slow, small and independent of the server's code; it knows what an operation
+Used by test_model_sequences.py. Invariant: slow, small and independent of the server's code; it knows what an operation
 answers and what it leaves behind, and the code of an error but not its text.
 """
 

@@ -1,7 +1,7 @@
 """Follows a page word by word: in a clone of its own, with a clean environment, in real terminals.
 
-Used by test_docs_pages. Laws: what a reader copies is what runs, but for the ports, which are free ones; what a page
-starts it also stops, and what is left is an error.
+Used by test_docs_pages. Invariants: what a reader copies is what runs, but for the ports, which are free ones; what a
+page starts it also stops, and what is left is an error.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a Markdown page tells its reader to do, as steps. Pure.
 
-Read by page_run. Law: nothing that looks like a command is passed over: a block is a step, the output of one, or the
-paragraph before it says why the tests do not run it.
+Read by page_run. Invariant: nothing that looks like a command is passed over: a block is a step, the output of one, or
+the paragraph before it says why the tests do not run it.
 
 The conventions, invisible or plain to a reader:
 

@@ -1,6 +1,6 @@
 """A terminal with a shell in it, as a reader has one: prompts, jobs and Ctrl-C are those of an interactive bash.
 
-Used by page_run. Law: a command has ended when the shell prompts again; nothing is guessed from silence.
+Used by page_run. Invariant: a command has ended when the shell prompts again; nothing is guessed from silence.
 """
 
 from __future__ import annotations

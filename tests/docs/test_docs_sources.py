@@ -17,8 +17,7 @@ TEXTS = (".md", ".proto", ".py", ".sh", ".toml", ".yaml", ".yml", "Makefile", "D
 MADE_UP = re.compile(r"^(a|page|OVERVIEW)\.md$")
 PAGE = re.compile(r"(?<![\w/.:-])(?:[\w.-]+/)*[\w-]+\.md\b")
 RECORD = re.compile(r"\bdecisions?[ /](\d{4})")
-# An invariant is cited as "invariant 3" or "law 3".
-INVARIANT = re.compile(r"\b(?:law|invariant)s? (\d+)", re.IGNORECASE)
+INVARIANT = re.compile(r"\binvariants? (\d+)", re.IGNORECASE)
 # Papers of whoever planned the work, which no reader has.
 ELSEWHERE = re.compile(r"\b(DESIGN|CONTRIBUTING)\b|\bshared/reference\b|\b[Ii]ssue #?\d")
 
@@ -63,8 +62,6 @@ def test_nothing_points_outside_the_repository() -> None:
 @pytest.mark.parametrize(
     ("text", "missing"),
     [
-        ("law 2 and docs/decisions/0001", []),
-        ("Law 12", ["Law 12"]),
         ("invariant 2", []),
         ("Invariant 12", ["Invariant 12"]),
         ("docs/decisions/9999", ["decision 9999"]),

@@ -126,7 +126,7 @@ def random_effects(rng: random.Random) -> LinkEffects:
 
 @pytest.mark.parametrize("seed", range(200))
 def test_order_is_kept_under_every_sequence_of_rules(seed: int) -> None:
-    """Law 3, and nothing may stay behind once all is healed."""
+    """Invariant 3, and nothing may stay behind once all is healed."""
     rng = random.Random(seed)
     shaper: Shaper[int] = Shaper(0.0, random_effects(rng))
     now, sent, received = 0.0, 0, list[int]()

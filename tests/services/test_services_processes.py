@@ -118,7 +118,7 @@ def test_a_process_stays_warm_until_one_of_its_files_changes(tmp_path: Path) -> 
             ["app/queue.py", "app/__init__.py"],
             id="the standard library",
         ),
-        pytest.param("app.h.handler", "from tools.x import X", ["tools/x.py"], id="a name that Trizone uses"),
+        pytest.param("app.h.handler", "from server.x import X", ["server/x.py"], id="a name that Trizone uses"),
     ],
 )
 def test_imports_start_at_the_root_of_the_project(tmp_path, target, line, more) -> None:

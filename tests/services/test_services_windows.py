@@ -23,7 +23,7 @@ JOB = Job("mapping", "m", {"EventSourceArn": "arn", "FunctionResponseTypes": ["R
 
 
 class States(dict):
-    """router.triggers.window_states.WindowStates in memory."""
+    """services.triggers.window_states.WindowStates in memory."""
 
     is_down = False
 

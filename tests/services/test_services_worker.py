@@ -21,7 +21,7 @@ pytestmark = pytest.mark.unit
 
 
 class OneJob:
-    """router.jobs.table.JobTable with a single job in memory."""
+    """services.jobs.table.JobTable with a single job in memory."""
 
     def __init__(self):
         self.job = Job("export", "id", {}, {"cursor": 1})

@@ -1,6 +1,6 @@
 """A seeded defect: what is broken, in which clusters it shows soon, and as what it is found.
 
-Law: a seed catches a defect only if the same seed, in the same cluster but without it, is good.
+Invariant: a seed catches a defect only if the same seed, in the same cluster but without it, is good.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The `trizone` command within the test's process: every command there is, what one prints, and how it ends.
 
-Used by tests that look at or run many commands, where a process for each would cost a second. Law: the whole way from
-the command line to the exit code is real; only the terminal is not.
+Used by tests that look at or run many commands, where a process for each would cost a second. Invariant: the whole way
+from the command line to the exit code is real; only the terminal is not.
 """
 
 from __future__ import annotations

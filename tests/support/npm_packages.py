@@ -1,8 +1,8 @@
 """npm packages that tests run: installed once, into a folder of the user's cache that is named after their lock file.
 
-`make test-slow` installs them before it starts the tests (`python -m harness.npm FOLDER...`); the fixture
-`npm_packages` of tests/conftest.py only looks them up. Law: what is in the cache is whole, also when two runs install
-at once; nothing is put into the tree.
+`make test-slow` installs them before it starts the tests (`make npm-packages`); the fixture
+`npm_packages` of tests/conftest.py only looks them up. Invariant: what is in the cache is whole, also when two runs
+install at once; nothing is put into the tree.
 """
 
 from __future__ import annotations

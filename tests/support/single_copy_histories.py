@@ -1,6 +1,6 @@
 """Histories that a real single copy gave: what every checker has to accept. Pure.
 
-Used by tests/histories and by tests/bench/checkers.py. Law: every call takes effect at a moment between its
+Used by tests/histories and by tests/bench/checkers.py. Invariant: every call takes effect at a moment between its
 invocation and its return, on the one value there is; so the history is linearizable by construction. Some calls are
 left open although they took effect, some although they did not.
 """

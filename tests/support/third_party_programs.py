@@ -1,6 +1,6 @@
 """Third-party programs that tests run against Trizone, installed from conda-forge into the user's cache.
 
-`make test-slow` installs them before it starts the tests (`python -m harness.programs`); the fixture `program` of
+`make test-slow` installs them before it starts the tests (`make test-programs`); the fixture `program` of
 tests/conftest.py only looks them up. An incomplete installation is never used, even when two runs install at once.
 """
 

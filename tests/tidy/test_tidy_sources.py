@@ -49,7 +49,7 @@ BANNED_CALLS: dict[str, tuple[tuple[str, ...], str]] = {
 RANDOM_FUNCTIONS = frozenset(
     {"random", "randint", "randrange", "choice", "choices", "shuffle", "sample", "uniform", "randbytes", "getrandbits"}
 )
-# Law 4: no pickle from a socket or a file; not even imported.
+# Invariant 4: no pickle from a socket or a file; not even imported.
 BANNED_IMPORTS = frozenset({"pickle", "cPickle", "dill", "cloudpickle", "shelve", "marshal"})
 # Prefix of a name -> the only modules that may use it, so that TLS and timeouts are each configured in one place.
 # The SDK (client/) is a separate distribution and has its own clients.

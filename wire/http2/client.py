@@ -1,7 +1,7 @@
 """The caller's side of long-lived streams, in the shapes of grpc.aio's channel and call.
 
-Used by wire.services for the streams between routers and nodes. Law: errors are grpc.aio's, with its status codes, so
-that callers need not know who carries their frames.
+Used by wire.services for the streams between routers and nodes. Invariant: errors are grpc.aio's, with its status
+codes, so that callers need not know who carries their frames.
 """
 
 from __future__ import annotations

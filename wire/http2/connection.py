@@ -1,9 +1,9 @@
 """One HTTP/2 connection on the event loop: h2 keeps the rules, but messages and their credit pass it by.
 
 Used by wire.http2.client and wire.http2.server. A call that lives long is nearly all DATA frames and the WINDOW_UPDATE
-frames that pay for them; these are read and written here, every other frame goes through h2. Laws: what h2 has to say
-is written at once, so that frames keep their order; whatever breaks HTTP/2 or only costs time ends the
-connection, but a bad request ends only its own call.
+frames that pay for them; these are read and written here, every other frame goes through h2. Invariants: what h2 has to
+say is written at once, so that frames keep their order; whatever breaks HTTP/2 or only costs time ends the connection,
+but a bad request ends only its own call.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Frames without a coroutine between the socket and who acts on them: that costs as much as the frame itself.
 
-Used by both ends of the long-lived streams. Law: streams of any other kind (grpcio's, shaped, simulated) get the same
-frames in the same order through their coroutines.
+Used by both ends of the long-lived streams. Invariant: streams of any other kind (grpcio's, shaped, simulated) get the
+same frames in the same order through their coroutines.
 """
 
 from __future__ import annotations

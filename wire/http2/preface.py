@@ -1,7 +1,7 @@
 """The first bytes of a connection: HTTP/2 goes on, and who speaks HTTP/1 is answered in it.
 
-Used by wire.http2.server. Law: nothing is written before the protocol is known, for a client of HTTP/1 would take a
-frame for a broken answer, and try again.
+Used by wire.http2.server. Invariant: nothing is written before the protocol is known, for a client of HTTP/1 would take
+a frame for a broken answer, and try again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A server for the handlers of grpc.aio: long-lived streams, and single requests of tools and other nodes.
 
-Used by node.process and router.rpc.server. Serves unary, server-streaming and bidirectional calls. Laws: a
+Used by node.process and router.rpc.server. Serves unary, server-streaming and bidirectional calls. Invariants: a
 handler ends with its call; a request that cannot be served is answered with gRPC's status for that.
 """
 

@@ -1,7 +1,7 @@
 """One call on a connection: messages out as far as the peer gives credit, messages in as they are whole.
 
-Owned by wire.http2.connection. Laws: messages leave in order; the peer gets credit for what was taken from it, so that
-neither end holds more than its window and one message.
+Owned by wire.http2.connection. Invariants: messages leave in order; the peer gets credit for what was taken from it, so
+that neither end holds more than its window and one message.
 """
 
 from __future__ import annotations

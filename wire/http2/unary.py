@@ -1,7 +1,7 @@
 """Single requests in the shape of grpc.aio's channel, for a process that is to start nothing of grpcio's core.
 
 Used by node.background.tables for the reports of nodes: that core takes 4 MB and threads of its own.
-Law: a call returns the answer or raises AioRpcError; the one behind a lost connection makes a new one.
+Invariant: a call returns the answer or raises AioRpcError; the one behind a lost connection makes a new one.
 """
 
 from __future__ import annotations

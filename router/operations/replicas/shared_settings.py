@@ -1,6 +1,6 @@
 """The settings that the replicas of a global table share: each by itself, the last writer wins.
 
-Pure. Law: `join_settings` gives the same in any order and however often, so regions that have talked agree.
+Pure. Invariant: `join_settings` gives the same in any order and however often, so regions that have talked agree.
 """
 
 from __future__ import annotations

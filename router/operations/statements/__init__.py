@@ -1,7 +1,7 @@
 """ExecuteStatement, BatchExecuteStatement and ExecuteTransaction (API reference): PartiQL on native operations.
 
-Called by router.operations.registry. Law: a statement reads and writes only by running native operations, so it can do
-nothing that they cannot.
+Called by router.operations.registry. Invariant: a statement reads and writes only by running native operations, so it
+can do nothing that they cannot.
 """
 
 from __future__ import annotations

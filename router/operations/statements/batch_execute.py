@@ -1,7 +1,7 @@
 """BatchExecuteStatement (API reference): up to 25 statements, each with an answer or an error of its own.
 
-Called by router.operations.registry. Law: every statement is prepared before the first one runs, so a table that must
-be looked up in the catalog never repeats a write; each SELECT reads one item by its key.
+Called by router.operations.registry. Invariant: every statement is prepared before the first one runs, so a table that
+must be looked up in the catalog never repeats a write; each SELECT reads one item by its key.
 """
 
 from __future__ import annotations

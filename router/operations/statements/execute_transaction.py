@@ -1,6 +1,6 @@
 """ExecuteTransaction (API reference): up to 100 statements that all read, or all write, together.
 
-Called by router.operations.registry. Laws: each statement becomes the action of a native transaction, and those
+Called by router.operations.registry. Invariants: each statement becomes the action of a native transaction, and those
 operations do the rest. The order of complaints is the service's: statement by statement what cannot be asked for; then
 all that do not fit their tables, each with a reason of its own, before anything is read or written.
 """

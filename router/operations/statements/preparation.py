@@ -1,7 +1,7 @@
 """From a statement of a request to a plan on its table, before anything runs.
 
-Called by the two operations. Law: the order of complaints is the service's: the statement's text, its parameters, its
-table, what it asks of the table.
+Called by the two operations. Invariant: the order of complaints is the service's: the statement's text, its parameters,
+its table, what it asks of the table.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Running the native operations of one planned statement.
 
-Called by the two operations. Law: a run ends exactly once, with an answer or with an error; one read at a time, so that
-no more than a page of each waits in memory.
+Called by the two operations. Invariant: a run ends exactly once, with an answer or with an error; one read at a time,
+so that no more than a page of each waits in memory.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """ListStreams and DescribeStream (API reference).
 
 Both read the catalog first, and shards are asked of their leaders: a reader that has finished a shard must find its
-child. Law: shards are in the order of their ids, in which a parent comes before its child.
+child. Invariant: shards are in the order of their ids, in which a parent comes before its child.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """GetRecords (API reference): rows from the nearest replica, written as JSON here.
 
-Law: the next iterator stands behind the last record that was given, so a replica that lags skips nothing.
+Invariant: the next iterator stands behind the last record that was given, so a replica that lags skips nothing.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Finding the stream that a request names, and asking partitions about it.
 
-Law: a stream is denied only on the word of a catalog read that began after the request did.
+Invariant: a stream is denied only on the word of a catalog read that began after the request did.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-// Makes and changes elements. Used by every view. Law: text from the cluster is always text, never markup.
+// Makes and changes elements. Used by every view. Invariant: text from the cluster is always text, never markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 

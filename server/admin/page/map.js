@@ -1,5 +1,5 @@
 // Draws AZs, nodes, partitions and leaders as they are; a leader that moves is seen moving.
-// Law: elements are kept while the cluster has the same shape, so that focus stays and what moves can be followed.
+// Invariant: elements are kept while the cluster has the same shape, so that focus and animations are preserved.
 
 import { h, setText, svg } from "./dom.js";
 import { count, duration, listed, milliseconds, partitionName, when } from "./format.js";

@@ -1,5 +1,5 @@
 // The time line of one table with recovery: its changes, backups and missing times, and the second that is picked.
-// Law: a picked second stays what it is while the window moves on.
+// Invariant: a picked second stays what it is while the window moves on.
 
 import { h, setText, svg } from "./dom.js";
 import { bytes, clock, moment, plural, tableName } from "./format.js";

@@ -1,6 +1,6 @@
 """The two phases of Paxos, for a proposer and for who seals a journal. Both raise DynamoError.
 
-Law: a slot is proposed only when the one before is chosen. So all but the last that a majority knows are chosen.
+Invariant: a slot is proposed only when the one before is chosen. So all but the last that a majority knows are chosen.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Lets strong reads wait until their replica has every write that any region has answered or shown.
 
-Law: a majority is asked for the journal's end after the read has arrived. Reads that wait share one question.
+Invariant: a majority is asked for the journal's end after the read has arrived. Reads that wait share one question.
 """
 
 from __future__ import annotations
@@ -27,8 +27,6 @@ Passed = Callable[[Failure | None], None]
 
 
 class Barrier:
-    """That of one process."""
-
     def __init__(self, site: Site, quorum: Quorum, learner: Learner, forwarder: Forwarder) -> None:
         self._site = site
         self._quorum = quorum

@@ -1,4 +1,4 @@
-"""router.regions.strong.site.Site in a router or a worker: the shell of the protocol."""
+"""services.global_tables.strong.site.Site in a router or a worker: the shell of the protocol."""
 
 from __future__ import annotations
 
@@ -60,7 +60,6 @@ class ClusterSite:
         return table
 
     def now_s(self) -> float:
-        """As Site."""
         return self._cluster.clock.monotonic()
 
     def patience_s(self) -> float:
@@ -72,18 +71,16 @@ class ClusterSite:
         return patience_ms / 1000
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """As Site."""
         self._tasks.start(f"journal:{self._table.table_id}", work)
 
     async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
-        """As Site."""
         if seat != self.seat:
             return await ask_member(self._cluster, self._table.region, self._members[seat], request)
         body = addressed(request, self._own_id)
         return pb.JournalReply.FromString(await ask_here(self._cluster, self._own_id, body, issued_at))
 
     async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
-        """As Site."""
+        """Send a submission to the proposer at `seat`. A lost call returns UNKNOWN or UNAVAILABLE."""
         member = self._members[seat]
         submission.table_name, submission.receiver_id = self._table.name, member.id
         try:
@@ -107,7 +104,6 @@ class ClusterSite:
         return reply
 
     async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
-        """As Site."""
         cluster, table = self._cluster, self._current()
         by_partition: dict[int, list[data_pb2.Operation]] = {}
         for write in writes:
@@ -123,11 +119,9 @@ class ClusterSite:
         return {one.result.id: one for one in tried}
 
     async def merge(self, rows: data_pb2.VersionedRows) -> None:
-        """As Site."""
         await merge(self._cluster, self._current(), rows)
 
     async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
-        """As Site."""
         member = self._members[seat]
         request.table_name, request.receiver_id = self._table.name, member.id
         body = request.SerializeToString()

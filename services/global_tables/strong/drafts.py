@@ -1,6 +1,7 @@
 """The next entry of a journal, from submissions and from what the replica says of their writes. Pure.
 
-Law: every verdict, also one that changes nothing, is in an entry: that proves what it saw, and binds other sendings.
+Invariant: every verdict, also one that changes nothing, is in an entry: that proves what it saw, and binds other
+sendings.
 """
 
 from __future__ import annotations

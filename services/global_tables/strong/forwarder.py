@@ -1,7 +1,7 @@
 """Carries the writes of one process to the proposer of their journal, and has its own region take over from a lost one.
 
-Laws: a write in doubt ends with a verdict or as UNKNOWN, never as if nothing had happened; small writes do not wait for
-large ones; a write that would still be waiting at its deadline is refused at once.
+Invariants: a write in doubt ends with a verdict or as UNKNOWN, never as if nothing had happened; small writes do not
+wait for large ones; a write that would still be waiting at its deadline is refused at once.
 """
 
 from __future__ import annotations
@@ -117,8 +117,6 @@ def _share(write: _Write) -> float:
 
 
 class Forwarder:
-    """That of one process."""
-
     def __init__(self, site: Site, quorum: Quorum) -> None:
         self._site = site
         self._quorum = quorum

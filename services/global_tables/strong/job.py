@@ -1,6 +1,6 @@
 """The job of a replica of a strong table: it follows the journal, trims it, and forgets versions.
 
-Law: once a replica has its base, writes and strong reads need no job; eventual reads, indexes and streams do.
+Invariant: once a replica has its base, writes and strong reads need no job; eventual reads, indexes and streams do.
 """
 
 from __future__ import annotations

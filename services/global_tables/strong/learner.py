@@ -1,7 +1,7 @@
 """Brings a replica up to date with its journal. Any number of processes may do so at once.
 
-Laws: only what is chosen is merged, and in the order of the journal, so that a stream misses no write; the version of
-a row is its slot and its place there.
+Invariants: only what is chosen is merged, and in the order of the journal, so that a stream misses no write; the
+version of a row is its slot and its place there.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """What a proposer has learned about the cost of its rounds: how much to put into one, and how long it will take. Pure.
 
-Law: rounds are sized to take a quarter of a sender's patience, so a small write never waits long behind large ones.
+Invariant: rounds are sized to take a quarter of a sender's patience, so a small write never waits long behind large
+ones.
 """
 
 from __future__ import annotations
@@ -19,8 +20,6 @@ LARGE_ITEMS_MAX: Final = 4096
 
 
 class Pace:
-    """That of one proposer."""
-
     def __init__(self) -> None:
         self.round_s = 0.0
         # For the small writes of a round, and again for the large ones. One submission may exceed it.

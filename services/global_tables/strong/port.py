@@ -1,6 +1,6 @@
 """Stands before the dispatcher, and sends the writes and strong reads of strong tables by way of their journals.
 
-Law: operations do not know of it; they get the verdicts that a partition would give, and REPLICATED_CONFLICT.
+Invariant: operations do not know of it; they get the verdicts that a partition would give, and REPLICATED_CONFLICT.
 """
 
 from __future__ import annotations
@@ -52,11 +52,9 @@ class StrongPort:
         self._cluster = cluster
 
     def new_deadline_s(self) -> float:
-        """As SubmitPort."""
         return self._dispatcher.new_deadline_s()
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """As SubmitPort."""
         self._dispatcher.call_later(delay_ms, callback)
 
     def submit(self, pending: Pending) -> None:

@@ -1,8 +1,8 @@
 """Puts the writes of all regions into a journal, one entry at a time, while it has the highest ballot.
 
-Laws: an entry is judged by a replica that has all entries before it; a ballot is given up with the first error, so it
-never proposes two entries for one slot; nothing runs while nobody writes; a write that cannot be expected to finish
-before its sender's deadline is refused before it starts.
+Invariants: an entry is judged by a replica that has all entries before it; a ballot is given up with the first error,
+so it never proposes two entries for one slot; nothing runs while nobody writes; a write that cannot be expected to
+finish before its sender's deadline is refused before it starts.
 """
 
 from __future__ import annotations
@@ -56,8 +56,6 @@ class _Waiting:
 
 
 class Proposer:
-    """That of one process."""
-
     def __init__(self, site: Site, quorum: Quorum, learner: Learner) -> None:
         self._site = site
         self._quorum = quorum

@@ -1,6 +1,6 @@
 """The three acceptors of a journal, and what one process has heard from them.
 
-Law: nobody waits for the third. What is under way to a member that hangs is bounded: it gets gaps instead.
+Invariant: nobody waits for the third. What is under way to a member that hangs is bounded: it gets gaps instead.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The request ids in the last entries of a journal: what lets a write whose outcome is not known be sent again. Pure.
 
-Laws: every entry says what was forgotten before it, so the next proposer knows what to read; a time is compared only
-with those of its own region.
+Invariants: every entry says what was forgotten before it, so the next proposer knows what to read; a time is compared
+only with those of its own region.
 """
 
 from __future__ import annotations
@@ -31,8 +31,6 @@ class _Kept(NamedTuple):
 
 
 class Receipts:
-    """Those of one ballot."""
-
     def __init__(self, forgotten: pb.ForgottenWrites | None = None) -> None:
         self.forgotten = forgotten or pb.ForgottenWrites(slot=BASE_SLOT, issued_at=[0] * SEATS)
         self.last_slot = self.forgotten.slot

@@ -1,6 +1,6 @@
 """How much of a journal may go. Pure.
 
-Law: an entry goes only when two replicas have applied it, so that the loss of any one region loses no write.
+Invariant: an entry goes only when two replicas have applied it, so that the loss of any one region loses no write.
 """
 
 from __future__ import annotations

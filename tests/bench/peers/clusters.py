@@ -1,7 +1,8 @@
 """The peers with three nodes: etcd, and Trizone itself.
 
-Called by compare.py through `peer.Peer`. Laws: etcd syncs before it acknowledges, as it does unless told otherwise,
-with its data on the disk that Trizone's is on; it is asked at its leader, where it need not forward anything.
+Called by compare.py through `peer.Peer`. Invariants: etcd syncs before it acknowledges, as it does unless told
+otherwise, with its data on the disk that Trizone's is on; it is asked at its leader, where it need not forward
+anything.
 """
 
 from __future__ import annotations

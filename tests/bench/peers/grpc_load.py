@@ -1,8 +1,8 @@
 """Load on etcd in its own protocol: h2load over gRPC, a connection with one call under way for each client.
 
-Called by peers.clusters. Laws: what is counted was answered with content, for gRPC reports an error with HTTP's status
-200; every run ends by itself after its seconds. h2load sends one body: all requests are about one key, which costs etcd
-no more than many do.
+Called by peers.clusters. Invariants: what is counted was answered with content, for gRPC reports an error with HTTP's
+status 200; every run ends by itself after its seconds. h2load sends one body: all requests are about one key, which
+costs etcd no more than many do.
 """
 
 from __future__ import annotations

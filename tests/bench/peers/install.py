@@ -1,6 +1,6 @@
 """Installs what Trizone is compared with under one cache folder, by pinned versions or from one release of Debian.
 
-Called by the peers and by compare.py. Laws: nothing of the machine is changed, but for wrk and h2load where they
+Called by the peers and by compare.py. Invariants: nothing of the machine is changed, but for wrk and h2load where they
 are missing and we are root; no service is started by an installation; a second run finds what the first one installed;
 what cannot be installed is a CommandError that says so, and no reason to do without the others.
 """

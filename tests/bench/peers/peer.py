@@ -1,8 +1,8 @@
 """What Trizone is compared with: a peer is installed, started, loaded, asked whether it keeps what it is told, stopped.
 
-Called by compare.py; one class a peer in the modules beside this one. Laws: a peer that answers 2xx and does not hold
-what was put is an error, never a row of numbers; a process that a peer started is ended by `stop`, whatever happened,
-and by the kernel should this process be killed.
+Called by compare.py; one class a peer in the modules beside this one. Invariants: a peer that answers 2xx and does not
+hold what was put is an error, never a row of numbers; a process that a peer started is ended by `stop`, whatever
+happened, and by the kernel should this process be killed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The emulators of DynamoDB that are one process: dynalite, DynamoDB Local, moto.
 
-Called by compare.py through `peer.Peer`. Law: each runs as its authors ship it, on disk where it can.
+Called by compare.py through `peer.Peer`. Invariant: each runs as its authors ship it, on disk where it can.
 """
 
 from __future__ import annotations
