@@ -23,7 +23,7 @@ from topology.function_settings import must_be
 from topology.region_settings import REGION_NAME, REGION_NAME_RULE
 from topology.sections import Section
 from topology.settings import ClusterSettings, SettingsError, load_settings, reason_of
-from topology.yaml_lines import Document, Problem, parse
+from topology.yaml_lines import Document, InvalidFile, Problem, parse
 from topology.yaml_lines import Path as KeyPath
 
 FOLDER = Path(__file__).with_name("scenarios")
@@ -212,12 +212,8 @@ class Scenario(Section):
         return self.workload.regions is not None or any(part.needs_local for part in parts)
 
 
-class ScenarioError(ValueError):
-    """A scenario that is refused: one problem a line, each with file and line."""
-
-    def __init__(self, source: str, problems: list[Problem]) -> None:
-        self.problems = tuple(sorted(problems, key=lambda problem: problem.line))
-        super().__init__("\n".join(problem.render(source) for problem in self.problems))
+class ScenarioError(InvalidFile):
+    """An invalid scenario file."""
 
 
 def load(text: str | bytes, source: str) -> Scenario:

@@ -18,6 +18,7 @@ from rich.table import Table
 
 from cli.completion import complete_az, complete_node, complete_process
 from cli.console import note, out, say, show
+from cli.options import DataOption, JsonOption
 from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from local.folder import DEFAULT_FOLDER, ClusterFolder
@@ -31,7 +32,6 @@ DEFAULT_FOR_S = 60.0
 
 fault = typer.Typer(no_args_is_help=True, help="Inject faults (requires `trizone up --fault-injection`).")
 
-DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
 ForOption = Annotated[float, typer.Option("--for", min=0.001, max=600, help="Duration of the fault in seconds.")]
 EndArgument = Annotated[
     str, typer.Argument(help="Node or router name, such as n1 or r1.", autocompletion=complete_process)
@@ -308,7 +308,7 @@ def _machine(data: Path, node: str, for_s: float, **effects: Any) -> None:
 @fault.command("list")
 def list_faults(
     data: DataOption = DEFAULT_FOLDER,
-    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """List the active faults and when they expire.
 

@@ -16,6 +16,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from cli.console import out, show
+from cli.options import JsonOption
 from histories.check import Finding, Findings, check_history
 from histories.files import History, HistoryError
 from histories.judgement import Verdict
@@ -46,7 +47,7 @@ def check(
     file: Annotated[
         Path, typer.Argument(metavar="FILE", help="File with a history or stream records, optionally gzipped.")
     ],
-    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Check a saved history for consistency violations.
 

@@ -14,9 +14,9 @@ from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
+from router.http.authorization import DEFAULT_REGION
 from runtime.spelling import did_you_mean
 
-DEFAULT_REGION = "us-east-1"
 ANSWER_S_MAX = 5.0
 NAMES_SHOWN_MAX = 10
 

@@ -5,13 +5,13 @@ Added to the command by cli.main. Invariant: as there: expected failures are Com
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from cli.completion import complete_node_list, complete_partition
 from cli.console import say
+from cli.options import DataOption
 from local.admin import Operator
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
@@ -38,9 +38,7 @@ def move(
             autocompletion=complete_node_list,
         ),
     ],
-    data: Annotated[
-        Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)
-    ] = DEFAULT_FOLDER,
+    data: DataOption = DEFAULT_FOLDER,
 ) -> None:
     """Move the replicas of a partition to other nodes while it keeps serving requests.
 

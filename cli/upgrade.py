@@ -8,12 +8,12 @@ processes write what the programs from before read, so that these can be started
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from cli.console import say
+from cli.options import DataOption
 from local.admin import Operator
 from local.errors import CommandError, InterruptedByUser, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
@@ -32,7 +32,6 @@ LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
 
 upgrade = typer.Typer()
-DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
 
 
 def missing(status: ClusterStatus) -> list[str]:

@@ -13,7 +13,7 @@ from pydantic import BaseModel, Field, ValidationError
 
 from topology.sections import Section
 from topology.settings import reason_of
-from topology.yaml_lines import Document, Problem, parse
+from topology.yaml_lines import Document, InvalidFile, Problem, parse
 
 FOLDER = Path(__file__).with_name("workloads")
 RECORDS_MAX = 100_000_000
@@ -89,12 +89,8 @@ class Workload(Section):
         return self.operations.transfer > 0
 
 
-class WorkloadError(ValueError):
-    """A workload file that is refused, a problem a line: `mine.yaml:3: operations.raed: unknown key`."""
-
-    def __init__(self, source: str, problems: list[Problem]) -> None:
-        ordered = sorted(problems, key=lambda problem: problem.line)
-        super().__init__("\n".join(problem.render(source) for problem in ordered))
+class WorkloadError(InvalidFile):
+    """An invalid workload file."""
 
 
 def load(text: str | bytes, source: str) -> Workload:

@@ -29,7 +29,7 @@ from topology.archive_settings import ArchiveSettings, S3Settings
 from topology.function_settings import DestinationSettings, FunctionSettings, KinesisSettings
 from topology.region_settings import OtherRegion, RegionSettings
 from topology.sections import Section
-from topology.yaml_lines import Document, Path, Problem, parse
+from topology.yaml_lines import Document, InvalidFile, Path, Problem, parse
 
 MIB = 1024 * 1024
 
@@ -312,12 +312,8 @@ LISTS: dict[str, type[BaseModel]] = {
 }
 
 
-class SettingsError(ValueError):
-    """A settings file that is refused. Its text has one problem a line: `cluster.yaml:12: nodes[0].port: reason`."""
-
-    def __init__(self, source: str, problems: list[Problem]) -> None:
-        self.problems = tuple(sorted(problems, key=lambda problem: problem.line))
-        super().__init__("\n".join(problem.render(source) for problem in self.problems))
+class SettingsError(InvalidFile):
+    """An invalid cluster.yaml."""
 
 
 def _missing(kind: str, name: str) -> Any:

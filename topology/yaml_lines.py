@@ -39,6 +39,14 @@ class Problem:
         return f"{source}:{self.line}: {where}: {self.reason}" if where else f"{source}:{self.line}: {self.reason}"
 
 
+class InvalidFile(ValueError):
+    """A YAML file that was rejected. The message has one line per problem, as `Problem.render` formats it."""
+
+    def __init__(self, source: str, problems: list[Problem]) -> None:
+        self.problems = tuple(sorted(problems, key=lambda problem: problem.line))
+        super().__init__("\n".join(problem.render(source) for problem in self.problems))
+
+
 @dataclass(slots=True)
 class Document:
     """A parsed file: its value, the line of every path in it, and what was wrong with the YAML itself."""

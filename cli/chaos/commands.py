@@ -38,6 +38,7 @@ from chaos.targets.regions import RegionsTarget
 from cli.chaos.progress import Progress, total_table, verdict_table
 from cli.completion import quietly
 from cli.console import PIPE_COLUMNS
+from cli.options import JsonOption
 from cli.safe_interrupt import interrupt
 from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
 from local.invocation import TRIZONE
@@ -48,7 +49,6 @@ REPORTS = Path("chaos-reports")
 SEED_MAX = 1_000_000
 STATUS_COLOURS = {"passed": "green", "failed": "red"}
 
-JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
 
 app = typer.Typer(
     name="chaos",
@@ -60,11 +60,6 @@ app = typer.Typer(
 )
 out = Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
 err = Console(highlight=False, stderr=True)
-
-
-@app.callback()
-def _group() -> None:
-    """Inject faults into a temporary cluster and check the results that clients get."""
 
 
 @app.command("list")

@@ -37,6 +37,7 @@ from cli.inspection.replicas import Entry, Missing, partitions_in, read_applied,
 from cli.inspection.rows import Row, ids_of, read_rows
 from cli.inspection.stores import holders, names_for, node_folders, opened, unheard
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
+from cli.options import DataOption, JsonOption
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
@@ -66,8 +67,6 @@ def _partitions(context: typer.Context) -> Iterable[int]:
         return partitions_in(view)
 
 
-DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
 NodeArgument = Annotated[
     str,
     typer.Argument(

@@ -21,6 +21,7 @@ from cli.inspection.condition import check_folder, port_finding
 from cli.inspection.findings import Finding, Level, good
 from cli.inspection.installation import check_installation
 from cli.inspection.machine import check_machine
+from cli.options import JsonOption
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
 from local.ports import is_free
@@ -43,7 +44,7 @@ def doctor(
     config: Annotated[
         Path, typer.Option("--config", help="Settings file to check if the cluster has never been started.")
     ] = DEFAULT_CONFIG,
-    as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Check the installation, the machine and a data directory for problems.
 

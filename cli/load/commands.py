@@ -26,11 +26,9 @@ from cli.load.display import show_comparison, show_result
 from cli.load.options import (
     ClientsOption,
     ConsistentOption,
-    DataOption,
     EndpointOption,
     FirstArgument,
     HotItemsOption,
-    JsonOption,
     KeepOption,
     KeysOption,
     PageOption,
@@ -51,6 +49,7 @@ from cli.load.options import (
     WorkloadArgument,
 )
 from cli.load.progress import Progress
+from cli.options import DataOption, JsonOption
 from load import result as results
 from load import saved, workload
 from load.compare import compare
@@ -78,11 +77,6 @@ app = typer.Typer(
     rich_markup_mode="rich",
     help="Load test a cluster or any DynamoDB endpoint, and measure throughput and latency.",
 )
-
-
-@app.callback()
-def _group() -> None:
-    """Load test a cluster or any DynamoDB endpoint, and measure throughput and latency."""
 
 
 @app.command("list")

@@ -75,7 +75,6 @@ RegionOption = Annotated[str, typer.Option("--region", help="Region to sign requ
 SignOption = Annotated[
     bool, typer.Option("--sign", help="Sign requests with your AWS credentials. Always on for AWS endpoints.")
 ]
-DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.")]
 TableOption = Annotated[
     str | None, typer.Option("--table", help="Table to use. It is kept after the run (default: a temporary table).")
 ]
@@ -86,7 +85,6 @@ SeedOption = Annotated[
 ReportOption = Annotated[
     Path | None, typer.Option("--report", help="Directory for the results (default: a new one in load-reports).")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")]
 ResultArgument = Annotated[Path, typer.Argument(metavar="RESULT.json", help="Result file or directory of a run.")]
 FirstArgument = Annotated[
     Path, typer.Argument(metavar="FIRST.json", help="Result file or directory of the baseline run.")

@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from cli.console import note, out, say, show
-from cli.name_lookup import DEFAULT_REGION, require_region, require_table
+from cli.name_lookup import require_region, require_table
 from cli.options import DataOption, JsonOption, SettingOption, value_or_setting
 from cli.streams.view import (
     HistoryRow,
@@ -34,6 +34,7 @@ from local.probe import NodeProbe
 from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.stream_api import StreamsApi
+from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
 from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN, join_address
