@@ -65,7 +65,6 @@ class Chain:
 
     @property
     def stored_bytes(self) -> int:
-        """Of all objects."""
         return sum(run.stored_bytes for run in self.runs)
 
     def _behind(self, base: Base) -> list[Run]:

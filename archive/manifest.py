@@ -64,7 +64,6 @@ def backup_root(backup_id: str) -> str:
 
 
 def manifest_name(backup_id: str) -> str:
-    """The name of its manifest."""
     return f"{_PREFIX}{backup_id}.json"
 
 

@@ -62,7 +62,6 @@ class Run:
         return _name(root, segment, self.segments.get(segment, 0))
 
     def count(self, segment: str, versions: Sequence[Version], stored_bytes: int) -> None:
-        """That object is durable."""
         times = [time for _, time, _ in versions] + ([self.oldest_time, self.newest_time] if self.versions else [])
         self.oldest_time, self.newest_time = min(times), max(times)
         self.segments[segment] = self.segments.get(segment, 0) + 1

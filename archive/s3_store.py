@@ -52,7 +52,6 @@ class S3Server:
         self._client: Any = None
 
     def client(self) -> Any:
-        """That of botocore."""
         with self._lock:
             if self._client is None:
                 self._client = self._new_client()

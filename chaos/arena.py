@@ -22,8 +22,6 @@ LOOK_INTERVAL_S = 0.1
 
 
 class RunArena:
-    """One run's arena."""
-
     def __init__(self, target: Target, injection: Rules | None) -> None:
         self.target = target
         # Replaced for every injection: chaos.executor.

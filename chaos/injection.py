@@ -44,7 +44,6 @@ class Injection:
         return found
 
     def close(self) -> None:
-        """Give up the connections."""
         for client in self._clients.values():
             client.close()
         self._clients.clear()

@@ -98,7 +98,6 @@ class Load:
             raise TargetError(str(error)) from error
 
     def close(self) -> None:
-        """End the thread."""
         if self._thread.is_alive():
             asyncio.run_coroutine_threadsafe(self._end_loop(), self._loop)
             self._thread.join(END_TIMEOUT_S)

@@ -16,8 +16,6 @@ from chaos.workloads.base import verdict
 
 
 class Beat(NamedTuple):
-    """One that was acknowledged."""
-
     number: int
     began_s: float
     ended_s: float

@@ -15,8 +15,6 @@ from chaos.scenario import Scenario
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """One injection."""
-
     number: int
     fault: Fault
     at_s: float

@@ -60,12 +60,10 @@ class View:
 
     @property
     def nodes(self) -> list[str]:
-        """All nodes."""
         return [member.name for member in self.members if not member.is_router]
 
     @property
     def routers(self) -> list[str]:
-        """All routers."""
         return [member.name for member in self.members if member.is_router]
 
     @property

@@ -35,7 +35,6 @@ class Ports:
     beside: Mapping[str, int] = field(default_factory=dict)
 
     def environment(self) -> dict[str, str]:
-        """As compose.yaml wants them."""
         ports = {**self.nodes, **self.routers, **self.beside}
         return {f"TRIZONE_{name.upper()}_PORT": str(port) for name, port in ports.items()}
 

@@ -10,7 +10,6 @@ _DYNAMO_ARN = re.compile(r"arn:[^:]*:dynamodb:([^:]*):([^:]*):(.+)")
 
 
 def table_arn(region: str, name: str) -> str:
-    """The ARN of a table."""
     return f"arn:aws:dynamodb:{region}:{ACCOUNT_ID}:table/{name}"
 
 

@@ -40,8 +40,6 @@ class Lineage:
 
 
 class StreamConsumer:
-    """Of one stream."""
-
     def __init__(
         self, arn: str, ask: Ask, gather: Gather, draw: random.Random, last_trimmed: Callable[[int], int] | None = None
     ) -> None:
@@ -60,7 +58,6 @@ class StreamConsumer:
 
     @property
     def runs(self) -> list[list[Change]]:
-        """Those of all partitions."""
         return [run for _, lineage in sorted(self.lineages.items()) for run in lineage.runs]
 
     @property

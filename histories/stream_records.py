@@ -24,8 +24,6 @@ class NotARecord(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """One record."""
-
     key: str
     event: str
     sequence: int

@@ -76,7 +76,6 @@ class Numbers:
         return number
 
     def add(self, number: int) -> None:
-        """Its insert was acknowledged."""
         self._inserted.append(number)
 
 
@@ -103,7 +102,6 @@ class Table:
         return int(item["sk"]["N"]) * self._partitions + partition if self._has_sort_key else partition
 
     def create_request(self) -> dict[str, Any]:
-        """CreateTable."""
         keys = [("pk", "S", "HASH"), ("sk", "N", "RANGE")][: 2 if self._has_sort_key else 1]
         return {
             "TableName": self.name,
@@ -146,7 +144,6 @@ class Generator:
         self._chooser = MovingHotspot(self._keys_random, hot_items, operations=operations)
 
     def next(self) -> Operation:
-        """The next operation."""
         drawn = self._random.random() * self._bounds[-1]
         kind, make = self._kinds[min(bisect(self._bounds, drawn), len(self._kinds) - 1)]
         return Operation(kind, make())

@@ -81,7 +81,6 @@ class Latencies:
 
     @property
     def max_ms(self) -> float:
-        """The slowest."""
         if not self.count:
             return 0.0
         lowest, width = _bounds(max(self._counts))
@@ -89,7 +88,6 @@ class Latencies:
 
     @property
     def mean_ms(self) -> float:
-        """The mean."""
         if not self.count:
             return 0.0
         total = 0

@@ -22,8 +22,6 @@ _FNV_OFFSET, _FNV_PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, (1 << 64) - 
 
 
 class Chooser(Protocol):
-    """One distribution."""
-
     def choose(self, count: int) -> int:
         """A position among `count` items (at least one)."""
         ...

@@ -115,8 +115,6 @@ class Contention:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadResult:
-    """One run."""
-
     format: int = FORMAT
     workload: str
     about: str

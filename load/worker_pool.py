@@ -61,7 +61,6 @@ class WorkerPool:
         self._tell({"do": "stop"})
 
     async def close(self) -> None:
-        """End all processes."""
         for process in self._processes:
             if process.stdin is not None:
                 process.stdin.close()

@@ -60,8 +60,6 @@ class Operations(Section):
 
 
 class Workload(Section):
-    """One workload."""
-
     name: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,39}$")]
     about: Annotated[str, Field(max_length=400)] = ""
     # Items that are written before the run.

@@ -62,8 +62,6 @@ class PartitionRow:
 
 @dataclass(frozen=True, slots=True)
 class NodeRow:
-    """One node process."""
-
     id: str
     az: str
     address: str
@@ -84,8 +82,6 @@ class NodeRow:
 
 @dataclass(frozen=True, slots=True)
 class RouterRow:
-    """One router process."""
-
     id: str
     az: str
     endpoint: str

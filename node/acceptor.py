@@ -26,8 +26,6 @@ def _body_row(slot: int) -> str:
 
 
 class Acceptor:
-    """For one request."""
-
     def __init__(self, stored: Callable[[str], bytes]) -> None:
         """`stored` gives a row by its name; nothing if there is none."""
         self._stored = stored
@@ -38,7 +36,6 @@ class Acceptor:
         self.changes: dict[str, bytes] = {}
 
     def answer(self, request: pb.JournalRequest) -> pb.JournalReply:
-        """The reply."""
         head = self._head
         if request.open and not self._stored_head:
             head.is_open = True

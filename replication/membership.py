@@ -106,7 +106,6 @@ def to_wire(membership: Membership) -> replication_pb2.Membership:
 
 
 def from_wire(source: replication_pb2.Membership) -> Membership:
-    """The reverse."""
     return Membership(tuple(source.voters), tuple(source.learners), source.index)
 
 

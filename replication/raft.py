@@ -39,7 +39,6 @@ class RaftReplica(LeadingReplica):
 
     # ------------------------------------------------------------------ what the node reads
     def status(self) -> GroupStatus:
-        """For people."""
         match = (
             {peer: progress.acknowledged_index for peer, progress in self._progress.items()} if self.is_leader else {}
         )

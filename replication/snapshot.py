@@ -36,7 +36,6 @@ def encode_pairs(pairs: Iterator[tuple[bytes, bytes]], chunk_bytes: int) -> Iter
 
 
 def decode_pairs(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """The pairs of one chunk."""
     position = 0
     while position < len(chunk):
         key_length, value_length = _PAIR.unpack_from(chunk, position)

@@ -41,8 +41,6 @@ class Histogram:
 
 
 class StreamCounts:
-    """One node's stream."""
-
     __slots__ = ("connected", "connects", "frames_received", "frames_sent", "received_batches", "sent_batches")
 
     def __init__(self) -> None:

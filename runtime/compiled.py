@@ -58,7 +58,6 @@ class ExtensionFinder:
         self._names = frozenset((*modules, f"{LIBRARY}__mypyc"))
 
     def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
-        """As importlib asks."""
         if name not in self._names:
             return None
         return spec_from_file_location(name, self._folder / (name.replace(".", "/") + EXTENSION_SUFFIXES[0]))

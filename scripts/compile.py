@@ -28,7 +28,6 @@ _FLAGS = ("-fPIC", "-fwrapv", "-DNDEBUG", "-fvisibility=hidden", "-ffp-contract=
 
 
 def hot_modules() -> list[str]:
-    """Those that hot_modules.txt names."""
     lines = Path(__file__).with_name("hot_modules.txt").read_text().splitlines()
     return [line for line in lines if line and not line.startswith("#")]
 

@@ -112,7 +112,6 @@ class Workers:
             self._kill(router_id)
 
     def end(self) -> None:
-        """As simulation.cluster.Cluster.end."""
         for worker in self._running.values():
             worker.die()
             worker.loop.bury()

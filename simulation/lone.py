@@ -49,7 +49,6 @@ class ListMachine:
         """Nothing is stored."""
 
     def snapshot(self) -> Iterator[tuple[bytes, bytes]]:
-        """The list."""
         return iter([(b"%d" % number, payload) for number, payload in enumerate(self.applied)])
 
     def begin_install(self) -> StateInstaller:
@@ -73,7 +72,6 @@ class ListInstaller:
         self._machine.applied, self._machine.applied_index = self._staged, applied_index
 
     def abort(self) -> None:
-        """Drop it."""
         self._staged.clear()
 
 

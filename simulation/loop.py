@@ -179,7 +179,6 @@ class VirtualLoop:
         return self._clock.monotonic()
 
     def create_future(self) -> asyncio.Future[Any]:
-        """A future of this loop."""
         return asyncio.Future(loop=self._self)
 
     def create_task(

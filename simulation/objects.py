@@ -37,7 +37,6 @@ class Objects:
 
     @property
     def archive(self) -> ObjectStore:
-        """Itself."""
         return self
 
     def bucket(self, name: str, options: BucketOptions = NO_OPTIONS, *, create: bool = False) -> ObjectStore:  # noqa: ARG002

@@ -80,7 +80,6 @@ class Totals:
         self.faults: dict[str, int] = {}
 
     def add(self, outcome: Outcome) -> None:
-        """One more seed."""
         self.seeds += 1
         self.digest = hashlib.blake2b((self.digest + outcome.digest).encode(), digest_size=16).hexdigest()
         self.violations += bool(outcome.violation)

@@ -20,8 +20,6 @@ PROGRAM = tuple(module_command("simulation.worker")[1:])
 
 
 class Worker:
-    """One process of simulation.worker."""
-
     def __init__(self, arguments: Sequence[str]) -> None:
         self.seed: int | None = None
         self._process = subprocess.Popen(

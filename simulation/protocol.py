@@ -66,8 +66,6 @@ class _Asked:
 
 
 class Run:
-    """One order of events."""
-
     def __init__(self, seed: int) -> None:
         self.world = World(seed)
         self.draw = draw = self.world.random_stream("protocol")

@@ -126,7 +126,6 @@ class Run:
         return report
 
     def end(self) -> None:
-        """As simulation.cluster.Cluster.end."""
         self.workers.end()
         self.cluster.end()
 

@@ -102,7 +102,6 @@ class _Sessions:
         self._draw = draw
 
     def choose(self, avoid: object = None) -> _Connection:
-        """One of them."""
         return self._draw.choice([one for one in self._connections if one is not avoid])
 
     async def wait(self, _until_s: float) -> _Connection:

@@ -12,8 +12,6 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One thing that happened."""
-
     at_s: float
     text: str
     # None: not about one group, not about one key.

@@ -239,8 +239,6 @@ class LoggingSettings(Section):
 
 
 class ClusterSettings(Section):
-    """The whole file."""
-
     cluster: ClusterIdentity = ClusterIdentity()
     nodes: Annotated[tuple[NodeSettings, ...], Field(min_length=1, max_length=1024)]
     routers: Annotated[tuple[RouterSettings, ...], Field(min_length=1, max_length=1024)]

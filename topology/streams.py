@@ -33,7 +33,6 @@ class StreamInfo:
 
     @property
     def status(self) -> str:
-        """StreamStatus."""
         return pb.StreamState.Name(self.state).removeprefix("STREAM_")
 
     @property

@@ -49,7 +49,6 @@ class TableInfo:
 
     @property
     def local_indexes(self) -> tuple[IndexDefinition, ...]:
-        """The local indexes."""
         return tuple(index for index in self.indexes if index.kind is IndexKind.LOCAL)
 
     @property

@@ -34,12 +34,10 @@ class Place:
 
     @property
     def key_text(self) -> str:
-        """Its key for people."""
         return key_text(self.key) if self.key is not None else self.key_hex
 
     @property
     def table_text(self) -> str:
-        """Its table for people."""
         return self.table or "(deleted)"
 
 

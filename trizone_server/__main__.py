@@ -6,7 +6,6 @@ from trizone_server import path
 
 
 def main() -> None:
-    """Run it."""
     path.prepare()
     # Only now: before, another project's `cli` may be found.
     from cli.main import main as run_command

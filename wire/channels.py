@@ -67,7 +67,6 @@ class Channels(dict[str, BlockingChannel]):
         return {name: channel.start(path, request, reply_type, timeout_s) for name, channel in self.items()}
 
     def close(self) -> None:
-        """Close all channels."""
         for channel in self.values():
             channel.close()
 

@@ -22,7 +22,6 @@ def encode_version(time: int, place: int, member_id: int) -> bytes:
 
 
 def time_of(version: bytes) -> int:
-    """Its hybrid time."""
     return int.from_bytes(version[:8], "big")
 
 

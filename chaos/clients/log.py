@@ -65,7 +65,6 @@ class ClientLog:
     live: Live = field(default_factory=Live)
 
     def add(self, operation: Operation) -> None:
-        """One operation has ended."""
         self.operations.append(operation)
         self.live.ended += 1
         if operation.told is not Told.OK:

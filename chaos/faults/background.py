@@ -59,7 +59,6 @@ class ArchiveAway(_LocalFault):
         folder.touch()
 
     def heal(self, arena: Arena, state: State) -> None:
-        """Put it back."""
         del arena
         if "moved" in state.kept:
             folder, away = state.kept["moved"]

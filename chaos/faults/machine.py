@@ -74,7 +74,6 @@ class ClockSkew(_MachineFault):
     drift_ppm: int = Field(default=0, ge=-500_000, le=500_000)
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """As given."""
         del arena
         return {"clock_offset_ms": self.offset_ms, "clock_drift_ppm": self.drift_ppm}
 

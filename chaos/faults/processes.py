@@ -26,7 +26,6 @@ class Kill(Fault):
         arena.target.kill(state.victims)
 
     def heal(self, arena: Arena, state: State) -> None:
-        """Start them."""
         arena.bring_back(state.victims)
 
 
@@ -37,7 +36,6 @@ class Pause(Fault):
     victim: Victim
 
     def inject(self, arena: Arena, state: State) -> None:
-        """Stop them all."""
         state.victims = running_only(arena, arena.pick(self.victim), "pause")
         state.kept["paused"] = []
         for name in state.victims:
@@ -63,13 +61,11 @@ class Stop(Fault):
     victim: Victim
 
     def inject(self, arena: Arena, state: State) -> None:
-        """One after the other."""
         state.victims = running_only(arena, arena.pick(self.victim), "stop")
         for name in state.victims:
             arena.target.terminate(name)
 
     def heal(self, arena: Arena, state: State) -> None:
-        """Start them."""
         arena.bring_back(state.victims)
 
 

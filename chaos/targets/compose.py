@@ -278,7 +278,6 @@ class ComposeTarget:
             docker("pause", self._running.container(name))
 
     def resume(self, name: str) -> None:
-        """Thaw it."""
         with _translated():
             docker("unpause", self._running.container(name))
 

@@ -25,8 +25,6 @@ VIOLATIONS_SHOWN = 10
 
 
 class Workload(Protocol):
-    """One kind of load."""
-
     async def setup(self) -> None:
         """Write what must be there before the first client runs."""
 
@@ -54,7 +52,6 @@ def key_of(text: str) -> Mapping[str, Any]:
 async def read(
     session: Session, key: str, *, client: int, strong: bool = True, due_s: float | None = None, is_probe: bool = False
 ) -> Answer:
-    """One GetItem."""
     request = {"Key": key_of(key), "ConsistentRead": strong}
     kind = "read" if strong else "eventual"
     return await session.call("GetItem", key, request, kind=kind, client=client, due_s=due_s, is_probe=is_probe)

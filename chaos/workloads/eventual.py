@@ -34,7 +34,6 @@ class EventualReaders:
         """Reads what others write."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The readers."""
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def check(self) -> list[Verdict]:

@@ -78,7 +78,6 @@ class Everything:
         self._session.log.stream_records = self._table.consumers[self._table.home].records
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """Those of all features."""
         return [self._repeat(step) for step in self._features.steps()]
 
     async def _repeat(self, step: Step) -> None:

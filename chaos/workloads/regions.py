@@ -61,7 +61,6 @@ class Regions:
         return table is not None and table["TableStatus"] == "ACTIVE"
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """Those of all regions."""
         writers = [
             self._write(session, f"{session.region}-{number}", rng)
             for session in self._sessions

@@ -80,7 +80,6 @@ class BackupOperator:
         return self.post(f"dynamodb/{operation}", request, region)
 
     def table_names(self, region: str) -> list[str]:
-        """All tables of a region."""
         return list(table_names(partial(self.post, "dynamodb/ListTables", region=region)))
 
     def require_table(self, table: str, region: str, hint: str = "") -> None:

@@ -38,8 +38,6 @@ app = typer.Typer(help="Back up and restore tables. Without a subcommand, list t
 
 
 class Switch(StrEnum):
-    """Of recovery."""
-
     ON = "on"
     OFF = "off"
 

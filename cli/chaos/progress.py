@@ -23,8 +23,6 @@ COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yel
 
 
 class Progress:
-    """One run's display."""
-
     def __init__(self, console: Console, *, quiet: bool = False) -> None:
         self._console = console
         self._quiet = quiet
@@ -47,7 +45,6 @@ class Progress:
             self._display = None
 
     def event(self, event: Event) -> None:
-        """One thing has happened."""
         if not self._quiet:
             colour = COLOURS.get(event.kind, "dim")
             self._console.print(f"[{colour}]{event.at_s:8.2f} s  {escape(event.text)}[/]", soft_wrap=True)

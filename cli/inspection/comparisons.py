@@ -39,7 +39,6 @@ def comparison_document(name: str, found: Comparison, names: Names) -> dict[str,
 
 
 def comparison_lines(reference: str, name: str, found: Comparison, names: Names) -> Iterator[str]:
-    """The same for people."""
     ahead = f"; {found.ahead} rows skipped because later entries write them" if found.ahead else ""
     compared = f"applied up to entry {found.applied_index}, {found.rows} rows compared{ahead}"
     yield f"{name} {'agrees' if found.agrees else 'DOES NOT AGREE'}: {compared}"

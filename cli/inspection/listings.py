@@ -58,7 +58,6 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
 
 
 def node_table(nodes: Iterable[dict[str, Any]]) -> FittedTable:
-    """Those documents."""
     headings = ("node", "state", "MB", "format", "partitions", "cluster")
     table = FittedTable(
         *headings, title="nodes", numbers=("MB", "format"), wraps=("partitions",), drops=("cluster", "format")
@@ -76,7 +75,6 @@ def node_table(nodes: Iterable[dict[str, Any]]) -> FittedTable:
 
 
 def replica_document(replica: Replica) -> dict[str, Any]:
-    """One replica."""
     members = replica.members
     return {
         "partition": replica.partition,
@@ -121,7 +119,6 @@ def replica_table(name: str, replicas: Iterable[dict[str, Any]]) -> FittedTable:
 
 
 def catalog_document(catalog: catalog_pb2.Catalog) -> dict[str, Any]:
-    """The whole catalog."""
     return document(catalog)
 
 

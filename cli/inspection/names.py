@@ -53,11 +53,9 @@ class Names:
         return [table for table in self._tables.by_id.values() if name in ("", table.name)]
 
     def table(self, table_id: int) -> TableInfo | None:
-        """The table of this id."""
         return self._tables.by_id.get(table_id)
 
     def index(self, index_id: int) -> IndexDefinition | None:
-        """The index of this id."""
         known = self._indexes.get(index_id)
         return None if known is None else known[1]
 

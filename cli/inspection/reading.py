@@ -71,7 +71,6 @@ class Salvage:
         return _scan_on(self._store, family, start, end)
 
     def close(self) -> None:
-        """Close the store."""
         self._store.close()
 
 

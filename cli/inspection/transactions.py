@@ -82,7 +82,6 @@ def read_transactions(store: Salvage, partition: int) -> Iterator[log_pb2.Transa
 
 
 def transaction_document(row: log_pb2.TransactionRow, names: Names) -> dict[str, Any]:
-    """One row for programs."""
     vote = row.vote
     keys = _locked(vote)
     return {
@@ -98,7 +97,6 @@ def transaction_document(row: log_pb2.TransactionRow, names: Names) -> dict[str,
 
 
 def transaction_line(row: log_pb2.TransactionRow, names: Names) -> str:
-    """The same for people."""
     vote = row.vote
     known = transaction_document(row, names)
     line = f"{known['transaction']}  {known['time'] or '':<24}  {known['state']:<9}"

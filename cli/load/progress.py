@@ -26,8 +26,6 @@ LINE_EVERY_S = 2.0
 
 
 class Progress:
-    """One run's display."""
-
     def __init__(self, console: Console, run: Run) -> None:
         self._console = console
         self._run = run

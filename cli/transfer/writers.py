@@ -26,7 +26,6 @@ def json_line(item: Item) -> str:
 
 
 def ion_line(item: Item) -> str:
-    """The same in Ion."""
     return f"$ion_1_0 {{Item:{ion_struct(item)}}}\n"
 
 

@@ -209,7 +209,6 @@ def _parse_update(text: str) -> Update:
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
 def _translated_update(text: str) -> Update:
-    """As with conditions."""
     return compile_update(read_update(text, UPDATE), (), (), is_translated=True)
 
 
@@ -230,7 +229,6 @@ def _parse_projection(text: str) -> Projection:
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
 def _translated_projection(text: str) -> Projection:
-    """As with conditions."""
     return Projection(paths=read_projection(text), is_flat=True, flat=(), placeholders=(), names=frozenset())
 
 

@@ -74,7 +74,6 @@ class UpdateParser(Parser):
             self.note(FUNCTION_NAME, f"Invalid function name; function: {function}")
 
     def _action(self, section: str) -> UpdateAction:
-        """One action of a section."""
         path = self.path()
         if section == "SET":
             self.expect("=")

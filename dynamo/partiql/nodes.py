@@ -107,8 +107,6 @@ class Returning:
 
 @dataclass(frozen=True, slots=True)
 class OrderTerm:
-    """One term of ORDER BY."""
-
     expression: Expression
     descending: bool
 

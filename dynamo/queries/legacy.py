@@ -82,13 +82,11 @@ class _Placeholders:
         self._kind = kind
 
     def name(self, attribute: str) -> str:
-        """A placeholder for an attribute."""
         placeholder = f"#{self._kind}{len(self.names)}"
         self.names[placeholder] = attribute
         return placeholder
 
     def value(self, value: AttributeValue) -> str:
-        """A placeholder for a value."""
         placeholder = f":{self._kind}{len(self.values)}"
         self.values[placeholder] = value
         return placeholder

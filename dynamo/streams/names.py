@@ -34,7 +34,6 @@ def stream_label(created_at_ms: int) -> str:
 
 
 def stream_arn(region: str, table_name: str, label: str) -> str:
-    """The ARN of a stream."""
     return f"{table_arn(region, table_name)}/stream/{label}"
 
 

@@ -68,7 +68,6 @@ class HttpDriver:
         self._write = write or (lambda action, body: request_bytes(action, body, host=host, headers=DATE_HEADER))
 
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
-        """One request, sent once."""
         data = self._write(action, orjson.dumps(request))
         try:
             _, reply = await self._routers.call(client, data, ANSWER_TIMEOUT_S)
@@ -79,7 +78,6 @@ class HttpDriver:
         return judge(reply)
 
     async def close(self) -> None:
-        """End all connections."""
         for pool in self._routers.pools:
             pool.close()
 

@@ -51,5 +51,4 @@ class SdkDriver:
         return answer
 
     async def close(self) -> None:
-        """End its connections."""
         await self._client.close()

@@ -12,7 +12,6 @@ from reports.page import draw
 
 
 def render(result: LoadResult) -> str:
-    """The whole page."""
     measured = result.all.done > 0
     charts = {"timeline": figures.timeline(result), "curves": figures.latency_curves(result)} if measured else {}
     if result.contention:

@@ -40,8 +40,6 @@ def short_reason(error: Exception) -> str:
 
 
 class Reply(NamedTuple):
-    """One answer."""
-
     status: int
     body: bytes
     served_by: str  # the node, of a request that asked for it
@@ -82,7 +80,6 @@ class Connection(asyncio.Protocol):
         self._end(Lost(f"no response within {timeout_s:g} s"))
 
     def close(self) -> None:
-        """End the connection."""
         self.is_open = False
         if self._transport is not None:
             self._transport.abort()
@@ -120,7 +117,6 @@ class Connection(asyncio.Protocol):
         self._served_by = ""
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """One header."""
         if name.lower() == b"x-trizone-served-by":
             # n1;az-a
             self._served_by = value.decode("latin-1").partition(";")[0]

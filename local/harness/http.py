@@ -74,7 +74,6 @@ class HttpConnection:
         self.close()
 
     def close(self) -> None:
-        """End the connection."""
         if self._socket is not None:
             self._socket.close()
         self._socket, self._received = None, b""

@@ -43,7 +43,6 @@ class LocalRegions:
         return self[name].dynamodb(router=router, region=name, retries=retries)
 
     def close(self) -> None:
-        """As LocalCluster.close, for all."""
         with ExitStack() as stack:
             for cluster in self.clusters.values():
                 stack.callback(cluster.close)

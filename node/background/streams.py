@@ -26,8 +26,6 @@ _TIME_STEP_MS = 250
 
 
 class StreamUpkeep:
-    """One node's."""
-
     def __init__(self, settings: StreamSettings, clock: Clock) -> None:
         self._settings = settings
         self._clock = clock

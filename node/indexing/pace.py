@@ -15,8 +15,6 @@ REST_S_MAX = 1.0
 
 
 class IndexPace:
-    """Of one node."""
-
     __slots__ = ("_backlog_bytes", "_behind_since", "_cooldown_until")
 
     def __init__(self) -> None:

@@ -16,8 +16,6 @@ WATCHES_MAX: Final = 8192
 
 
 class _Guard:
-    """Of one item."""
-
     __slots__ = ("holder", "watches")
 
     def __init__(self) -> None:

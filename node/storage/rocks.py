@@ -315,7 +315,6 @@ class RocksStore(_Reading):
             return sum(_size(entry) for entry in entries if entry.name.endswith(".log"))
 
     def close(self) -> None:
-        """Close the database."""
         self._mark.close()
         if self._flush is not None:
             self._flush.join()

@@ -340,7 +340,6 @@ class HttpConnection(asyncio.Protocol):
         self.finish_after_answers()
 
     def abort(self) -> None:
-        """Close at once."""
         if self._transport is not None:
             self._transport.abort()
 

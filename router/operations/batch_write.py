@@ -30,8 +30,6 @@ from wire import data_pb2
 
 
 class _Write(NamedTuple):
-    """One WriteRequest."""
-
     attributes: Item  # of a put the item, of a delete the key
     record: bytes  # empty: a delete
 

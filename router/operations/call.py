@@ -31,8 +31,6 @@ class ClientWrite:
 
 
 class Call(Protocol):
-    """One request."""
-
     body: bytes
     target: bytes
     metric: int
@@ -107,7 +105,6 @@ class WriteIds:
         self._count = count()
 
     def next(self) -> bytes:
-        """The next id."""
         return self._prefix + next(self._count).to_bytes(8, "big")
 
 

@@ -20,7 +20,6 @@ _PROJECTIONS = {"ALL": pb.PROJECT_ALL, "KEYS_ONLY": pb.PROJECT_KEYS_ONLY, "INCLU
 
 
 def key_message(attribute: KeyAttribute) -> pb.KeyAttribute:
-    """One key attribute."""
     return pb.KeyAttribute(name=attribute.name, type=_KEY_TYPES[attribute.type])
 
 

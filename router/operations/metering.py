@@ -51,7 +51,6 @@ class Consumed:
         self.table_units += units
 
     def add_index(self, index: IndexDefinition, units: float) -> None:
-        """Units of one index."""
         by_name = self.local_units if index.kind is IndexKind.LOCAL else self.global_units
         by_name[index.name] = by_name.get(index.name, 0.0) + units
 

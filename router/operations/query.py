@@ -35,7 +35,6 @@ class _QueryPending(ItemPending):
     plan: RangePlan
 
     def render(self, result: data_pb2.Result) -> bytes:
-        """The page."""
         page = Page()
         page.add(result)
         return self.plan.render(page)

@@ -66,7 +66,6 @@ class _ScanRun:
         self._submit(self._merge.begin())
 
     def received(self, ask: Ask, result: data_pb2.Result) -> None:
-        """One partition's verdict."""
         if self._ended:
             return
         if result.status == data_pb2.OK:

@@ -29,7 +29,6 @@ class SilentNodes:
         self.avoided: set[str] = set()
 
     def forget(self, node_id: str) -> None:
-        """Its stream is lost."""
         self.heard_at_s.pop(node_id, None)
         self.avoided.discard(node_id)
 

@@ -128,7 +128,6 @@ def is_degraded(nodes: Sequence[Mapping[str, Any]]) -> bool:
 
 
 def node_of(node: str, az: str, snapshot: NodeSnapshot, *, leads: int) -> dict[str, Any]:
-    """One node."""
     status = snapshot.status
     return {
         "id": node,

@@ -102,7 +102,6 @@ class StateReader:
         return snapshots
 
     def close(self) -> None:
-        """Give up all connections."""
         for node in self._nodes.values():
             node.channel.close()
         self._nodes.clear()

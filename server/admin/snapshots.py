@@ -189,7 +189,6 @@ class ClusterSnapshots:
         ]
 
     def close(self) -> None:
-        """Give up all connections."""
         self._states.close()
         self._counters.close()
         self._health.close()

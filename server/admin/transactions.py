@@ -41,6 +41,5 @@ class TransactionReports:
             return self._answer
 
     def close(self) -> None:
-        """Give up all connections."""
         with self._lock:
             self._channels.set_addresses({})

@@ -19,12 +19,10 @@ def source_table(table: TableInfo, now_ms: int) -> Json:
 
 
 def billing_mode_of(table: Json) -> str:
-    """Of a table's description."""
     return billing_mode(table.get("BillingModeSummary", {}))
 
 
 def backup_details(manifest: Manifest, status: str) -> Json:
-    """BackupDetails."""
     return {
         "BackupArn": manifest.arn,
         "BackupName": manifest.name,
@@ -37,12 +35,10 @@ def backup_details(manifest: Manifest, status: str) -> Json:
 
 
 def backup_summary(manifest: Manifest, status: str) -> Json:
-    """BackupSummary."""
     return picked(manifest.table, "TableName", "TableId", "TableArn") | backup_details(manifest, status)
 
 
 def backup_description(manifest: Manifest, status: str) -> Json:
-    """BackupDescription."""
     table = manifest.table
     features: Json = {member: indexes for member in INDEX_MEMBERS if (indexes := indexes_of(table, member))}
     if "StreamSpecification" in table:

@@ -44,8 +44,6 @@ def is_table_deleted(context: Context, table_uuid: str) -> bool:
 
 
 class Loader:
-    """Of one table."""
-
     def __init__(self, context: Context, lease: Lease, table_uuid: str) -> None:
         self._cluster = context.cluster
         self._board = context.job_list

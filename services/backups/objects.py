@@ -42,7 +42,6 @@ async def find_damage(cluster: Cluster, names: Iterable[str]) -> str:
 
 
 async def names_below(cluster: Cluster, root: str) -> list[str]:
-    """Of all objects there."""
     return await cluster.offload(lambda: [one.name for one in cluster.stores.archive.list(root)])
 
 

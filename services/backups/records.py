@@ -39,7 +39,6 @@ class Backup:
 
     @property
     def status(self) -> str:
-        """BackupStatus."""
         return "CREATING" if self.job.kind == TAKE_BACKUP else "AVAILABLE"
 
     def is_deleted(self, now_ms: int) -> bool:

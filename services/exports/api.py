@@ -46,7 +46,6 @@ async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
 
 
 async def describe_export(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """DescribeExport."""
     arn = request["ExportArn"]
     export_id = job_id_in(arn)
     job = await cluster.jobs.get(EXPORT, export_id)
@@ -56,7 +55,6 @@ async def describe_export(cluster: Cluster, _call: Call, request: Json) -> Json:
 
 
 async def list_exports(cluster: Cluster, call: Call, request: Json) -> Json:
-    """ListExports."""
     region, name = split_table_name(request.get("TableArn", ""), call.region)
     jobs = jobs_in(await cluster.jobs.all_of(EXPORT), region, table_arn(region, name) if name else None)
     page, more = page_of(jobs, request.get("MaxResults"), request.get("NextToken"), _arn_of)

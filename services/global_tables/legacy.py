@@ -97,7 +97,6 @@ async def describe_global_table(cluster: Cluster, call: Call, request: Json) -> 
 
 
 async def list_global_tables(cluster: Cluster, call: Call, request: Json) -> Json:
-    """One page, by name."""
     start, limit = request.get("ExclusiveStartGlobalTableName", ""), request.get("Limit", PAGE_TABLES)
     found = [
         {"GlobalTableName": name, "ReplicationGroup": [{"RegionName": region} for region in replicas]}

@@ -35,7 +35,6 @@ _SUMMARY: Final = ("ImportArn", "ImportStatus", "TableArn", "S3BucketSource", "I
 
 
 async def import_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """ImportTable."""
     check_request(cluster, request, request["S3BucketSource"])
     _check_csv(request)
     claim = Claim.of(request, call.region, cluster.clock.wall_ms(), "ImportConflictException")
@@ -47,7 +46,6 @@ async def import_table(cluster: Cluster, call: Call, request: Json) -> Json:
 
 
 async def describe_import(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """DescribeImport."""
     arn = request["ImportArn"]
     import_id = job_id_in(arn)
     job = begun_jobs(cluster.copy, IMPORT).get(import_id)
@@ -58,7 +56,6 @@ async def describe_import(cluster: Cluster, _call: Call, request: Json) -> Json:
 
 
 async def list_imports(cluster: Cluster, call: Call, request: Json) -> Json:
-    """ListImports."""
     region, name = split_table_name(request.get("TableArn", ""), call.region)
     jobs = jobs_in(await _imports(cluster), region, table_arn(region, name) if name else None)
     page, more = page_of(jobs, request.get("PageSize"), request.get("NextToken"))

@@ -32,7 +32,6 @@ _SUMMARY: Final = ("BulkOperationArn", "BulkOperationStatus", "StartTime", "EndT
 
 
 async def start_bulk_put_items(cluster: Cluster, call: Call, request: Json) -> Json:
-    """StartBulkPutItems."""
     check_request(cluster, request, request["InputS3Configuration"], request["OutputS3Configuration"])
     _check_output(request["OutputS3Configuration"])
     region, _ = split_table_name(request["TableName"], call.region)
@@ -44,12 +43,10 @@ async def start_bulk_put_items(cluster: Cluster, call: Call, request: Json) -> J
 
 
 async def describe_bulk_operation(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """DescribeBulkOperation."""
     return {"BulkOperationDescription": _description(await _find(cluster, request["BulkOperationArn"]))}
 
 
 async def list_bulk_operations(cluster: Cluster, call: Call, request: Json) -> Json:
-    """ListBulkOperations."""
     jobs = jobs_in(await cluster.jobs.all_of(BULK_PUT), call.region)
     page, more = page_of(jobs, request.get("MaxResults", PAGE_JOBS), request.get("NextToken"))
     summaries = [picked(one, *_SUMMARY) for one in map(_description, page)]
@@ -57,7 +54,6 @@ async def list_bulk_operations(cluster: Cluster, call: Call, request: Json) -> J
 
 
 async def cancel_bulk_operation(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """CancelBulkOperation."""
     job = await _find(cluster, request["BulkOperationArn"])
     if "outcome" in job.progress:
         raise validation(f"The bulk operation cannot be cancelled: it is {job.progress['status']}")

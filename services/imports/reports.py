@@ -12,7 +12,6 @@ from services.jobs.client import Json
 
 
 def json_lines(rows: Iterable[Json]) -> bytes:
-    """One a line."""
     return b"".join(orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE) for row in rows)
 
 

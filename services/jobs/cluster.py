@@ -98,7 +98,6 @@ class Cluster:
         return result
 
     async def change_table(self, table: TableInfo, plan: Plan) -> None:
-        """As router.operations.change_table."""
         call = confirmed_call(table.region)
         change_table(self.services, call, table.name, plan, lambda _before, _after: b"")
         await call.answer

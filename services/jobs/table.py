@@ -119,7 +119,6 @@ class JobTable:
         return await self._client.call(operation, TableName=TABLE, **request)
 
     async def get(self, kind: str, job_id: str) -> Job | None:
-        """One job as it is now."""
         found: Json = {}
         with ignoring("ResourceNotFoundException"):
             found = await self._call("GetItem", Key=_item(kind=kind, id=job_id), ConsistentRead=True)

@@ -74,7 +74,6 @@ def region_of(spec: Json) -> str:
 
 
 def patterns_of(spec: Json) -> list[str]:
-    """The filters."""
     return [one.get("Pattern", "") for one in spec.get("FilterCriteria", {}).get("Filters", ())]
 
 

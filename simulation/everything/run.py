@@ -241,7 +241,6 @@ class EverythingRun:
         return report
 
     def end(self) -> None:
-        """As simulation.cluster.Cluster.end."""
         for region in self.regions.values():
             region.workers.end()
             region.cluster.end()

@@ -77,7 +77,6 @@ class Region:
             router.crash()
 
     def power_on(self) -> None:
-        """One outage ends."""
         self._outages -= 1
         for machine in self.cluster.machines.values():
             machine.has_power = not self._outages
@@ -97,5 +96,4 @@ class Region:
         return dict(sorted(held, key=lambda pair: pair[1].applied_time))
 
     def rows(self, table_id: int) -> dict[bytes, bytes]:
-        """Those of all partitions."""
         return {key: row for state in self.states().values() for key, row in state.rows_after(table_id, b"")}

@@ -189,7 +189,6 @@ class RegionsRun:
         return report
 
     def end(self) -> None:
-        """As simulation.cluster.Cluster.end."""
         for region in self.regions.values():
             region.workers.end()
             region.cluster.end()

@@ -107,7 +107,6 @@ class Streams(Workload):
         self._workers.append(asyncio.create_task(self._switch()))
 
     async def step(self, worker: int, draw: random.Random) -> None:
-        """One write."""
         await self.writers[draw.choice((STEADY, STEADY, SWITCHED))].step(partial(self._ask, worker), draw)
 
     async def _switch(self) -> None:

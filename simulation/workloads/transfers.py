@@ -44,7 +44,6 @@ class Transfers(Workload):
         self._number = 0
 
     def place_of(self, account: Account) -> dict[str, Any]:
-        """Its TableName and Key."""
         table, owner = account
         return {"TableName": table, "Key": {"k": {"S": owner}}}
 

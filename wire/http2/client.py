@@ -95,8 +95,6 @@ class PipeChannel:
 
 
 class PipeCall:
-    """One bidirectional stream."""
-
     def __init__(
         self, channel: PipeChannel, path: str, encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
     ) -> None:

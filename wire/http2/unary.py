@@ -21,13 +21,10 @@ CONNECT_S_MAX: Final = 2.0
 
 
 class UnaryChannel:
-    """To one server."""
-
     def __init__(self, address: str) -> None:
         self._channel = PipeChannel(address, CONNECT_S_MAX)
 
     async def close(self) -> None:
-        """End the connection."""
         await self._channel.close()
 
     def unary_unary(

@@ -132,7 +132,6 @@ def check_separable(table: TableInfo) -> None:
 
 
 def check_disassociation(table: TableInfo, wanted: ReplicaUpdates) -> None:
-    """Of a Disassociate action."""
     check_separable(table)
     if list(wanted.replicas) != [table.region]:
         raise invalid_parameter("A replica can be disassociated only by a request to its own region")

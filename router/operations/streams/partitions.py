@@ -56,7 +56,6 @@ class Question:
         self._has_failed = False
 
     def ask(self, kind: int, stream: StreamInfo, partitions: Sequence[int], item: bytes = b"") -> None:
-        """Send it."""
         self._asked = len(partitions)
         for partition in partitions:
             part = _Part(kind, partition, stream.stream_id)
@@ -64,7 +63,6 @@ class Question:
             self._services.port.submit(part)
 
     def take(self, partition: int, answer: bytes) -> None:
-        """One partition has answered."""
         self._answers[partition] = answer
         if len(self._answers) == self._asked:
             self._services.run_guarded(self._call, lambda: self._answered(self._answers))

@@ -59,7 +59,6 @@ class Quorum:
             self.chosen = pb.SlotBallot(slot=chosen.slot, ballot=chosen.ballot)
 
     async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
-        """One of them."""
         reply = await self._site.ask(seat, request, issued_at)
         if not reply.head.is_open:
             raise service_unavailable("The journal of the table is not open")
