@@ -1,6 +1,6 @@
 """The terminal of the `trizone` command: lines and tables for people.
 
-Used by cli.main and the modules of its sub-commands. Invariant: printing never fails: a terminal that is gone must not
+Used by cli.main and the modules of its subcommands. Invariant: printing never fails: a terminal that is gone must not
 keep a cluster from being stopped.
 """
 

@@ -1,6 +1,6 @@
 """`trizone fault ...`: break links, disks and clocks of a running cluster, and heal them.
 
-A sub-command of cli.main. Invariants: every fault ends by itself (`--for`); a link is cut at both of its ends, so that
+A subcommand of cli.main. Invariants: every fault ends by itself (`--for`); a link is cut at both of its ends, so that
 a node that is started again stays cut off; what could not be done on one node is said, and the rest is done.
 """
 
@@ -248,7 +248,7 @@ def clock(
     node: NodeArgument,
     offset_ms: Annotated[int, typer.Option("--offset-ms", help="Wall clock offset in milliseconds.")] = 0,
     drift_ppm: Annotated[
-        int, typer.Option("--drift-ppm", help="Drift of the timeout clock in parts per million; negative is slower.")
+        int, typer.Option("--drift-ppm", help="Drift of the monotonic clock in parts per million; negative is slower.")
     ] = 0,
     for_s: ForOption = DEFAULT_FOR_S,
     data: DataOption = DEFAULT_FOLDER,

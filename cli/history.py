@@ -1,6 +1,6 @@
 """`trizone history ...`: judge a saved history again, or the records that a stream's consumer saved.
 
-A sub-command of cli.main. Invariant: exit code 0 when every checker holds, 1 when one is violated, 2 when the file
+A subcommand of cli.main. Invariant: exit code 0 when every checker holds, 1 when one is violated, 2 when the file
 cannot be read or a checker could not decide: what was not judged is not good.
 """
 
@@ -51,7 +51,7 @@ def check(
 ) -> None:
     """Check a saved history for consistency violations.
 
-    The checks cover the order of calls, sets, totals and the results of eventually consistent reads.
+    The command checks linearizability, the contents of sets, account totals and eventually consistent reads.
 
     For stream records (JSON lines, GetRecords responses or Lambda events), it checks the chain of item images.
 

@@ -120,7 +120,7 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
 @upgrade.command("finish")
 def finish(
     without: Annotated[
-        str, typer.Option("--without", metavar="NODES", help="Comma-separated lost nodes not to wait for, such as n3.")
+        str, typer.Option("--without", metavar="NODES", help="Permanently lost nodes to skip, separated by commas.")
     ] = "",
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:

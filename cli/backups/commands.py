@@ -34,7 +34,7 @@ from services.backups.timetable import KEEP_MAX, dated_name
 
 ROW_KINDS = ("backups", "recoveries", "jobs", "schedules")
 
-app = typer.Typer(help="Back up and restore tables. Without a subcommand, list the backups.")
+app = typer.Typer(help="Back up and restore tables. The default command is `list`.")
 
 
 class Switch(StrEnum):

@@ -1,6 +1,6 @@
 """`trizone inspect`: what the disks of a stopped cluster hold.
 
-Loaded by cli.main through the entry point `trizone.commands`. Invariants: nothing below the data folder is changed; a
+Loaded lazily by cli.main. Invariants: nothing below the data folder is changed; a
 running node is refused; damage is told where it is, and the exit code is 1 when something could not be read or differs.
 """
 
@@ -126,7 +126,7 @@ def log(
     to: Annotated[int | None, typer.Option("--to", min=0, help="Last log index to show.")] = None,
     last: Annotated[
         int | None,
-        typer.Option("--last", min=1, help="Number of entries to show from the end of the range (default all)."),
+        typer.Option("--last", min=1, help="Number of entries to show from the end of the range (default: all)."),
     ] = None,
     data: DataOption = DEFAULT_FOLDER,
     as_json: Annotated[bool, typer.Option("--json", help="Print one line of JSON per entry.")] = False,
@@ -172,12 +172,12 @@ def items(
         str,
         typer.Option(
             "--table",
-            help="Table name, or TABLE/INDEX for a global index (default all tables).",
+            help="Table name, or TABLE/INDEX for a global index (default: all tables).",
             autocompletion=quietly(_tables),
         ),
     ] = "",
     limit: Annotated[
-        int | None, typer.Option("--limit", min=1, help="Maximum number of items per table (default no limit).")
+        int | None, typer.Option("--limit", min=1, help="Maximum number of items per table (default: no limit).")
     ] = None,
     data: DataOption = DEFAULT_FOLDER,
     as_json: Annotated[bool, typer.Option("--json", help="Include each item's table and size.")] = False,

@@ -1,6 +1,6 @@
 """`trizone doctor`: what is wrong with this installation or a data folder, and what to do about it.
 
-Loaded by cli.main through the entry point `trizone.commands`. Invariant: every check is told, each on its own; exit
+Loaded lazily by cli.main. Invariant: every check is told, each on its own; exit
 code 1 when there is a problem, 0 when there are at most warnings.
 """
 

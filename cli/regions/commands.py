@@ -43,7 +43,7 @@ def delay_ms_of(text: str) -> int:
 
 @region.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """List, or hand the options on to the sub-command."""
+    """List the regions, or pass the options on to the subcommand."""
     if context.invoked_subcommand is None:
         list_regions(data, as_json)
     else:

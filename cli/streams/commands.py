@@ -78,7 +78,7 @@ def _region_in(folder: ClusterFolder, given: str) -> str:
 def alone(
     context: typer.Context, region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
 ) -> None:
-    """List the streams, or pass the options on to the sub-command."""
+    """List the streams, or pass the options on to the subcommand."""
     if context.invoked_subcommand is None:
         list_streams(region, data, as_json)
     else:

@@ -33,7 +33,7 @@ from topology.function_settings import FunctionSettings, is_url
 
 TRACEBACK_LINES_MAX = 40
 
-app = typer.Typer(help="Run a function on every change to a table. Without a subcommand, list the triggers.")
+app = typer.Typer(help="Run a function on every change to a table. The default command is `list`.")
 TriggerArgument = Annotated[
     str, typer.Argument(metavar="TRIGGER", help="Function name, table name or ID prefix of the trigger.")
 ]
