@@ -199,7 +199,6 @@ class Machine:
         self.compute_s = 0.02
         self.slow_syncs_until = 0.0
         self.crashes = 0
-        self.lost_disks = 0
         # Called with the new process: clients connect.
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
@@ -250,7 +249,6 @@ class Machine:
         """End the process and take everything that was written; it starts again from an empty disk, marked."""
         self.crash(power_loss=True, restart_after_s=restart_after_s)
         self.world.tell(f"{self.node_id} loses its disk")
-        self.lost_disks += 1
         self.checks.disk_lost(self.node_id)
         self.store = _empty_store()
         # As node.identity does: nobody knows which replicas had moved here.

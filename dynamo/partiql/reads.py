@@ -162,7 +162,6 @@ class _SelectPlanner:
     def __init__(self, select: Select, values: Item, table_key: KeySchema, index: IndexDefinition | None) -> None:
         self._select = select
         self._values = values
-        self._table_key = table_key
         self._index = index
         if index is None:
             self._partition, self._sort = table_key.partition, table_key.sort
