@@ -9,7 +9,7 @@ import select
 import ssl
 import threading
 from collections.abc import Mapping
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cache
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPSConnection
@@ -67,7 +67,7 @@ class HttpClient:
         truncate: bool = False,
         idle_max: int = 0,
     ) -> None:
-        self._url = urlsplit(url)
+        self._url = url
         self._timeout_s = timeout_s
         self._connect_timeout_s = connect_timeout_s or timeout_s
         self._bytes_max = bytes_max
@@ -86,15 +86,21 @@ class HttpClient:
         connection: HTTPConnection | None = None,
     ) -> Response:
         """Send a request to `path`, by default the URL's own. Takes ownership of `connection`. Raises HttpError."""
-        path = path or urlunsplit(("", "", self._url.path or "/", self._url.query, ""))
         connection = connection or self._take_idle() or self.connect()
+        url = urlsplit(self._url)
+        path = path or urlunsplit(("", "", url.path or "/", url.query, ""))
         with ExitStack() as cleanup:
             cleanup.callback(connection.close)
             try:
-                # A server that rejects a large request may respond and close the connection before reading all of it.
-                with suppress(BrokenPipeError, ConnectionResetError):
+                send_error = None
+                try:
                     connection.request(method, path, body, headers or {})
+                except (BrokenPipeError, ConnectionResetError) as error:
+                    send_error = error
                 with connection.getresponse() as response:
+                    # A server may reject a large request before reading all of it, but it cannot have processed it.
+                    if send_error and response.status < 400:
+                        raise send_error
                     data = response.read(self._bytes_max)
                     is_complete = not response.length and not response.read(0 if self._truncate else 1)
                     is_reusable = response.isclosed() and not response.will_close
@@ -114,11 +120,13 @@ class HttpClient:
 
     def connect(self) -> HTTPConnection:
         """Open a connection for `request`, for a caller that times the two steps separately. Raises HttpError."""
-        host = self._url.netloc
+        host = "an invalid URL"
         try:
+            url = urlsplit(self._url)
+            host = url.netloc
             connection = (
                 HTTPSConnection(host, timeout=self._connect_timeout_s, context=_tls_context())
-                if self._url.scheme == "https"
+                if url.scheme == "https"
                 else HTTPConnection(host, timeout=self._connect_timeout_s)
             )
             connection.connect()

@@ -21,6 +21,7 @@ RESPONSES = {
     "/close/short": b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n123",
     "/close/garbage": b"hello\r\n",
     "/close/rejected": b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n",
+    "/close/accepted": b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
     "/moved": b"HTTP/1.1 302 Found\r\nLocation: /chunked\r\nContent-Length: 0\r\n\r\n",
     "/silent": b"",
 }
@@ -109,6 +110,18 @@ def test_redirects_and_proxies_are_ignored(server: Server, monkeypatch: pytest.M
 
 def test_a_rejection_is_read_even_if_the_request_could_not_be_sent_in_full(server: Server) -> None:
     assert HttpClient(server.url, 10).request("GET", "/close/rejected", bytes(32 << 20)).status == 413
+
+
+def test_a_request_that_was_not_sent_in_full_never_succeeds(server: Server) -> None:
+    with pytest.raises(HttpError) as caught:
+        HttpClient(server.url, 10).request("GET", "/close/accepted", bytes(32 << 20))
+    assert caught.value.sent
+
+
+def test_a_malformed_host_is_an_http_error() -> None:
+    with pytest.raises(HttpError) as caught:
+        HttpClient(http_url("127.0.0.1:8000", 1), 1).request("GET")
+    assert not caught.value.sent
 
 
 @pytest.mark.parametrize(("idle_max", "bytes_max", "accepted"), [(0, None, 3), (1, None, 1), (1, 4, 3)])
