@@ -230,7 +230,7 @@ def _describe_machine(fault: pb.MachineFault) -> str:
     if fault.clock_offset_ms:
         effects.append(f"the wall clock is {fault.clock_offset_ms:+} ms off")
     if fault.clock_drift_ppm:
-        effects.append(f"the monotonic clock drifts by {fault.clock_drift_ppm:+} ppm")
+        effects.append(f"the clock for time-outs runs {fault.clock_drift_ppm:+} ppm off")
     if fault.stall_ms:
         effects.append(f"the event loop stood still for {fault.stall_ms} ms")
     if fault.pause_ms:

@@ -92,7 +92,7 @@ def repeated(page: str) -> list[str]:
     etcd = next(title for title in columns if title.startswith("etcd"))
     return [
         f"{RATES} {', '.join(first)} and {last} per second ([method](docs/performance.md#figures)) |",
-        f"{AGAINST} {shown} times that of {etcd} |",
+        f"{AGAINST} {shown} ({etcd} = 1) |",
     ]
 
 

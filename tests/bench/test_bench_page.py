@@ -53,5 +53,6 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
     assert [row.split(" | ")[1].partition(" (")[0] for row in repeated(page)] == [
         "4,000, 4,000 and 4,000 per second",
-        "PutItem 2.0, strong GetItem 2.0 times that of etcd 3.5.16 |",
+        "PutItem 2.0, strong GetItem 2.0",
     ]
+    assert repeated(page)[1].endswith("(etcd 3.5.16 = 1) |")

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from node.storage.memory import MemoryStore
-from replication.journal import FIRST_POSITION, GroupJournal
+from replication.journal import GroupJournal
 from replication.messages import LogEntry, Message
 from replication.ports import Family
-from replication.records import RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
+from replication.records import FIRST_POSITION, RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
 
 pytestmark = pytest.mark.unit
 
