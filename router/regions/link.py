@@ -26,7 +26,7 @@ log = get_logger()
 
 # These methods pass a paused link: they show it and resume it.
 _STATUS_PREFIX = "status."
-_LATE = "the call timed out"
+_LATE = "it did not answer in time"
 
 
 class Regions:
@@ -121,7 +121,7 @@ class Regions:
             # What it has for the source would never leave this cluster.
             return pb.RegionAnswer(passed=f"the router's settings do not list {source} under regions.others")
         if not self._reaches_nodes():
-            return pb.RegionAnswer(passed="the router cannot reach its nodes")
+            return pb.RegionAnswer(passed="it does not reach its nodes")
         return await self._serve_here(request)
 
     async def _require_link(self, request: pb.RegionRequest, here: str) -> None:

@@ -135,7 +135,7 @@ async def test_errors_are_the_same_from_near_and_far(east: Router, west: Router,
             await east.ask(target, body=bytes(BODY_BYTES_MAX + 1))
         await unreachable(east.ask(target, "newer"), "does not support the method")
         late = east.regions.call("east", target, "hold", b"", timeout_s=0.05)
-        await unreachable(late, "timed out", may_have_happened=True)
+        await unreachable(late, "in time", may_have_happened=True)
     assert east.let_go.is_set()
 
 
