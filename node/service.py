@@ -326,7 +326,7 @@ class NodeService:
         await self._commit(partition, catalog_pb2.CatalogCommand(move_partition=command), context)
         now = moves.find(self._host.catalog or catalog, request.partition)
         if now is None or set(moves.wanted_replicas(now)) != set(request.target_replicas):
-            return data_pb2.MoveReply(accepted=False, reason="the replicas or target changed concurrently")
+            return data_pb2.MoveReply(accepted=False, reason="its replicas or its target changed at the same time")
         return data_pb2.MoveReply(accepted=True)
 
     async def finish_upgrade(
