@@ -51,18 +51,22 @@ def killed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A store as kill -9 leaves it: table files, a log behind them, everything synced but the last ten batches."""
     folder = tmp_path_factory.mktemp("damage") / "killed"
     rng = random.Random(1)
-    # A recycled log file is longer than what it holds: half of it might be no record of this store.
-    store = RocksStore(folder, **SMALL, wal_recycle_files=0)
-    write(store, 0, BATCHES - UNFLUSHED_BATCHES, rng)
-    store.close()
-    # Closing flushed everything, and the rest is too little for a flush at this size: it stays in one log file.
-    store = RocksStore(folder, **SMALL | {"memtable_bytes": 16 << 20}, wal_recycle_files=0)
+    # Each session writes too little to start a flush, so the files do not depend on timing: closing writes one table
+    # file per family, and the last session stays in one log file. A recycled log file would be longer than its records.
+    options = SMALL | {"memtable_bytes": 16 << 20, "wal_recycle_files": 0}
+    flushed = (BATCHES - UNFLUSHED_BATCHES) // 2
+    for first in (0, flushed):
+        store = RocksStore(folder, **options)
+        write(store, first, flushed, rng)
+        store.close()
+    store = RocksStore(folder, **options)
     write(store, BATCHES - UNFLUSHED_BATCHES, UNFLUSHED_BATCHES, rng)
     store.sync()
     write(store, BATCHES, 10, rng)
     copy = folder.with_name("copy")
     shutil.copytree(folder, copy)
     store.close()
+    assert (len(tables(copy)), len(logs(copy))) == (4, 1)
     return copy
 
 
@@ -196,9 +200,9 @@ def test_a_mark_that_cannot_be_read_claims_nothing(folder: Path, mark: bytes) ->
     ],
 )
 def test_a_bad_block_is_never_an_absent_item(folder: Path, read: Callable[[RocksStore], object]) -> None:
-    # A table of items: those of the log are read at start only.
+    # The middle of a table file is a data block, which is not read when the store opens.
     for table in tables(folder):
-        flip(table, 2000)
+        flip(table, size(table) // 2)
     store = RocksStore(folder, **SMALL)
     told: list[StoreDamaged] = []
     store.on_damage = told.append
