@@ -56,23 +56,33 @@ class Operator:
         self._channels.close()
 
     def sweep(self) -> int:
-        """Have every node delete what is expired in the partitions it leads; the number of items deleted.
+        """Delete the expired items of all partitions and return their number.
 
-        Raises CommandError when a node did not answer: others may have taken its partitions over meanwhile.
+        A partition whose leader changes during the sweep is swept again. Raises CommandError if a node does not
+        respond or a partition stays without a leader.
         """
-        waiting = self._channels.start(ADMIN_SWEEP, pb.SweepRequest(), pb.SweepReply, SWEEP_TIMEOUT_S)
-        deleted, silent = 0, []
-        for node, future in waiting.items():
-            try:
-                deleted += future.result().deleted
-            except grpc.RpcError as error:
-                silent.append(f"{node} ({_reason(error)})")
-        if silent:
-            raise CommandError(
-                f"{counted(deleted, 'expired item')} deleted, but got no response from {', '.join(silent)}",
-                hint=self._hint(len(silent), "retry when every partition has a leader"),
-            )
-        return deleted
+        deleted, deadline_s = 0, 0.0
+        request = pb.SweepRequest()
+        while True:
+            replies, silent = [], []
+            for node, future in self._channels.start(ADMIN_SWEEP, request, pb.SweepReply, SWEEP_TIMEOUT_S).items():
+                try:
+                    replies.append(future.result())
+                except grpc.RpcError as error:
+                    silent.append(f"{node} ({_reason(error)})")
+            deleted += sum(reply.deleted for reply in replies)
+            failure = f"{counted(deleted, 'expired item')} deleted, but"
+            hint = self._hint(len(silent), "retry when every partition has a leader")
+            if silent:
+                raise CommandError(f"{failure} got no response from {', '.join(silent)}", hint=hint)
+            unswept = sorted(set.intersection(*(set(reply.unswept) for reply in replies)))
+            if not unswept:
+                return deleted
+            if unswept != request.partitions:
+                request, deadline_s = pb.SweepRequest(partitions=unswept), SystemClock.monotonic() + self._leader_wait_s
+            elif SystemClock.monotonic() >= deadline_s:
+                raise CommandError(f"{failure} partition {unswept[0]} has no stable leader", hint=hint)
+            wait_for_end([], ROUND_PAUSE_S)
 
     def set_index_delay(self, index_delay_ms: int) -> None:
         """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""

@@ -267,10 +267,10 @@ class NodeService:
         return await transfer_all(self._host, wanted, request.target or None, TRANSFER_S)
 
     async def sweep(
-        self, _request: data_pb2.SweepRequest, _context: grpc.aio.ServicerContext[Any, Any]
+        self, request: data_pb2.SweepRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.SweepReply:
         """Delete what is expired now in the partitions led here; answered when that is done."""
-        return data_pb2.SweepReply(deleted=await self._sweeper.sweep(FORCED_PAUSE_S))
+        return await self._sweeper.sweep(FORCED_PAUSE_S, only=request.partitions)
 
     async def set_index_delay(
         self, request: data_pb2.IndexDelayRequest, context: grpc.aio.ServicerContext[Any, Any]

@@ -754,14 +754,18 @@ class NodeReportReply(_message.Message):
     def __init__(self, accepted: bool = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class SweepRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("partitions",)
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SweepReply(_message.Message):
-    __slots__ = ("deleted",)
+    __slots__ = ("deleted", "unswept")
     DELETED_FIELD_NUMBER: _ClassVar[int]
+    UNSWEPT_FIELD_NUMBER: _ClassVar[int]
     deleted: int
-    def __init__(self, deleted: _Optional[int] = ...) -> None: ...
+    unswept: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, deleted: _Optional[int] = ..., unswept: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TuneReply(_message.Message):
     __slots__ = ("accepted", "leader")

@@ -12,7 +12,7 @@ this node no longer has time to live for, or by another attribute: what was disa
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import orjson
@@ -21,6 +21,7 @@ from dynamo.expiry import expiry_mark, is_expired, may_be_expired
 from dynamo.records import record_json
 from dynamo.values import decode_item
 from node.host import NodeHost
+from node.leader.leadership import Leadership
 from node.machine.state import PartitionState
 from node.replica import Replica
 from node.storage import keyspace
@@ -114,8 +115,8 @@ class ExpirySweeper:
             await asyncio.sleep(self._interval_s)
             await self.sweep(PAUSE_S, now_s=self._steady_clock.wall_ms() // 1000)
 
-    async def sweep(self, pause_s: float, now_s: int | None = None) -> int:
-        """Look at every row of every partition led here; the number of items deleted.
+    async def sweep(self, pause_s: float, now_s: int | None = None, only: Sequence[int] = ()) -> data_pb2.SweepReply:
+        """Scan the partitions that this node leads (of those in `only`, if given) and delete their expired items.
 
         `now_s` decides what is expired; without it, this node's wall clock does.
         A sweep that is under way is waited for first: it has passed rows that may have expired since.
@@ -124,16 +125,23 @@ class ExpirySweeper:
             began_at = self._clock.monotonic()
             self._slice_ends_at = began_at + SLICE_S
             deleted = 0
+            wanted = set(only or [each.id for each in (self._host.catalog or catalog_pb2.Catalog()).partitions])
+            wanted.discard(CATALOG_PARTITION)
+            led = self._leaderships(wanted)
             for table in self._expiring_tables():
-                for group_id in self._host.led_groups():
-                    partition = self._host.replicas.get(group_id)  # it may have left this node meanwhile
-                    if group_id != CATALOG_PARTITION and partition is not None:
+                for group_id in led:
+                    if partition := self._host.replicas.get(group_id):  # it may have left this node meanwhile
                         deleted += await self._sweep_rows(group_id, partition, table, pause_s, now_s)
             took_s = self._clock.monotonic() - began_at
             self._host.metrics.swept(took_s, self._clock.wall_ms() / 1000)
             if deleted:
                 log.info("expired_items_deleted", deleted=deleted, took_s=round(took_s, 3))
-            return deleted
+            swept = {group_id for group_id, now in self._leaderships(wanted).items() if now is led.get(group_id)}
+            return data_pb2.SweepReply(deleted=deleted, unswept=sorted(wanted - swept))
+
+    def _leaderships(self, wanted: set[int]) -> dict[int, Leadership]:
+        replicas = self._host.replicas.items()
+        return {group_id: each.leadership for group_id, each in replicas if group_id in wanted and each.leadership}
 
     def _expiring_tables(self) -> list[ExpiringTable]:
         """As the newest catalog here says; cheap while it stays the same."""

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 import grpc
 import pytest
+from google.protobuf.message import Message
 
 from local.admin import Operator
 from local.errors import CommandError
@@ -16,7 +17,7 @@ from local.invocation import Commands
 from topology.settings import NodeSettings
 from wire import data_pb2
 from wire.levels import needs_finished_upgrade
-from wire.services import ADMIN_MOVE
+from wire.services import ADMIN_MOVE, ADMIN_SWEEP
 
 pytestmark = pytest.mark.unit
 
@@ -49,10 +50,10 @@ def test_a_delay_that_no_leader_took_is_an_error(operator: Operator) -> None:
 
 
 @contextmanager
-def operator_of(answer: Callable[[grpc.ServicerContext], data_pb2.MoveReply], wait_s: float) -> Iterator[Operator]:
-    """Of two nodes that both answer a move so."""
-    service, _, method = ADMIN_MOVE[1:].partition("/")
-    handler = grpc.unary_unary_rpc_method_handler(lambda _, context: answer(context).SerializeToString())
+def operator_of(answer: Callable[..., Message], wait_s: float, path: str = ADMIN_MOVE) -> Iterator[Operator]:
+    """An operator of two nodes that both respond to a method with `answer(request, context)`."""
+    service, _, method = path[1:].partition("/")
+    handler = grpc.unary_unary_rpc_method_handler(lambda *call: answer(*call).SerializeToString())
     with ThreadPoolExecutor(1) as threads:
         server = grpc.server(threads, [grpc.method_handlers_generic_handler(service, {method: handler})])
         port = server.add_insecure_port("127.0.0.1:0")
@@ -65,15 +66,35 @@ def operator_of(answer: Callable[[grpc.ServicerContext], data_pb2.MoveReply], wa
             server.stop(None).wait()
 
 
+def test_a_sweep_is_repeated_for_the_partitions_that_no_node_swept() -> None:
+    # Two replies make one round.
+    unswept, asked = [[1, 2, 3], [2, 3, 4], [2, 3], [3], [3], []], []
+
+    def answer(request: bytes, _: grpc.ServicerContext) -> data_pb2.SweepReply:
+        asked.append(list(data_pb2.SweepRequest.FromString(request).partitions))
+        return data_pb2.SweepReply(deleted=10, unswept=unswept.pop(0))
+
+    with operator_of(answer, 60, ADMIN_SWEEP) as operator:
+        assert operator.sweep() == 60
+    assert asked == [[], [], [2, 3], [2, 3], [3], [3]]
+
+
+def test_a_sweep_fails_if_a_partition_stays_without_a_leader() -> None:
+    nodes = operator_of(lambda *_: data_pb2.SweepReply(unswept=[4]), 0.1, ADMIN_SWEEP)
+    with nodes as operator, pytest.raises(CommandError) as caught:
+        operator.sweep()
+    assert str(caught.value) == "0 expired items deleted, but partition 4 has no stable leader"
+
+
 def test_a_leadership_that_goes_to_a_node_that_was_just_asked_is_found() -> None:
     leads = [False, False, True]
-    with operator_of(lambda _: data_pb2.MoveReply(accepted=leads.pop(0)), 60) as operator:
+    with operator_of(lambda *_: data_pb2.MoveReply(accepted=leads.pop(0)), 60) as operator:
         operator.move(1, ["n1"])
     assert leads == []
 
 
 def test_a_catalog_that_stays_without_a_leader_is_an_error() -> None:
-    with operator_of(lambda _: data_pb2.MoveReply(), 0.1) as operator, pytest.raises(CommandError) as caught:
+    with operator_of(lambda *_: data_pb2.MoveReply(), 0.1) as operator, pytest.raises(CommandError) as caught:
         operator.move(1, ["n1"])
     assert str(caught.value) == "cannot move partition 1: n1 is not the catalog leader, n2 is not the catalog leader"
 
@@ -86,7 +107,7 @@ def test_a_refusal_during_an_upgrade_gets_no_unrelated_hint() -> None:
 def test_what_a_leader_refuses_is_not_asked_again() -> None:
     asked = []
 
-    def answer(context: grpc.ServicerContext) -> data_pb2.MoveReply:
+    def answer(_: bytes, context: grpc.ServicerContext) -> data_pb2.MoveReply:
         asked.append(context)
         if len(asked) == 1:
             context.abort(grpc.StatusCode.FAILED_PRECONDITION, "the upgrade is not finished")

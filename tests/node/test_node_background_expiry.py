@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import orjson
 import pytest
@@ -24,7 +24,7 @@ from node.machine.entries import LOG_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
-from runtime.clock import Clock, ManualClock, SkewedClock
+from runtime.clock import ManualClock, SkewedClock
 from runtime.hybrid_clock import HybridClock
 from simulation.process import Process
 from simulation.quiet import QuietCluster
@@ -153,13 +153,13 @@ def cluster() -> QuietCluster:
 
 
 def whole_sweep(
-    cluster: QuietCluster, process: Process, *, clock: Clock | None = None, meanwhile: Callable[[], None] = lambda: None
-) -> int:
+    cluster: QuietCluster, process: Process, *, only: Sequence[int] = (), meanwhile: Callable[[], object] = lambda: None
+) -> data_pb2.SweepReply:
     """Sweep on one node; `meanwhile` happens when its first deletions are under way."""
 
-    async def both() -> int:
-        sweeper = ExpirySweeper(process.host, clock or process.machine.clock, interval_s=60.0)
-        task = asyncio.ensure_future(sweeper.sweep(0.0))
+    async def both() -> data_pb2.SweepReply:
+        sweeper = ExpirySweeper(process.host, process.machine.clock, interval_s=60.0)
+        task = asyncio.ensure_future(sweeper.sweep(0.0, only=only))
         await asyncio.sleep(0)
         meanwhile()
         while not task.done():
@@ -176,14 +176,25 @@ def items_left(process: Process) -> int:
 
 def test_a_sweep_deletes_everything_that_is_expired(cluster: QuietCluster) -> None:
     leader = cluster.leader(1)
-    assert whole_sweep(cluster, leader) == EXPIRED_ITEMS
+    assert whole_sweep(cluster, leader).deleted == EXPIRED_ITEMS
     assert items_left(leader) == 0
+
+
+def test_a_partition_that_changes_its_leader_during_a_sweep_is_reported_as_unswept(cluster: QuietCluster) -> None:
+    old, new = cluster.leader(1), cluster.follower(1)
+    first = whole_sweep(cluster, old, meanwhile=lambda: old.host.start_transfer(1, new.host.settings.node_id))
+    assert 1 in first.unswept
+    assert first.deleted < EXPIRED_ITEMS
+    assert cluster.settle(1) is new
+    assert whole_sweep(cluster, old, only=[1]) == data_pb2.SweepReply(unswept=[1])
+    assert whole_sweep(cluster, new, only=[2]).deleted == 0
+    assert whole_sweep(cluster, new, only=[1]) == data_pb2.SweepReply(deleted=EXPIRED_ITEMS - first.deleted)
 
 
 @pytest.mark.parametrize("tables", LATER_SETTINGS.values(), ids=LATER_SETTINGS.keys())
 def test_a_sweep_under_way_stops_when_time_to_live_is(cluster: QuietCluster, tables: list[catalog_pb2.Table]) -> None:
     leader = cluster.leader(1)
-    deleted = whole_sweep(cluster, leader, meanwhile=lambda: cluster.publish(catalog_of(3, tables)))
+    deleted = whole_sweep(cluster, leader, meanwhile=lambda: cluster.publish(catalog_of(3, tables))).deleted
     assert deleted == EXPIRES_IN_FLIGHT_MAX, "only what was under way"
     assert items_left(leader) == EXPIRED_ITEMS - deleted
 
@@ -193,7 +204,7 @@ def test_a_sweep_goes_on_when_another_table_changes(cluster: QuietCluster) -> No
     other.table_id = 8
     tables = [table(catalog_pb2.TABLE_ACTIVE, ENABLED), other]
     changed = catalog_of(3, tables)
-    assert whole_sweep(cluster, cluster.leader(1), meanwhile=lambda: cluster.publish(changed)) == EXPIRED_ITEMS
+    assert whole_sweep(cluster, cluster.leader(1), meanwhile=lambda: cluster.publish(changed)).deleted == EXPIRED_ITEMS
 
 
 def test_a_node_that_has_not_heard_that_time_to_live_is_disabled_goes_on(cluster: QuietCluster) -> None:
@@ -204,9 +215,9 @@ def test_a_node_that_has_not_heard_that_time_to_live_is_disabled_goes_on(cluster
             if machine.process is not None and machine.process is not leader:
                 machine.process.host.take_remote_catalog(disabled)
 
-    assert whole_sweep(cluster, leader, meanwhile=only_others_hear) == EXPIRED_ITEMS
+    assert whole_sweep(cluster, leader, meanwhile=only_others_hear).deleted == EXPIRED_ITEMS
     leader.host.take_remote_catalog(disabled)
-    assert whole_sweep(cluster, leader) == 0
+    assert whole_sweep(cluster, leader).deleted == 0
 
 
 def test_a_clock_that_is_ahead_for_a_while_expires_nothing_early(cluster: QuietCluster) -> None:
@@ -251,7 +262,7 @@ def test_many_tables_without_items_neither_wake_groups_nor_hold_the_loop(
 
     monkeypatch.setattr(host, "wake", woken.append)
     monkeypatch.setattr("node.background.expiry.asyncio.sleep", pause)
-    assert asyncio.run(ExpirySweeper(host, _BusyClock(), interval_s=60.0).sweep(PAUSE_S)) == 0
+    assert asyncio.run(ExpirySweeper(host, _BusyClock(), interval_s=60.0).sweep(PAUSE_S)).deleted == 0
     assert woken == []
     assert set(pauses) == {PAUSE_S}
     # At least one look at the clock for each table, ten of which are a slice.
