@@ -64,7 +64,7 @@ class Operator:
         deleted, deadline_s = 0, 0.0
         request = pb.SweepRequest()
         while True:
-            replies, silent = [], []
+            replies, silent = list[pb.SweepReply](), []
             for node, future in self._channels.start(ADMIN_SWEEP, request, pb.SweepReply, SWEEP_TIMEOUT_S).items():
                 try:
                     replies.append(future.result())
