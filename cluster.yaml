@@ -71,6 +71,10 @@ limits:
 background:
   # ttl_sweep_interval_ms: 60000    # scan interval for expired items (at least 100); they are visible until deleted
 
+membership:
+  # replace_after_ms: 300000        # silence after which a node's replicas are rebuilt on other nodes
+  # copy_bytes_per_s: 16777216      # speed limit for copying one replica to another node
+
 streams:
   # retention_ms: 86400000          # retention of records; `trizone stream retention` overrides it at run time
   # delay_ms: 0                     # delay before readers see a record; `trizone stream delay` overrides it

@@ -1,7 +1,7 @@
 """A storage node process: `python -m node --config DIR/cluster.yaml --id n1`.
 
-Started by `trizone up` or a container. Exit status: 0 after SIGTERM or SIGINT, 1 if the node could not continue safely,
-2 for invalid settings.
+A new node is started with `--data DIR --join HOST:PORT --az AZ`. Exit status: 0 after SIGTERM or SIGINT or when the
+node was removed from the cluster, 1 if it could not continue safely, 2 for invalid settings or a refused join.
 """
 
 from __future__ import annotations

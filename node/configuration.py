@@ -6,10 +6,14 @@ Called once, when the node starts. Invalid arguments or settings exit with statu
 from __future__ import annotations
 
 import argparse
+import asyncio
+import contextlib
 import dataclasses
 from dataclasses import dataclass
 from pathlib import Path
 
+from node.membership.enrollment import DEFAULT_METRICS_PORT, DEFAULT_PORT, Enrollment, enroll, fetched_settings
+from node.membership.joining import JoinFailed
 from node.memory import MemoryPlan, plan
 from node.ports import HostSettings
 from replication.group import ReplicationSettings
@@ -17,7 +21,16 @@ from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from runtime.memory import process_memory_bytes
-from topology.settings import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
+from topology.nodes import NAME
+from topology.settings import (
+    MIB,
+    ClusterSettings,
+    NodeSettings,
+    SettingsError,
+    join_address,
+    load_settings,
+    split_address,
+)
 
 log = logs.get_logger()
 
@@ -40,36 +53,110 @@ class StartOptions:
     rebuild: bool = False
     # A description of the damage, if the store was found damaged during this start.
     damage: str = ""
+    # Whether it leaves the cluster when it is stopped.
+    leaves: bool = False
+    # None for a founding node.
+    enrollment: Enrollment | None = None
 
 
-def read_options(arguments: list[str]) -> StartOptions:
-    """Parse the command line and load the settings. Exits with a message and status 2 if they are invalid."""
+def _address(text: str) -> str:
+    try:
+        split_address(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    return text
+
+
+def _name(text: str) -> str:
+    if not NAME.fullmatch(text):
+        raise argparse.ArgumentTypeError(f"{text!r} must be 1 to 32 characters of a-z, 0-9 and -")
+    return text
+
+
+def _host(text: str) -> str:
+    try:
+        split_address(join_address(text, 1))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a host name or an address") from error
+    return text
+
+
+def _port(text: str) -> int:
+    if not (text.isdecimal() and 0 < int(text) < 1 << 16):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port from 1 to 65535")
+    return int(text)
+
+
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m node", description="Run a Trizone storage node.")
-    parser.add_argument("--config", required=True, type=Path, help="path of the resolved cluster.yaml")
-    parser.add_argument("--id", required=True, help="id of this node in cluster.yaml")
+    parser.add_argument("--config", type=Path, help="path of the resolved cluster.yaml")
+    parser.add_argument("--id", help="id of this node in cluster.yaml, or of a new node (default: the next number)")
     parser.add_argument(
         "--rebuild", action="store_true", help="rebuild lost data from the peers (needs an empty data directory)"
     )
+    joining = parser.add_argument_group("options of a node that is not in cluster.yaml, remembered in its directory")
+    joining.add_argument("--data", type=Path, metavar="DIR", help="data directory of this node")
+    joining.add_argument(
+        "--join", type=_address, action="append", default=[], metavar="HOST:PORT", help="any running node (repeatable)"
+    )
+    joining.add_argument("--az", type=_name, help="availability zone of this node")
+    joining.add_argument("--host", type=_host, help="host that others connect to (default: this machine's address)")
+    joining.add_argument("--listen-host", type=_host, help="address to listen on (default: the same as --host)")
+    joining.add_argument("--port", type=_port, help=f"gRPC port (default: {DEFAULT_PORT})")
+    joining.add_argument("--metrics-port", type=_port, help=f"port for metrics (default: {DEFAULT_METRICS_PORT})")
+    parser.add_argument(
+        "--leave-on-stop", action="store_true", help="on SIGTERM, move all replicas away and leave the cluster"
+    )
     # Internal: passed by a node that restarts itself (node.startup).
     parser.add_argument(DAMAGE_OPTION, default="", help=argparse.SUPPRESS)
+    return parser
+
+
+def read_options(arguments: list[str]) -> StartOptions:
+    """Parse the command line, load the settings and, if asked, join a cluster. Exits with status 2 on a failure."""
+    parser = _parser()
     options = parser.parse_args(arguments)
+    if options.data is None:
+        if any((options.join, options.az, options.host, options.listen_host, options.port, options.metrics_port)):
+            parser.error("a node that is not in cluster.yaml needs --data DIR")
+        if options.config is None or options.id is None:
+            parser.error("specify either --config and --id, or --data")
+    elif options.id is not None and not NAME.fullmatch(options.id):
+        parser.error(f"argument --id: {options.id!r} must be 1 to 32 characters of a-z, 0-9 and -")
     try:
-        settings = load_settings(options.config.read_bytes(), str(options.config))
-        node = settings.node(options.id)
-        cluster_id = (options.config.parent / "cluster-id").read_text().strip()
-        fault_token = read_token(options.config.parent) if settings.fault_injection.enabled else ""
-    except (OSError, SettingsError, NoToken) as error:
+        start = _start_options(options)
+    except (OSError, SettingsError, NoToken, JoinFailed) as error:
         parser.exit(EXIT_USAGE, f"{error}\n")
     except KeyError as error:
         parser.exit(EXIT_USAGE, f"{options.config}: {error.args[0]}\n")
-    folder = options.config.parent / node.data_folder
-    return StartOptions(settings, node, cluster_id, folder, fault_token, options.rebuild, options.damage)
+    return dataclasses.replace(start, rebuild=options.rebuild, damage=options.damage, leaves=options.leave_on_stop)
+
+
+def _start_options(options: argparse.Namespace) -> StartOptions:
+    settings, cluster_id, fault_token = None, "", ""
+    if options.config is not None:
+        settings = load_settings(options.config.read_bytes(), str(options.config))
+        founder = settings.node(options.id) if options.data is None else None
+        cluster_id = (options.config.parent / "cluster-id").read_text().strip()
+        fault_token = read_token(options.config.parent) if settings.fault_injection.enabled else ""
+        if founder is not None:
+            return StartOptions(settings, founder, cluster_id, options.config.parent / founder.data_folder, fault_token)
+    enrollment = asyncio.run(enroll(options, cluster_id))
+    home, record = enrollment.home, enrollment.record
+    if settings is None:
+        settings = fetched_settings(home)
+        # The token is never sent over the network. Without it, this node accepts no faults.
+        with contextlib.suppress(NoToken):
+            fault_token = read_token(home.path) if settings.fault_injection.enabled else ""
+    node = NodeSettings(**{name: getattr(record, name) for name in NodeSettings.model_fields if name != "data"})
+    return StartOptions(settings, node, record.cluster_id, home.store, fault_token, enrollment=enrollment)
 
 
 def memory_plan(start: StartOptions) -> MemoryPlan:
     """Divide the memory available to this process among its parts."""
     settings = start.settings
-    memory_bytes = settings.limits.node_memory_bytes or process_memory_bytes(settings.processes_on(start.node.host))
+    processes = settings.processes_on(start.node.host) + (start.enrollment is not None)
+    memory_bytes = settings.limits.node_memory_bytes or process_memory_bytes(processes)
     # All groups may be catching up the same follower at once, so their windows must fit into one link's queue.
     window_bytes = max(MIB // 4, min(8 * MIB, QUEUED_BYTES_MAX // (2 * (settings.partitions.count + 1))))
     planned = plan(memory_bytes, settings, window_bytes)
@@ -83,6 +170,9 @@ def host_settings(start: StartOptions, memory: MemoryPlan, partitions: dict[int,
     return HostSettings(
         node_id=start.node.id,
         az=start.node.az,
+        address=start.node.address,
+        cluster_id=start.cluster_id,
+        founders={node.id: node.address for node in settings.nodes},
         partitions=partitions,
         replication=_replication_settings(settings, memory),
         proposals_in_flight_max=settings.limits.proposals_in_flight_max,
@@ -90,6 +180,8 @@ def host_settings(start: StartOptions, memory: MemoryPlan, partitions: dict[int,
         replica_delay_ms=settings.replication.replica_delay_ms,
         index_wait_ms=settings.timeouts.index_wait_ms,
         streams=settings.streams,
+        membership=settings.membership,
+        leaders_az=settings.leaders_az,
         requests_bytes=memory.requests_bytes,
         pages_max=memory.pages_max,
     )
@@ -107,6 +199,7 @@ def _replication_settings(settings: ClusterSettings, memory: MemoryPlan) -> Repl
         log_entries_kept=replication.log_entries_kept,
         log_bytes_kept=memory.log_bytes_kept,
         snapshot_chunk_bytes=replication.snapshot_chunk_bytes,
+        learner_bytes_per_s=settings.membership.copy_bytes_per_s,
         read_lease=replication.read_lease is True,
         short_lease=replication.read_lease == "auto" and settings.has_one_clock,
         shares_cores=settings.partitions.shares_cores,

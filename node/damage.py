@@ -20,6 +20,7 @@ from pathlib import Path
 from node.storage.damage_errors import is_bad_medium
 from node.storage.errors import StoreDamaged, StoreError
 from replication.records import JournalCorrupt
+from runtime.files import sync_folder
 
 DAMAGED_FOLDERS_MAX = 3
 REASON_CHARACTERS_MAX = 4000
@@ -69,7 +70,7 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
     try:
         _write(_beside(folder), reason[:REASON_CHARACTERS_MAX])
         folder.rename(aside)
-        _sync_folder(folder.parent)
+        sync_folder(folder.parent)
     except OSError as error:
         raise SetAsideFailed(
             f"cannot move {folder} to {aside}: {error.strerror}; the data directory must not be a mount point"
@@ -84,7 +85,7 @@ def rebuild_begun(folder: Path) -> None:
     mark = _beside(folder)
     if mark.exists():
         mark.unlink()
-        _sync_folder(mark.parent)
+        sync_folder(mark.parent)
 
 
 def _evidence(folder: Path) -> list[Path]:
@@ -101,12 +102,4 @@ def _write(path: Path, text: str) -> None:
         file.write(text + "\n")
         file.flush()
         os.fsync(file.fileno())
-    _sync_folder(path.parent)
-
-
-def _sync_folder(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    sync_folder(path.parent)

@@ -17,6 +17,7 @@ from node.indexing.cluster import CatalogCluster
 from node.known_catalog import KnownCatalog
 from node.leader.admission import NodeWrites
 from node.leader.colocated_reads import ColocatedReads
+from node.membership.directory import NodeDirectory
 from node.metrics import NodeMetrics
 from node.ports import HostSettings, Links, Loop, stops_process
 from node.range_slices import RangeSlices
@@ -61,6 +62,7 @@ class NodeHost:
         self.memory = NodeWrites(settings.requests_bytes)
         self.transactions = TransactionStatistics(clock.wall_ms)
         self._known_catalog = KnownCatalog()
+        self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
         self._links = links
         self._loop = loop
         self._monotonic = clock.monotonic
@@ -91,6 +93,7 @@ class NodeHost:
             writes=self.memory,
             transactions=self.transactions,
             catalog=self._known_catalog,
+            directory=self.directory,
         )
         self.replicas = Replicas(parts)
         self._groups = self.replicas.groups
@@ -281,7 +284,7 @@ class NodeHost:
         return self.manager.level
 
     def take_remote_catalog(self, catalog: catalog_pb2.Catalog) -> None:
-        """Adopt a newer catalog from another node. Only nodes outside the catalog group do so."""
+        """Adopt a newer catalog from another node."""
         if self._known_catalog.hear(catalog):
             self._turns.kick()
 

@@ -1,6 +1,7 @@
-"""The newest catalog that a node knows: from its own replica of the catalog's group, or as others told it.
+"""The newest catalog that a node knows, from its own replica of the catalog's group or from other nodes.
 
-Published by node.replica_manager. Invariant: a node with a replica of the catalog ignores copies from other nodes.
+Published by node.replica_manager. Invariant: the version never decreases while the process runs. A node's own replica
+can be behind, or empty, while it joins or leaves the catalog's group, so the newer of the two copies counts.
 """
 
 from __future__ import annotations
@@ -16,14 +17,15 @@ class KnownCatalog:
         # None: no replica of it is here.
         self.replicated: CatalogPartitionState | None = None
         self._heard: catalog_pb2.Catalog | None = None
-        # Since the node last told of it.
+        # Since the node last published it.
         self.has_changed = False
 
     def newest(self) -> catalog_pb2.Catalog | None:
         """None before the first."""
         if self.replicated is not None:
-            catalog = self.replicated.catalog.catalog
-            return catalog if catalog.version else None
+            own = self.replicated.catalog
+            if own.version > (self._heard.version if self._heard is not None else 0):
+                return own.catalog
         return self._heard
 
     @property
@@ -33,13 +35,16 @@ class KnownCatalog:
         return catalog.version if catalog is not None else 0
 
     def hear(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Another node told of a catalog; whether that was news."""
-        if self.replicated is None and catalog.version > self.version:
-            self._heard = catalog
-            self.has_changed = True
-            return True
-        return False
+        """Take a catalog from another node. Returns whether it is newer."""
+        if catalog.version <= self.version:
+            return False
+        self._heard, self.has_changed = catalog, True
+        return True
 
     def note_change(self) -> None:
         """The replica here has applied a change."""
         self.has_changed = True
+
+    def drop_replica(self) -> None:
+        """The replica here is being deleted. Its last state stays available."""
+        self._heard, self.replicated = self.newest(), None

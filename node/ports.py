@@ -13,7 +13,7 @@ from typing import Concatenate, ParamSpec, Protocol, TypeVar
 
 from replication.group import ReplicationSettings
 from replication.messages import PeerMessage
-from topology.settings import StreamSettings
+from topology.settings import MembershipSettings, StreamSettings
 
 
 class Links(Protocol):
@@ -71,6 +71,10 @@ class HostSettings:
 
     node_id: str
     az: str = ""
+    address: str = ""
+    cluster_id: str = ""
+    # The addresses of the founding nodes, by id.
+    founders: dict[str, str] = field(default_factory=dict)
     # Partition id -> node ids of its first replicas; what is hosted later says node.placement.
     partitions: dict[int, tuple[str, ...]]
     replication: ReplicationSettings
@@ -80,6 +84,9 @@ class HostSettings:
     replica_delay_ms: int = 0
     index_wait_ms: int = 0
     streams: StreamSettings = field(default_factory=StreamSettings)
+    membership: MembershipSettings = field(default_factory=MembershipSettings)
+    # As in ClusterSettings.
+    leaders_az: str = ""
     # Of requests under way and their answers (node.memory).
     requests_bytes: int = 256 * 1024 * 1024
     # Pages of Query and Scan that are read at once.

@@ -11,7 +11,7 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import grpc
@@ -34,7 +34,12 @@ from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.host import NodeHost
 from node.host_metrics import Families, HostCollector, read_host
-from node.identity import claim
+from node.identity import DataMismatch, claim, identity_in
+from node.machine.generation import STATE_FAMILIES
+from node.membership.directory import store_nodes, stored_nodes
+from node.membership.enrollment import shared_settings
+from node.membership.leaving import leave
+from node.membership.sizes import Size, estimate
 from node.memory import MemoryPlan
 from node.metrics import NodeMetrics
 from node.ports import HostSettings
@@ -77,6 +82,33 @@ def stop_now(error: BaseException, folder: Path | None = None) -> None:
         os._exit(EXIT_UNSAFE)
 
 
+def _claim(start: StartOptions, store: RocksStore, partitions: dict[int, tuple[str, ...]]) -> None:
+    """Mark the store as this node's, or check that it is. Raises DataMismatch."""
+    enrollment = start.enrollment
+    is_member = enrollment is not None and enrollment.record.stage == "member"
+    if is_member and identity_in(store) is None and not (start.rebuild or store.cut):
+        raise DataMismatch(
+            f"node {start.node.id} is a member of the cluster, but {start.folder} is empty; "
+            "if its data is lost, start it with --rebuild"
+        )
+    claim(
+        store,
+        node_id=start.node.id,
+        cluster_id=start.cluster_id,
+        partitions=partitions,
+        rebuild_nonce=random.SystemRandom().getrandbits(64) if start.rebuild else None,
+        cut_nonce=random.SystemRandom().getrandbits(64) if store.cut else None,
+    )
+    # The store itself now records that it is being rebuilt.
+    rebuild_begun(start.folder)
+    if enrollment is not None:
+        if enrollment.layout.version > stored_nodes(store).version:
+            store_nodes(store, enrollment.layout)
+            store.write_batch()
+            store.sync()
+        enrollment.reach("member")
+
+
 class NodeProcess:
     """The parts of one node process."""
 
@@ -90,16 +122,7 @@ class NodeProcess:
             clock, host_store = self.faults.clock, self.faults.store
         catalog = bootstrap_catalog(settings, start.cluster_id)
         partitions = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
-        claim(
-            store,
-            node_id=node.id,
-            cluster_id=start.cluster_id,
-            partitions=partitions,
-            rebuild_nonce=random.SystemRandom().getrandbits(64) if start.rebuild else None,
-            cut_nonce=random.SystemRandom().getrandbits(64) if store.cut else None,
-        )
-        # The store itself now records that it is being rebuilt.
-        rebuild_begun(start.folder)
+        _claim(start, store, partitions)
         registry = CollectorRegistry()
         self.metrics = NodeMetrics(registry)
         damage = start.damage or store.cut
@@ -115,13 +138,14 @@ class NodeProcess:
         # From here on, callers could mistake damage for the failure of one request, so the store stops the process.
         store.on_damage = self.stop
 
-        addresses = {other.id: other.address for other in settings.nodes}
-        self._add_links(addresses)
-        self.leaders = LeaderDaemon(self.host, clock, catalog, lambda peer: self.links.links[peer].is_up)
+        self._clock, self._stopping = clock, asyncio.Event()
+        self._tasks = TaskOwner(on_failure=self.stop)
+        self._link_tasks: dict[str, asyncio.Task[None]] = {}
+        self.leaders = LeaderDaemon(self.host, clock, catalog, self.host.manager.connected_peers.__contains__)
         self.tables = (
-            TableDaemon(self.host, clock, addresses)
+            TableDaemon(self.host, clock, sizes=self._sizes)
             if self.faults is None
-            else TableDaemon(self.host, clock, addresses, shape_call=self.faults.links.dial_report)
+            else TableDaemon(self.host, clock, shape_call=self.faults.links.dial_report, sizes=self._sizes)
         )
         self.replicas = ReplicaDaemon(self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed)
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
@@ -138,16 +162,18 @@ class NodeProcess:
             faults=self.faults,
             damage=damage,
             is_disk_full=self._is_disk_full,
+            settings_json=shared_settings(settings),
         )
         self.peers = PeerService(
             node_id=node.id,
             cluster_id=start.cluster_id,
-            peers=frozenset(self.links.links),
+            peers=self.host.directory.peers,
             events=self.host,
             count_frame=self.metrics.peer_frames_in.inc,
             broken=self.stop,
             count_unknown=self.metrics.unknown_messages.inc,
             cluster_level=lambda: self.host.manager.level,
+            heard_address=self.host.directory.heard,
         )
 
     def _is_disk_full(self) -> bool:
@@ -170,26 +196,39 @@ class NodeProcess:
             self.loop.close()
             raise
 
-    def _add_links(self, addresses: dict[str, str]) -> None:
-        node = self.start.node
-        # The wall time in microseconds is larger than every epoch that an earlier process of this node used.
-        first_epoch = SystemClock.wall_ms() * 1000
-        for peer, address in addresses.items():
-            if peer != node.id:
-                self.links.add(
-                    PeerLink(
-                        node_id=node.id,
-                        cluster_id=self.start.cluster_id,
-                        peer=peer,
-                        address=address,
-                        first_epoch=first_epoch,
-                        pacer=self.pacer,
-                        events=self.host,
-                        count_frame=self.metrics.peer_frames_out.inc,
-                        open_call=(services.peer_pipe if self.faults is None else self.faults.links.dial_peer(peer)),
-                        cluster_level=lambda: self.host.manager.level,
-                    )
-                )
+    def _follow_directory(self) -> None:
+        """Keep one link to each known node, and stop if this node was removed."""
+        directory, links = self.host.directory, self.links.links
+        for peer in links.keys() - directory.peers.keys():
+            del links[peer]
+            self._link_tasks.pop(peer).cancel()
+        for peer, address in directory.peers.items():
+            if peer in links:
+                links[peer].address = address
+            else:
+                self.links.add(self._link_to(peer, address))
+                self._link_tasks[peer] = self._tasks.start(f"link:{peer}", links[peer].run())
+        if directory.is_removed:
+            self._stopping.set()
+
+    def _link_to(self, peer: str, address: str) -> PeerLink:
+        return PeerLink(
+            node_id=self.start.node.id,
+            cluster_id=self.start.cluster_id,
+            peer=peer,
+            address=address,
+            # The wall time in microseconds is larger than every epoch that an earlier process of this node used.
+            first_epoch=SystemClock.wall_ms() * 1000,
+            pacer=self.pacer,
+            events=self.host,
+            count_frame=self.metrics.peer_frames_out.inc,
+            open_call=(services.peer_pipe if self.faults is None else self.faults.links.dial_peer(peer)),
+            cluster_level=lambda: self.host.manager.level,
+            own_address=self.start.node.address,
+        )
+
+    def _sizes(self, groups: Sequence[int]) -> dict[int, Size]:
+        return estimate(self.store.files(STATE_FAMILIES), groups)
 
     def _handlers(self) -> tuple[grpc.GenericRpcHandler, ...]:
         pipe: services.StreamHandler = self.peers.pipe
@@ -223,8 +262,17 @@ class NodeProcess:
         return stop
 
     async def serve(self) -> None:
-        """Run until SIGTERM or SIGINT, then drain."""
-        node, settings = self.start.node, self.start.settings
+        """Run until SIGTERM or SIGINT, or until the cluster has removed this node."""
+        if not self.host.directory.is_removed:
+            await self._serve()
+        self.loop.close()
+        if self.host.directory.is_removed:
+            log.warning("node_removed", reason="this node is no longer part of the cluster")
+            if self.start.enrollment is not None:
+                self.start.enrollment.reach("removed")
+
+    async def _serve(self) -> None:
+        node, settings, owner = self.start.node, self.start.settings, self._tasks
         server = PipeServer()
         server.add_generic_rpc_handlers(self._handlers())
         services.listen(server, node.bind_host, node.port)
@@ -233,16 +281,15 @@ class NodeProcess:
         self.registry.register(StoreCollector(self.store))
         ProcessCollector(registry=self.registry)
         stop_metrics = self._serve_metrics()
-        owner = TaskOwner(on_failure=self.stop)
-        for peer, link in self.links.links.items():
-            owner.start(f"link:{peer}", link.run())
+        self.host.directory.on_changed = self._follow_directory
+        self._follow_directory()
         owner.start("tables", self.tables.run())
         owner.start("leaders", self.leaders.run())
         owner.start("replicas", self.replicas.run())
         owner.start("expiry", self.sweeper.run())
         owner.start("compaction", keep_compacting(self.store, self.host, SystemClock.monotonic))
         HostTimer(self.host, asyncio.get_running_loop().call_later)
-        stop = asyncio.Event()
+        stop = self._stopping
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
         log.info(
@@ -255,6 +302,9 @@ class NodeProcess:
         )
         end_start_up(_GC_THRESHOLDS)
         await stop.wait()
+        if self.start.leaves and not self.host.directory.is_removed:
+            stop.clear()
+            await leave(self.host, self.tables, self._clock, stop)
         log.info("node_drains")
         if self.faults is not None:
             self.faults.close()
@@ -264,6 +314,6 @@ class NodeProcess:
         log.info("node_drained", transferred=reply.transferred, still_leading=list(reply.still_leading))
         self.host.refuse_held()
         await server.stop(grace=0.2)
+        self.host.directory.on_changed = lambda: None
         await owner.close()
-        self.loop.close()
         stop_metrics()

@@ -25,6 +25,7 @@ class ReplicaManager:
     ) -> None:
         self._store = parts.store
         self.catalog = parts.catalog
+        self._directory = parts.directory
         self._replicas = replicas
         self._routers = routers
         self._syncs = syncs
@@ -55,7 +56,7 @@ class ReplicaManager:
         self._routers.replica_deleted(replica)
 
     def publish_catalog(self) -> bool:
-        """Pass a changed catalog on. Returns whether another turn is needed, to store a format or delete a replica."""
+        """Pass a changed catalog on. Returns whether another turn is needed, to store or delete something."""
         self.catalog.has_changed = False
         catalog, needs_turn = self.catalog.newest(), False
         if catalog is not None:
@@ -66,6 +67,6 @@ class ReplicaManager:
                     self._enable_shared_appends(group)
             self._routers.tell_of_catalog(catalog)
             self._replicas.take_catalog(catalog)
-            needs_turn = needs_turn or bool(self._replicas.unplaced)
+            needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)
         self.on_catalog_changed()
         return needs_turn

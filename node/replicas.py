@@ -6,6 +6,7 @@ Owned by node.host. Invariant: the end of a replica and of all its data is one b
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +16,7 @@ from node.known_catalog import KnownCatalog
 from node.leader.admission import NodeWrites
 from node.machine.catalog import CatalogPartitionState
 from node.machine.state import PartitionState
+from node.membership.directory import NodeDirectory
 from node.placement import Placement
 from node.ports import Compute, HostSettings
 from node.range_slices import RangeSlices
@@ -51,6 +53,7 @@ class NodeParts:
     writes: NodeWrites
     transactions: TransactionStatistics
     catalog: KnownCatalog
+    directory: NodeDirectory
 
 
 class Replicas(dict[int, Replica]):
@@ -64,6 +67,10 @@ class Replicas(dict[int, Replica]):
         self.groups: dict[int, RaftReplica] = {}
         # Groups held here that the catalog does not name this node for; nearly always none.
         self.unplaced: list[int] = []
+        placed = [nodes for group_id, nodes in parts.settings.partitions.items() if group_id != CATALOG_PARTITION]
+        counts = Counter(node_id for nodes in placed for node_id in nodes)
+        # The number of data replicas that this node was founded with or, if it joined later, that any node was.
+        self._planned_count = counts[parts.settings.node_id] or max(counts.values(), default=1)
         self.on_opened: Callable[[Replica], None] = lambda _: None
 
     def at_start(self) -> dict[int, tuple[str, ...]]:
@@ -73,8 +80,14 @@ class Replicas(dict[int, Replica]):
 
     @property
     def history_bytes_max(self) -> int:
-        """The share of each in what this node may keep of streams."""
-        return self._parts.settings.streams.node_bytes_max // max(1, len(self) - (CATALOG_PARTITION in self))
+        """The room of each replica for stream records.
+
+        It does not depend on the number of replicas here: if it shrank when one arrives, writes would be rejected. It
+        shrinks only if the node is full, which takes more replicas than any founding node had.
+        """
+        node_bytes_max, held = self._parts.settings.streams.node_bytes_max, len(self) - (CATALOG_PARTITION in self)
+        is_full = held > self._planned_count and self.history_bytes() >= node_bytes_max
+        return node_bytes_max // (held if is_full else self._planned_count)
 
     def history_bytes(self) -> int:
         """What all keep of streams."""
@@ -148,6 +161,8 @@ class Replicas(dict[int, Replica]):
         replica.refuse_held()
         replica.eventual_reads.refuse_waiting()
         self._parts.range_slices.drop(replica.state)
+        if group_id == CATALOG_PARTITION:
+            self._parts.catalog.drop_replica()
         replica.state.delete()
         retire(self._parts.store, group_id, group.journal.newest_position)
         log.info("replica_closed", partition=group_id, membership_index=group.membership.index)

@@ -22,13 +22,15 @@ from node.background.tables import TableDaemon
 from node.faults.injector import FaultInjector
 from node.host import NodeHost
 from node.machine.history import History
-from node.replica import Replica
+from node.membership.service import MembershipService
+from node.membership.sizes import Size
 from node.sessions import QUEUED_BYTES_MAX, RouterSession
 from runtime import compiled
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.pacing import Pacer
 from topology import moves
+from topology.nodes import layout_of
 from topology.placement import CATALOG_PARTITION
 from topology.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from topology.streams import arn_of
@@ -60,9 +62,10 @@ class NodeService:
         faults: FaultInjector | None = None,
         damage: str = "",
         is_disk_full: Callable[[], bool] = lambda: False,
+        settings_json: bytes = b"",
     ) -> None:
         """`faults` where fault injection is on: every stream and report then passes through its links. `damage`: why
-        this node's store was set aside at its start."""
+        this node's store was set aside at its start. `settings_json`: the settings for joining nodes."""
         self._host = host
         self._tables = tables
         self._sweeper = sweeper
@@ -76,6 +79,8 @@ class NodeService:
         self._damage = damage
         self._is_disk_full = is_disk_full
         self._started_at = clock.monotonic()
+        self._settings_json = settings_json
+        self.membership = MembershipService(host, cluster_id, self._commit)
 
     def handlers(self) -> list[grpc.GenericRpcHandler]:
         """What to register with the server."""
@@ -95,6 +100,8 @@ class NodeService:
                     services.ADMIN_TUNE: (catalog_pb2.Tuning.FromString, self.tune),
                     services.ADMIN_ROLL_OVER: (catalog_pb2.RollOverStream.FromString, self.roll_over),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, self.move),
+                    services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, self.membership.set_node),
+                    services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, self.membership.join),
                     services.ADMIN_FINISH_UPGRADE: (data_pb2.FinishUpgradeRequest.FromString, self.finish_upgrade),
                     services.ADMIN_TRANSACTIONS: (data_pb2.TransactionsRequest.FromString, self.transactions),
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, report),
@@ -202,7 +209,7 @@ class NodeService:
 
     # ------------------------------------------------------------------ administration
     async def status(
-        self, _request: data_pb2.StatusRequest, _context: grpc.aio.ServicerContext[Any, Any]
+        self, request: data_pb2.StatusRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeStatus:
         """The status of this node and its replicas."""
         host = self._host
@@ -223,6 +230,8 @@ class NodeService:
             cluster_level=host.level,
             program_level=LEVEL,
             compiled=compiled.form() == compiled.COMPILED,
+            layout=layout_of(host.catalog) if host.catalog is not None else None,
+            settings_json=self._settings_json if request.with_settings else b"",
         )
         catalog = host.catalog
         streams = {stream.stream_id: stream for stream in catalog.streams} if catalog is not None else {}
@@ -249,8 +258,17 @@ class NodeService:
                 history_bytes_max=host.replicas.history_bytes_max,
                 stream_bytes=_largest_streams(partition.state.history, streams),
                 stream_read_ago_ms=_recent_reads(partition.state.history, streams, self._clock.monotonic()),
+                copies=self._copies(group_id),
             )
         return status
+
+    def _copies(self, group_id: int) -> list[data_pb2.CopyProgress]:
+        sending = self._host.group(group_id).snapshot_progress()
+        keys = self._tables.membership.sizes().get(group_id, Size()).keys if sending else 0
+        return [
+            data_pb2.CopyProgress(node_id=peer, sent_bytes=sent_bytes, percent=min(99, 100 * pairs // max(1, keys)))
+            for peer, (sent_bytes, pairs) in sending.items()
+        ]
 
     async def transactions(
         self, _request: data_pb2.TransactionsRequest, _context: grpc.aio.ServicerContext[Any, Any]
@@ -276,12 +294,11 @@ class NodeService:
         self, request: data_pb2.IndexDelayRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.IndexDelayReply:
         """Set the least age of what is applied to global indexes; answered when every node alive goes by it."""
-        partition = self._led_catalog()
-        if partition is None:
+        if not self._leads_catalog():
             return data_pb2.IndexDelayReply(accepted=False, leader=self._catalog_leader())
         command = catalog_pb2.CatalogCommand()
         command.set_index_delay.index_delay_ms = request.index_delay_ms
-        await self._commit(partition, command, context)
+        await self._commit(command, context)
         await self._until_served(self._host.catalog_version)
         return data_pb2.IndexDelayReply(accepted=True)
 
@@ -300,10 +317,9 @@ class NodeService:
     async def _command(
         self, command: catalog_pb2.CatalogCommand, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TuneReply:
-        partition = self._led_catalog()
-        if partition is None:
+        if not self._leads_catalog():
             return data_pb2.TuneReply(accepted=False, leader=self._catalog_leader())
-        await self._commit(partition, command, context)
+        await self._commit(command, context)
         await self._until_served(self._host.catalog_version)
         return data_pb2.TuneReply(accepted=True)
 
@@ -311,8 +327,8 @@ class NodeService:
         self, request: data_pb2.MoveRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.MoveReply:
         """Say where the replicas of a partition shall be; answered when the catalog says so, before they move."""
-        partition, catalog = self._led_catalog(), self._host.catalog
-        if partition is None or catalog is None:
+        catalog = self._host.catalog
+        if not self._leads_catalog() or catalog is None:
             return data_pb2.MoveReply(accepted=False, leader=self._catalog_leader())
         moved = moves.find(catalog, request.partition)
         if moved is None:
@@ -323,7 +339,7 @@ class NodeService:
         judged = moves.with_target(moved, command, catalog.nodes)
         if judged.outcome != catalog_pb2.CATALOG_OK:
             return data_pb2.MoveReply(accepted=False, reason=judged.reason)
-        await self._commit(partition, catalog_pb2.CatalogCommand(move_partition=command), context)
+        await self._commit(catalog_pb2.CatalogCommand(move_partition=command), context)
         now = moves.find(self._host.catalog or catalog, request.partition)
         if now is None or set(moves.wanted_replicas(now)) != set(request.target_replicas):
             return data_pb2.MoveReply(accepted=False, reason="its replicas or its target changed at the same time")
@@ -333,38 +349,30 @@ class NodeService:
         self, request: data_pb2.FinishUpgradeRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.FinishUpgradeReply:
         """Raise the cluster's level to that of this program, if every process reads it."""
-        partition, catalog = self._led_catalog(), self._host.catalog
-        if partition is None or catalog is None:
+        catalog = self._host.catalog
+        if not self._leads_catalog() or catalog is None:
             return data_pb2.FinishUpgradeReply(accepted=False, leader=self._catalog_leader())
         if catalog.level < LEVEL:
             behind = self._tables.processes_behind(request.without)
             if behind:
                 return data_pb2.FinishUpgradeReply(accepted=False, reason=", ".join(behind), level=catalog.level)
-            await self._commit(
-                partition, catalog_pb2.CatalogCommand(set_level=catalog_pb2.SetLevel(level=LEVEL)), context
-            )
+            await self._commit(catalog_pb2.CatalogCommand(set_level=catalog_pb2.SetLevel(level=LEVEL)), context)
         return data_pb2.FinishUpgradeReply(accepted=True, level=max(catalog.level, LEVEL))
 
-    def _led_catalog(self) -> Replica | None:
-        """The catalog's partition, if this node leads it."""
+    def _leads_catalog(self) -> bool:
         partition = self._host.replicas.get(CATALOG_PARTITION)
-        return partition if partition is not None and partition.group.is_ready_leader else None
+        return partition is not None and partition.group.is_ready_leader
 
     def _catalog_leader(self) -> str:
         partition = self._host.replicas.get(CATALOG_PARTITION)
         return (partition.group.leader_id if partition is not None else None) or ""
 
-    async def _commit(
-        self,
-        partition: Replica,
-        command: catalog_pb2.CatalogCommand,
-        context: grpc.aio.ServicerContext[Any, Any],
-    ) -> None:
+    async def _commit(self, command: catalog_pb2.CatalogCommand, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Let the catalog take a command; asking again does no harm, whatever became of one that was not committed."""
         if not may_command(command, self._host.level):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, needs_finished_upgrade("This command"))
         committed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        partition.propose_own(
+        self._host.replicas[CATALOG_PARTITION].propose_own(
             log_pb2.LogEntry(catalog_commands=[command]),
             lambda is_committed: None if committed.done() else committed.set_result(is_committed),
         )

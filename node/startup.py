@@ -48,13 +48,14 @@ def run_or_rebuild(start: StartOptions) -> None:
 def run(start: StartOptions) -> None:
     """Open the store and serve until stopped. Raises StoreDamaged or JournalCorrupt for damage found at startup."""
     memory, storage = memory_plan(start), start.settings.storage
+    zones = {node.az for node in (*start.settings.nodes, start.node)}
     try:
         store = RocksStore(
             start.folder,
             memtable_bytes=memory.memtable_bytes,
             block_cache_bytes=memory.block_cache_bytes,
             wal_recycle_files=storage.wal_recycle_files,
-            slots=slots_of_zone(start.node.az, {node.az for node in start.settings.nodes}, memory.memtable_bytes),
+            slots=slots_of_zone(start.node.az, zones, memory.memtable_bytes),
             takes_cut=storage.on_damage == "rebuild",
         )
     except StoreDamaged:

@@ -50,7 +50,8 @@ class Turns:
         self.stop_process = stop_process
         self.syncs = Syncs(settings, groups, parts.store, links, loop, monotonic, metrics, self._sync_ended)
         self.quiescence = Quiescence(replicas, settings.replication, parts.clock, links.send, dispatch)
-        read_rounds = ReadRounds(groups, links.send, asks_for_leases=settings.replication.short_lease)
+        has_leases, other_clocks = settings.replication.short_lease, parts.directory.other_clocks
+        read_rounds = ReadRounds(groups, links.send, asks_for_leases=has_leases, other_clocks=other_clocks)
         self.strong_reads = StrongReads(replicas, read_rounds)
         self.shared_appends = SharedAppends(groups, links.send, self._send_when_synced, dispatch)
         self.manager = ReplicaManager(parts, replicas, routers, self.syncs, self.shared_appends)

@@ -22,7 +22,7 @@ from replication.read_barrier import ReadBarriers
 from replication.rebuild import RebuildRequests
 from replication.snapshot import SnapshotSenders
 from replication.syncobj import LEADER, ReplicaNode
-from replication.truncation import entries_to_drop, times_over
+from replication.truncation import OVER_FOR_ABSENT_MAX, entries_to_drop, times_over
 from runtime.logs import get_logger
 
 log = get_logger()
@@ -384,7 +384,11 @@ class LeadingReplica(FollowingReplica):
                 self._send_chunks(node.id)
 
     def _send_chunks(self, peer: str) -> None:
-        for message in self._senders.next_messages(peer, self.term):
+        journal, settings = self.journal, self._settings
+        # The log grows during a snapshot. If it had to be cut before the snapshot ends, all would start again.
+        is_urgent = times_over(len(journal), journal.payload_bytes, settings) > OVER_FOR_ABSENT_MAX
+        bytes_per_s = 0 if is_urgent or peer in self.membership.voters else settings.learner_bytes_per_s
+        for message in self._senders.next_messages(peer, self.term, self._monotonic(), bytes_per_s):
             self.send(self._nodes[peer], message, durable=False)
 
     def truncate_log(self) -> None:

@@ -64,7 +64,8 @@ class RaftReplica(LeadingReplica):
     def next_event_at(self) -> float:
         """When time alone makes this group want a tick."""
         if self.role == LEADER:
-            return min(self.heartbeat_due, self._read_round_due) if self._barriers else self.heartbeat_due
+            at = min(self.heartbeat_due, self._senders.due_at)
+            return min(at, self._read_round_due) if self._barriers else at
         return min(self.election_deadline, self.late_commits.next_at)
 
     def unapplied_with(self, part: bytes) -> int:
@@ -264,14 +265,18 @@ class RaftReplica(LeadingReplica):
 
     def batch_written(self) -> None:
         """The shared batch is written: the store now shows exactly what is applied, so snapshots may start."""
-        if not self._senders.wanted:
+        if not self._senders.wanted and self._senders.due_at == math.inf:
             return
         now = self.enter()
         if self.is_leader:
             index = self.applied_index
             term, membership = self.journal.term_at(index), self.journal.membership_at(index)
-            for peer in self._senders.start_wanted(index, term, membership, now):
+            for peer in self._senders.start_wanted(index, term, membership, now) + self._senders.take_due(now):
                 self._send_chunks(peer)
+
+    def snapshot_progress(self) -> dict[str, tuple[int, int]]:
+        """The bytes sent and the pairs read of each snapshot in progress, by follower."""
+        return self._senders.progress()
 
     # ------------------------------------------------------------------ links
     def peer_connected(self, peer: str) -> None:

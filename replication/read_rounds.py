@@ -12,7 +12,7 @@ that knows none does not repeat it.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final
 
 from replication.heartbeats import ALL_GROUPS
@@ -30,7 +30,10 @@ class ReadRounds:
         send: Callable[[str, int, Message], None],
         *,
         asks_for_leases: bool = False,
+        other_clocks: Set[str] = frozenset(),
     ) -> None:
+        """`other_clocks` is a live set of the nodes on other hosts. Their promises would not be safe to rely on."""
+        self._other_clocks = other_clocks
         self._groups = groups
         self._send = send
         self._asks_for_leases = asks_for_leases
@@ -46,8 +49,8 @@ class ReadRounds:
                 read_round = _ROUND.pack(group_id, group.term, number)
                 for node in followers:
                     asked.setdefault(node.id, []).append(read_round)
-        sent_at = now if self._asks_for_leases else 0.0
         for follower, rounds in asked.items():
+            sent_at = now if self._asks_for_leases and follower not in self._other_clocks else 0.0
             self._send(follower, ALL_GROUPS, Message(Kind.READ_ROUNDS, 0, sent_at=sent_at, chunk=b"".join(rounds)))
 
     def asked(self, sender: str, message: Message) -> None:

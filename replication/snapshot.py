@@ -8,6 +8,7 @@ order from one leader's term.
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Iterator
 from typing import Final
@@ -20,6 +21,8 @@ from replication.ports import StateInstaller, StateMachine
 _PAIR: Final = struct.Struct("<II")
 # A sender that hears nothing for this long starts again when the follower next answers.
 SNAPSHOT_STALL_S: Final = 5.0
+# A sender with a speed limit makes up for this much delay, because timers fire late.
+_CATCH_UP_S: Final = 0.02
 
 
 def encode_pairs(pairs: Iterator[tuple[bytes, bytes]], chunk_bytes: int) -> Iterator[bytes]:
@@ -64,16 +67,35 @@ class SnapshotSender:
         self._log_term = log_term
         self._membership = membership
         self._window_chunks = settings.snapshot_window_chunks
-        self._chunks = encode_pairs(machine.snapshot(), settings.snapshot_chunk_bytes)
+        # Totals so far, for progress reports.
+        self.sent_bytes = self.read_pairs = 0
+        # The speed limit holds back the next chunk until then.
+        self.due_at = now
+        self._chunks = encode_pairs(self._counted(machine.snapshot()), settings.snapshot_chunk_bytes)
         self._ahead: bytes | None = next(self._chunks)
         self._sent = 0
         self._acknowledged = 0
 
-    def next_messages(self, term: int) -> list[Message]:
-        """Chunks that the window allows now."""
+    def _counted(self, pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+        for pair in pairs:
+            self.read_pairs += 1
+            yield pair
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a chunk is left and the window allows it."""
+        return self._ahead is not None and self._sent - self._acknowledged < self._window_chunks
+
+    def next_messages(self, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
+        """Chunks that the window and the speed limit, if there is one, allow now."""
         messages: list[Message] = []
-        while self._ahead is not None and self._sent - self._acknowledged < self._window_chunks:
+        while self._ahead is not None and self.has_room and (not bytes_per_s or now >= self.due_at):
             chunk, self._ahead = self._ahead, next(self._chunks, None)
+            self.sent_bytes += len(chunk)
+            if bytes_per_s:
+                self.due_at = max(self.due_at, now - _CATCH_UP_S) + len(chunk) / bytes_per_s
+                # Waiting for the limit is not a stall.
+                self.progress_at = max(self.progress_at, self.due_at)
             messages.append(
                 Message(
                     Kind.SNAPSHOT_CHUNK,
@@ -93,7 +115,7 @@ class SnapshotSender:
         """The follower has `chunks` chunks in order."""
         if chunks > self._acknowledged:
             self._acknowledged = chunks
-            self.progress_at = now
+            self.progress_at = max(self.progress_at, now)
 
 
 class SnapshotSenders:
@@ -101,6 +123,8 @@ class SnapshotSenders:
 
     def __init__(self, machine: StateMachine, settings: ReplicationSettings) -> None:
         self.wanted: set[str] = set()
+        # When the next chunk that only the speed limit holds back is due.
+        self.due_at = math.inf
         self._machine = machine
         self._settings = settings
         self._senders: dict[str, SnapshotSender] = {}
@@ -129,10 +153,26 @@ class SnapshotSenders:
         sender = self._senders.get(peer)
         return sender.index if sender is not None else None
 
-    def next_messages(self, peer: str, term: int) -> list[Message]:
-        """Chunks for `peer` that its window allows now."""
+    def next_messages(self, peer: str, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
+        """Chunks for `peer` that its window and the speed limit, if there is one, allow now."""
         sender = self._senders.get(peer)
-        return sender.next_messages(term) if sender is not None else []
+        if sender is None:
+            return []
+        messages = sender.next_messages(term, now, bytes_per_s)
+        if sender.has_room:
+            self.due_at = min(self.due_at, sender.due_at)
+        return messages
+
+    def take_due(self, now: float) -> list[str]:
+        """The followers whose chunks may be due. Call `next_messages` for each, which sets `due_at` again."""
+        if now < self.due_at:
+            return []
+        self.due_at = math.inf
+        return sorted(self._senders)
+
+    def progress(self) -> dict[str, tuple[int, int]]:
+        """The bytes sent and the pairs read so far, by follower."""
+        return {peer: (sender.sent_bytes, sender.read_pairs) for peer, sender in self._senders.items()}
 
     def acknowledged(self, peer: str, message: Message, now: float) -> bool:
         """Take a SNAPSHOT_ACK; true when more chunks may go."""
@@ -159,6 +199,7 @@ class SnapshotSenders:
         """Leadership is lost."""
         self._senders.clear()
         self.wanted.clear()
+        self.due_at = math.inf
 
 
 class SnapshotReceiver:

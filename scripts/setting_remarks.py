@@ -57,6 +57,10 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "enables them, which requires clocks that run at the same rate and slows failover.",
         "replication.pacing_us": "Pause between frames on a busy node's streams, so that more operations are batched "
         "into each frame. 0 disables the pause.",
+        "membership.replace_after_ms": "Time after which a silent node is considered lost and its replicas are rebuilt "
+        "on other nodes.",
+        "membership.copy_bytes_per_s": "Speed limit for copying one replica to another node. It is lifted if the copy "
+        "would otherwise fall too far behind the partition's writes.",
         "streams.retention_ms": "Retention period of stream records. `trizone stream retention` overrides it.",
         "streams.delay_ms": "Delay before a record becomes visible to readers. `trizone stream delay` overrides it.",
         "streams.shard_ms": "Time after which a shard is closed and a child shard takes over.",

@@ -82,6 +82,7 @@ class Cluster:
         }
         self.clients = Clients(world, knobs, self.routers)
         for machine in self.machines.values():
+            machine.addresses = {node.id: node.address for node in self.settings.nodes}
             machine.on_start.append(self._serve)
             machine.on_crash.append(self.pipes.died)
 

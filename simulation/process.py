@@ -64,6 +64,8 @@ class Process(Life):
         self.host = NodeHost(
             HostSettings(
                 node_id=machine.node_id,
+                address=machine.addresses.get(machine.node_id, ""),
+                founders=machine.addresses,
                 partitions=dict(machine.placement),
                 replication=machine.knobs.replication,
                 proposals_in_flight_max=machine.knobs.proposals_in_flight_max,
@@ -186,6 +188,8 @@ class Machine:
         """`placement`: where every partition of the cluster was at first."""
         self.node_id = node_id
         self.placement = placement
+        # Of the founding nodes.
+        self.addresses: dict[str, str] = {}
         self.world = world
         self.network = network
         self.checks = checks

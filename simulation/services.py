@@ -17,7 +17,7 @@ from simulation.pipes import Pipes, Server
 from simulation.process import Process
 from topology.catalog import bootstrap_catalog
 from topology.settings import ClusterSettings
-from wire import data_pb2, services
+from wire import catalog_pb2, data_pb2, services
 
 
 class NodeServices:
@@ -26,7 +26,6 @@ class NodeServices:
     def __init__(self, process: Process, settings: ClusterSettings, cluster_id: str, pipes: Pipes) -> None:
         host, machine = process.host, process.machine
         clock, own = machine.clock, settings.node(process.node_id)
-        addresses = {node.id: node.address for node in settings.nodes}
         tasks = TaskOwner(host.stop_process)
         leaders = LeaderDaemon(
             host,
@@ -34,7 +33,7 @@ class NodeServices:
             bootstrap_catalog(settings, cluster_id),
             lambda peer: machine.network.is_connected(process.node_id, peer),
         )
-        tables = TableDaemon(host, clock, addresses, pipes.open_channel(process))
+        tables = TableDaemon(host, clock, pipes.open_channel(process))
         replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         service = NodeService(
@@ -60,6 +59,9 @@ class NodeServices:
                 {
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, service.report),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, service.move),
+                    services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, service.status),
+                    services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, service.membership.set_node),
+                    services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, service.membership.join),
                 },
             ),
         )

@@ -11,13 +11,13 @@ from collections.abc import Callable
 
 from google.protobuf.message import DecodeError
 
-from topology import members, moves, stream_changes, table_changes, tunables
+from topology import members, moves, nodes, stream_changes, table_changes, tunables
 from topology.placement import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
 from topology.region_links import with_link
 from topology.ring import HASH_BYTES, PartitionRing, initial_boundaries
 from topology.settings import ClusterSettings
 from wire import catalog_pb2 as pb
-from wire.levels import LEVEL
+from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 
 # More changes than any catalog sees between two moments at which its files reach the disk.
 FORGOTTEN_MAX = 1 << 20
@@ -104,6 +104,8 @@ class CatalogState:
             case "set_replicas":
                 said = command.set_replicas
                 return self._place(said.partition, lambda one: moves.with_replicas(one, said, self._frame.nodes))
+            case "add_node" | "change_node" | "set_preferred_leaders":
+                return self._change_nodes(command)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
 
     def snapshot(self) -> bytes:
@@ -355,6 +357,9 @@ class CatalogState:
             result = self._result(pb.CATALOG_PARTITION_NOT_FOUND)
             result.reason = f"there is no partition {partition_id}"
             return result
+        if partition_id == CATALOG_PARTITION and self._frame.level < MEMBERSHIP_LEVEL:
+            # Older programs refuse this, and all replicas must reach the same result.
+            return self._result(pb.CATALOG_REPLICAS_REFUSED)
         placed = change(partition)
         if placed.partition is not None:
             partition.CopyFrom(placed.partition)
@@ -362,6 +367,14 @@ class CatalogState:
         result = self._result(placed.outcome)
         result.reason = placed.reason
         return result
+
+    def _change_nodes(self, command: pb.CatalogCommand) -> pb.CatalogResult:
+        try:
+            if nodes.apply(self._frame, command):
+                self._changed()
+        except nodes.Refused as refusal:
+            return pb.CatalogResult(outcome=pb.CATALOG_NODE_REFUSED, version=self.version, reason=str(refusal))
+        return self._result(pb.CATALOG_OK)
 
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
         """Put `changed` in the place of `table`; the same message means that nothing changed."""
@@ -374,13 +387,13 @@ class CatalogState:
 
 def _is_complete(catalog: pb.Catalog) -> bool:
     """Has the catalog group, a ring without gaps, replicas that are nodes, and tables with an identity?"""
-    nodes = {node.id for node in catalog.nodes}
+    node_ids = {node.id for node in catalog.nodes}
     groups = [partition for partition in catalog.partitions if partition.id == CATALOG_PARTITION]
     if not catalog.cluster_id or len(groups) != 1:
         return False
     for partition in catalog.partitions:
         replicas = list(partition.replicas)
-        if not replicas or len(set(replicas)) != len(replicas) or not nodes.issuperset(replicas):
+        if not replicas or len(set(replicas)) != len(replicas) or not node_ids.issuperset(replicas):
             return False
         if partition.preferred_leader not in replicas:
             return False
@@ -400,17 +413,17 @@ def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
 
     Deterministic: every node computes the same one from the same file. Raises PlacementError with fewer than three AZs.
     """
-    nodes = sorted(settings.nodes, key=lambda node: node.id)
-    az_of = {node.id: node.az for node in nodes}
+    founders = sorted(settings.nodes, key=lambda node: node.id)
+    az_of = {node.id: node.az for node in founders}
     count = settings.partitions.count
-    placement = place(range(count + 1), [PlacementNode(node.id, node.az) for node in nodes])
+    placement = place(range(count + 1), [PlacementNode(node.id, node.az) for node in founders])
     leaders = preferred_leaders(placement, az_of, settings.leaders_az)
     first_hashes = {CATALOG_PARTITION: bytes(HASH_BYTES)}
     first_hashes.update(enumerate(initial_boundaries(count), start=1))
     return pb.Catalog(
         version=1,
         cluster_id=cluster_id,
-        nodes=[pb.Node(id=node.id, az=node.az, address=node.address) for node in nodes],
+        nodes=[pb.Node(id=node.id, az=node.az, address=node.address) for node in founders],
         partitions=[
             pb.Partition(
                 id=partition,

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from topology.placement import CATALOG_PARTITION, REPLICAS
+from topology.nodes import is_serving
+from topology.placement import REPLICAS
 from wire import catalog_pb2 as pb
 
 
@@ -49,10 +50,16 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
 
     The way back is always open: a target among the replicas that the catalog knows ends a move that cannot go on.
     """
-    az_of = {node.id: node.az for node in nodes}
-    reason = _refusal(command.target_replicas, az_of)
-    if partition.id == CATALOG_PARTITION:
-        reason = "the replicas of the catalog cannot be moved"
+    known = {node.id: node for node in nodes}
+    az_of = {node.id: node.az for node in known.values()}
+    reason = _refusal(command.target_replicas, az_of) or next(
+        (
+            f"node {node_id} is lost or being drained"
+            for node_id in command.target_replicas
+            if node_id not in partition.replicas and not is_serving(known[node_id])
+        ),
+        "",
+    )
     if reason:
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=reason)
     if command.if_generation != partition.generation:
@@ -75,7 +82,7 @@ def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Itera
     """`partition` with the replicas that its log says."""
     az_of = {node.id: node.az for node in nodes}
     reported = set(command.replicas)
-    if partition.id == CATALOG_PARTITION or len(reported) != len(command.replicas) or not reported:
+    if len(reported) != len(command.replicas) or not reported:
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"invalid replica set: {', '.join(command.replicas)}")
     if not reported <= az_of.keys():
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"no node {', '.join(sorted(reported - az_of.keys()))}")

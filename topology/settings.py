@@ -214,6 +214,13 @@ class BackgroundSettings(Section):
     ttl_sweep_interval_ms: Annotated[int, Field(ge=100, le=DAY_MS)] = 60_000
 
 
+class MembershipSettings(Section):
+    """How the cluster reacts when nodes join, leave or fail."""
+
+    replace_after_ms: Annotated[int, Field(ge=2000, le=365 * DAY_MS)] = 300_000
+    copy_bytes_per_s: Annotated[int, Field(ge=16 * 1024, le=1 << 40)] = 16 * MIB
+
+
 class StreamSettings(Section):
     """How long and how much partitions keep of the changes of tables that have a stream."""
 
@@ -221,7 +228,7 @@ class StreamSettings(Section):
     retention_ms: Annotated[int, Field(ge=STREAM_RETENTION_MS_MIN, le=DAY_MS)] = DAY_MS
     delay_ms: Annotated[int, Field(ge=0, le=STREAM_DELAY_MS_MAX)] = 0
     shard_ms: Annotated[int, Field(ge=1000, le=DAY_MS)] = DAY_MS // 6
-    # Before compression; each replica of a node has an equal share.
+    # Before compression. Divided equally among the replicas that a founding node starts with.
     node_bytes_max: Annotated[int, Field(ge=MIB, le=1024 * 1024 * 1024 * MIB)] = 8192 * MIB
     when_full: Literal["throttle", "trim"] = "throttle"
 
@@ -250,6 +257,7 @@ class ClusterSettings(Section):
     timeouts: TimeoutSettings = TimeoutSettings()
     limits: LimitSettings = LimitSettings()
     background: BackgroundSettings = BackgroundSettings()
+    membership: MembershipSettings = MembershipSettings()
     streams: StreamSettings = StreamSettings()
     functions: Annotated[tuple[FunctionSettings, ...], Field(max_length=1024)] = ()
     failure_destinations: Annotated[tuple[DestinationSettings, ...], Field(max_length=1024)] = ()
@@ -263,7 +271,7 @@ class ClusterSettings(Section):
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Older programs read the resolved file until an upgrade is finished, and refuse keys that they do not know."""
-        newer = ("streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions")
+        newer = ("streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership")
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
 
@@ -321,6 +329,14 @@ def _missing(kind: str, name: str) -> Any:
 def join_address(host: str, port: int) -> str:
     """`host:port`, with an IPv6 host in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """The host and port of `host:port`. Raises ValueError if it is malformed."""
+    found = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]{1,253})):([0-9]{1,5})", address)
+    if found is None or not 0 < int(found[3]) < 1 << 16:
+        raise ValueError(f"invalid address {address!r}; expected HOST:PORT")
+    return found[1] or found[2], int(found[3])
 
 
 def is_loopback(host: str) -> bool:

@@ -58,6 +58,13 @@ class StreamState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     STREAM_DISABLING: _ClassVar[StreamState]
     STREAM_DISABLED: _ClassVar[StreamState]
 
+class NodeState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    NODE_ACTIVE: _ClassVar[NodeState]
+    NODE_JOINING: _ClassVar[NodeState]
+    NODE_DRAINING: _ClassVar[NodeState]
+    NODE_LEAVING: _ClassVar[NodeState]
+
 class Tunable(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TUNABLE_UNSPECIFIED: _ClassVar[Tunable]
@@ -65,6 +72,18 @@ class Tunable(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     INDEX_WAIT_MS: _ClassVar[Tunable]
     STREAM_DELAY_MS: _ClassVar[Tunable]
     STREAM_RETENTION_MS: _ClassVar[Tunable]
+
+class NodeChange(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    NODE_CHANGE_UNSPECIFIED: _ClassVar[NodeChange]
+    DRAIN_NODE: _ClassVar[NodeChange]
+    REMOVE_NODE: _ClassVar[NodeChange]
+    RESUME_NODE: _ClassVar[NodeChange]
+    ACTIVATE_NODE: _ClassVar[NodeChange]
+    MARK_NODE_LOST: _ClassVar[NodeChange]
+    MARK_NODE_FOUND: _ClassVar[NodeChange]
+    FORGET_NODE: _ClassVar[NodeChange]
+    SET_NODE_ADDRESS: _ClassVar[NodeChange]
 
 class CatalogOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -78,6 +97,7 @@ class CatalogOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CATALOG_CONFLICT: _ClassVar[CatalogOutcome]
     CATALOG_PARTITION_NOT_FOUND: _ClassVar[CatalogOutcome]
     CATALOG_REPLICAS_REFUSED: _ClassVar[CatalogOutcome]
+    CATALOG_NODE_REFUSED: _ClassVar[CatalogOutcome]
 TABLE_STATE_UNSPECIFIED: TableState
 TABLE_CREATING: TableState
 TABLE_ACTIVE: TableState
@@ -108,11 +128,24 @@ STREAM_ENABLING: StreamState
 STREAM_ENABLED: StreamState
 STREAM_DISABLING: StreamState
 STREAM_DISABLED: StreamState
+NODE_ACTIVE: NodeState
+NODE_JOINING: NodeState
+NODE_DRAINING: NodeState
+NODE_LEAVING: NodeState
 TUNABLE_UNSPECIFIED: Tunable
 REPLICA_DELAY_MS: Tunable
 INDEX_WAIT_MS: Tunable
 STREAM_DELAY_MS: Tunable
 STREAM_RETENTION_MS: Tunable
+NODE_CHANGE_UNSPECIFIED: NodeChange
+DRAIN_NODE: NodeChange
+REMOVE_NODE: NodeChange
+RESUME_NODE: NodeChange
+ACTIVATE_NODE: NodeChange
+MARK_NODE_LOST: NodeChange
+MARK_NODE_FOUND: NodeChange
+FORGET_NODE: NodeChange
+SET_NODE_ADDRESS: NodeChange
 CATALOG_OUTCOME_UNSPECIFIED: CatalogOutcome
 CATALOG_OK: CatalogOutcome
 CATALOG_TABLE_EXISTS: CatalogOutcome
@@ -123,6 +156,7 @@ CATALOG_ALREADY_BOOTSTRAPPED: CatalogOutcome
 CATALOG_CONFLICT: CatalogOutcome
 CATALOG_PARTITION_NOT_FOUND: CatalogOutcome
 CATALOG_REPLICAS_REFUSED: CatalogOutcome
+CATALOG_NODE_REFUSED: CatalogOutcome
 
 class KeyAttribute(_message.Message):
     __slots__ = ("name", "type")
@@ -323,14 +357,20 @@ class Stream(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., table_id: _Optional[int] = ..., table_name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., view: _Optional[_Union[StreamView, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., state: _Optional[_Union[StreamState, str]] = ..., disabled_at_ms: _Optional[int] = ..., rollovers: _Optional[int] = ..., consumer: _Optional[str] = ..., job_json: _Optional[bytes] = ...) -> None: ...
 
 class Node(_message.Message):
-    __slots__ = ("id", "az", "address")
+    __slots__ = ("id", "az", "address", "state", "lost", "disk_id")
     ID_FIELD_NUMBER: _ClassVar[int]
     AZ_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    DISK_ID_FIELD_NUMBER: _ClassVar[int]
     id: str
     az: str
     address: str
-    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ...) -> None: ...
+    state: NodeState
+    lost: bool
+    disk_id: str
+    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas")
@@ -349,7 +389,7 @@ class Partition(_message.Message):
     def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
-    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures")
+    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -365,6 +405,7 @@ class Catalog(_message.Message):
     STREAM_RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
     REGION_LINKS_FIELD_NUMBER: _ClassVar[int]
     DEPARTURES_FIELD_NUMBER: _ClassVar[int]
+    FORMER_NODES_FIELD_NUMBER: _ClassVar[int]
     version: int
     cluster_id: str
     nodes: _containers.RepeatedCompositeFieldContainer[Node]
@@ -380,7 +421,8 @@ class Catalog(_message.Message):
     stream_retention_ms: int
     region_links: _containers.RepeatedCompositeFieldContainer[RegionLink]
     departures: _containers.RepeatedCompositeFieldContainer[GlobalTable]
-    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ...) -> None: ...
+    former_nodes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CreateTable(_message.Message):
     __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table")
@@ -566,6 +608,35 @@ class SetReplicas(_message.Message):
     generation: int
     def __init__(self, partition: _Optional[int] = ..., replicas: _Optional[_Iterable[str]] = ..., generation: _Optional[int] = ...) -> None: ...
 
+class AddNode(_message.Message):
+    __slots__ = ("node",)
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    node: Node
+    def __init__(self, node: _Optional[_Union[Node, _Mapping]] = ...) -> None: ...
+
+class ChangeNode(_message.Message):
+    __slots__ = ("node_id", "change", "address")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    change: NodeChange
+    address: str
+    def __init__(self, node_id: _Optional[str] = ..., change: _Optional[_Union[NodeChange, str]] = ..., address: _Optional[str] = ...) -> None: ...
+
+class SetPreferredLeaders(_message.Message):
+    __slots__ = ("leaders",)
+    class LeadersEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: str
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
+    LEADERS_FIELD_NUMBER: _ClassVar[int]
+    leaders: _containers.ScalarMap[int, str]
+    def __init__(self, leaders: _Optional[_Mapping[int, str]] = ...) -> None: ...
+
 class SetLevel(_message.Message):
     __slots__ = ("level",)
     LEVEL_FIELD_NUMBER: _ClassVar[int]
@@ -573,7 +644,7 @@ class SetLevel(_message.Message):
     def __init__(self, level: _Optional[int] = ...) -> None: ...
 
 class CatalogCommand(_message.Message):
-    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership")
+    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders")
     BOOTSTRAP_FIELD_NUMBER: _ClassVar[int]
     CREATE_TABLE_FIELD_NUMBER: _ClassVar[int]
     DELETE_TABLE_FIELD_NUMBER: _ClassVar[int]
@@ -593,6 +664,9 @@ class CatalogCommand(_message.Message):
     END_LOAD_FIELD_NUMBER: _ClassVar[int]
     SET_REGION_LINK_FIELD_NUMBER: _ClassVar[int]
     SET_MEMBERSHIP_FIELD_NUMBER: _ClassVar[int]
+    ADD_NODE_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_NODE_FIELD_NUMBER: _ClassVar[int]
+    SET_PREFERRED_LEADERS_FIELD_NUMBER: _ClassVar[int]
     bootstrap: Bootstrap
     create_table: CreateTable
     delete_table: DeleteTable
@@ -612,7 +686,10 @@ class CatalogCommand(_message.Message):
     end_load: EndLoad
     set_region_link: RegionLink
     set_membership: SetMembership
-    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ...) -> None: ...
+    add_node: AddNode
+    change_node: ChangeNode
+    set_preferred_leaders: SetPreferredLeaders
+    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ...) -> None: ...
 
 class CatalogResult(_message.Message):
     __slots__ = ("outcome", "table", "version", "reason")

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from wire import catalog_pb2
 
 # The highest that this program reads and writes. A program that says none is of level 0.
-LEVEL = 7
+LEVEL = 8
 
 # From here on there are transactions: their operations (TRANSACT to READ_COLOCATED), their log entries and what
 # partitions keep of them.
@@ -39,19 +39,23 @@ WINDOWS_LEVEL = 7
 # Workers pass the owner and the encryption of a bucket on to S3.
 BUCKET_OPTIONS_LEVEL = 7
 
+# From here on nodes can join and leave, and the catalog's own replicas can move.
+MEMBERSHIP_LEVEL = 8
+
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     {"set_level": 0, "tune": 1, "advance_stream": STREAMS_LEVEL, "roll_over_stream": STREAMS_LEVEL}
     | {"end_recording": BACKUPS_LEVEL, "end_load": BACKUPS_LEVEL}
     | {"set_region_link": REGIONS_LEVEL, "set_membership": REGIONS_LEVEL}
+    | {"add_node": MEMBERSHIP_LEVEL, "change_node": MEMBERSHIP_LEVEL, "set_preferred_leaders": MEMBERSHIP_LEVEL}
 )
 
 # From here on nodes take what replication.shared_appends sends.
 SHARED_APPENDS_LEVEL = 2
 
 # By level, the format of what nodes store (node.identity): a program that cannot read it refuses the data folder.
-STORAGE_FORMATS: Mapping[int, int] = MappingProxyType({0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12})
+STORAGE_FORMATS: Mapping[int, int] = MappingProxyType({0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13})
 
 
 def storage_format(level: int) -> int:
@@ -65,6 +69,8 @@ def may_command(command: catalog_pb2.CatalogCommand, level: int) -> bool:
         return level >= STREAMS_LEVEL
     if command.create_table.HasField("global_table") or command.change_table.HasField("global_table"):
         return level >= REGIONS_LEVEL
+    if command.HasField("move_partition") and command.move_partition.partition == 0:
+        return level >= MEMBERSHIP_LEVEL
     return COMMAND_LEVELS.get(command.WhichOneof("command") or "", 0) <= level
 
 

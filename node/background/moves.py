@@ -7,12 +7,11 @@ next goes on where the last one stopped, and what an abandoned move left behind 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from replication.membership import ChangeKind, Membership, MembershipChange
 from topology.moves import find, wanted_replicas
-from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 
 
@@ -34,12 +33,19 @@ Step = MembershipChange | TransferLeadership | Wait
 
 
 def next_step(
-    membership: Membership, partition: catalog_pb2.Partition, leader: str, is_caught_up: Callable[[str], bool]
+    membership: Membership,
+    partition: catalog_pb2.Partition,
+    leader: str,
+    is_caught_up: Callable[[str], bool],
+    lost: Container[str] = (),
 ) -> Step | None:
     """The next step of the leader of a partition; None: its members are those that the catalog wants.
 
     Never more than one voter too many: a fourth one makes a majority of three, and each further one costs more. Of
     those that are to go one that does not follow goes first, for it makes a majority harder to get.
+
+    A `lost` voter goes before its successor comes. As a fourth voter it would make the successor indispensable, and a
+    successor whose disk was once rebuilt would wait for its confirmation for ever (replication.rebuild).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -47,6 +53,9 @@ def next_step(
     unwanted = [node for node in learners if node not in wanted]
     if unwanted:
         return MembershipChange(ChangeKind.REMOVE, unwanted[0])
+    gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
+    if gone and len(voters) >= len(wanted):
+        return MembershipChange(ChangeKind.REMOVE, gone[0])
     if len(voters) > len(wanted):
         others = [node for node in leaving if node != leader]
         if others:
@@ -112,12 +121,12 @@ def movable(catalog: catalog_pb2.Catalog | None) -> list[catalog_pb2.Partition]:
     """The catalog's records of all partitions whose replicas may move."""
     if catalog is None:
         return []
-    return [one for one in catalog.partitions if one.id != CATALOG_PARTITION and one.replicas]
+    return [one for one in catalog.partitions if one.replicas]
 
 
 def partition_of(catalog: catalog_pb2.Catalog | None, group_id: int) -> catalog_pb2.Partition | None:
     """The catalog's record of a partition whose replicas may move; None without one."""
-    if catalog is None or group_id == CATALOG_PARTITION:
+    if catalog is None:
         return None
     partition = find(catalog, group_id)
     return partition if partition is not None and partition.replicas else None

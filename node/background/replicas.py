@@ -96,7 +96,8 @@ class ReplicaDaemon:
         return self._step(move, group, partition, now)
 
     def _step(self, move: MoveProgress, group: RaftReplica, partition: catalog_pb2.Partition, now: float) -> bool:
-        step = next_step(group.membership, partition, self._host.settings.node_id, group.is_nearly_caught_up)
+        lost = [node.id for node in (self._host.catalog or catalog_pb2.Catalog()).nodes if node.lost]
+        step = next_step(group.membership, partition, self._host.settings.node_id, group.is_nearly_caught_up, lost)
         reason: str | None = None
         if isinstance(step, Wait):
             reason = f"{step.learner} has not caught up"

@@ -13,8 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Collection
-from typing import Any
+from collections.abc import Callable, Collection
 
 import grpc
 import grpc.aio
@@ -28,14 +27,17 @@ from node.background.lifecycle import (
     unsettled_tables,
 )
 from node.background.moves import movable, replica_commands, settled
+from node.background.reports import Call, ReportSender
 from node.background.streams import StreamUpkeep
 from node.background.upgrades import UpgradeWatch, processes_behind
 from node.host import NodeHost
 from node.machine.state import PartitionState
+from node.membership.duties import MembershipDuties
+from node.membership.sizes import Sizes
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
-from wire import catalog_pb2, data_pb2, log_pb2, services
+from wire import catalog_pb2, data_pb2, log_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import LEVEL
 
@@ -44,10 +46,6 @@ log = get_logger()
 REPORT_INTERVAL_S = 0.5
 # While a backfill is under way in a partition led here: nobody tells this daemon when it ends.
 BACKFILL_INTERVAL_S = 0.05
-_CALL_TIMEOUT_S = 0.5
-
-# One request and its answer.
-Call = Callable[..., Awaitable[Any]]
 
 
 class TableDaemon:
@@ -57,16 +55,15 @@ class TableDaemon:
         self,
         host: NodeHost,
         clock: Clock,
-        addresses: dict[str, str],
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel] = UnaryChannel,
         shape_call: Callable[[str, Call], Call] = lambda _, call: call,
+        sizes: Sizes = lambda _: {},
     ) -> None:
         """`shape_call` may put something around a call to the node it is given (fault injection)."""
-        self._open_channel = open_channel
         self._host = host
-        self._shape_call = shape_call
         self._clock = clock
-        self._addresses = addresses
+        self._sender = ReportSender(host, open_channel, shape_call)
+        self.membership = MembershipDuties(host, sizes, self.changed)
         self._book = ReportBook()
         self._upgrade = UpgradeWatch()
         self._streams = StreamUpkeep(host.settings.streams, clock)
@@ -77,7 +74,6 @@ class TableDaemon:
         self._reported_at = -REPORT_INTERVAL_S
         # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
         self.confirmed_at = -math.inf
-        self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
         host.manager.on_catalog_changed = self.changed
 
     def changed(self) -> None:
@@ -99,7 +95,7 @@ class TableDaemon:
                 self._wake.clear()
                 before, quiescence_seen = quiescence_seen, self._host.quiescence.number
                 # Else everything is as it was when it was reported last.
-                is_waiting = bool(self._unsettled) or self._streams.has_streams
+                is_waiting = bool(self._unsettled) or self._streams.has_streams or self.membership.is_changing
                 is_news = was_woken or not before or before != quiescence_seen or is_waiting
                 if is_news:
                     self._propose_entries()
@@ -109,11 +105,12 @@ class TableDaemon:
                     await self._report(report)
                 if is_news:
                     self._decide()
+                now = self._clock.monotonic()
+                self.membership.plan(self._book.alive(now), now)
                 is_backfilling = any(not progress.backfilled for progress in report.indexes)
                 interval_s = BACKFILL_INTERVAL_S if is_backfilling else REPORT_INTERVAL_S
         finally:
-            for channel in self._channels.values():
-                await channel.close()
+            await self._sender.close()
 
     @property
     def _unsettled(self) -> list[catalog_pb2.Table]:
@@ -157,16 +154,17 @@ class TableDaemon:
     def _own_report(self) -> data_pb2.NodeReport:
         host = self._host
         report = data_pb2.NodeReport(node_id=host.settings.node_id, catalog_version=host.catalog_version, level=LEVEL)
+        report.cluster_id = host.settings.cluster_id
         for session in host.sessions:
             report.routers.add(
                 router_id=session.router_id, catalog_version=session.catalog_version, level=session.level
             )
-        led = dict(self._led_partitions())
-        for group_id, state in led.items():
+        for group_id, state in self._led_partitions():
             add_progress(report, self._unsettled, group_id, state)
             self._streams.add_progress(report, group_id, state.history)
+        self.membership.add_to(report)
         for partition in movable(host.catalog):
-            group = host.group(partition.id) if partition.id in led else None
+            group = host.replicas.groups.get(partition.id)
             if group is not None and group.is_ready_leader:
                 replicas = settled(group.membership, partition, is_committed=group.is_membership_committed)
                 if replicas is not None:
@@ -175,47 +173,20 @@ class TableDaemon:
 
     async def _report(self, report: data_pb2.NodeReport) -> None:
         self._reported, self._reported_at = report, self._clock.monotonic()
-        members = self._host.settings.partitions[CATALOG_PARTITION]
-        if CATALOG_PARTITION in self._host.replicas:
-            leader = self._host.group(CATALOG_PARTITION).leader_id
-            members = (leader,) if leader is not None else ()
-        for member in members:
-            if member == self._host.settings.node_id:
-                if self.take_report(report).accepted:
-                    self.confirmed_at = self._reported_at
-                return
-            if await self._report_to(member, report):
-                return
-
-    async def _report_to(self, member: str, report: data_pb2.NodeReport) -> bool:
-        channel = self._channels.get(member)
-        if channel is None:
-            channel = self._channels[member] = self._open_channel(self._addresses[member])
-        report_call: Call = channel.unary_unary(
-            services.CONTROL_REPORT,
-            request_serializer=data_pb2.NodeReport.SerializeToString,
-            response_deserializer=data_pb2.NodeReportReply.FromString,
-        )
-        call = self._shape_call(member, report_call)
-        try:
-            reply: data_pb2.NodeReportReply = await call(report, timeout=_CALL_TIMEOUT_S)
-        except grpc.aio.AioRpcError:
-            return False  # repeated at the next interval, perhaps to another leader
-        if reply.HasField("catalog"):
-            self._host.take_remote_catalog(reply.catalog)
-        # A member of the catalog group has it from its own log, and may be behind.
-        if reply.accepted and self._host.catalog_version >= reply.catalog.version:
+        if self.take_report(report).accepted or await self._sender.send(report):
             self.confirmed_at = self._reported_at
-        return reply.accepted
 
     # ------------------------------------------------------------------ on the catalog's leader
     def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
         """Note what a node says; answer with the catalog when it has an older one."""
+        if report.cluster_id not in ("", self._host.settings.cluster_id):
+            # This node listens where a former node of that cluster did.
+            return data_pb2.NodeReportReply()
         reply = data_pb2.NodeReportReply(accepted=self._leads_catalog())
         catalog = self._host.catalog
         if catalog is not None and catalog.version > report.catalog_version:
             reply.catalog.CopyFrom(catalog)
-        if reply.accepted:
+        if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
             is_known = self._book.take(report, self._clock.monotonic())
             if not is_known and report.node_id != self._host.settings.node_id:
                 self._wake.set()

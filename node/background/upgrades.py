@@ -23,7 +23,7 @@ def processes_behind(
     said = {report.node_id: report for report in reports}
     for node in catalog.nodes:
         if node.id not in said:
-            if node.id not in without:
+            if node.id not in without and not node.lost:
                 yield f"node {node.id} is not reporting"
         elif said[node.id].level < level:
             yield f"node {node.id} runs an older version"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Container
 from functools import partial
 from typing import Any, Protocol
 
@@ -81,6 +81,7 @@ class PeerLink:
         count_frame: Callable[[], None],
         open_call: Callable[[Any], Any] = services.peer_pipe,
         cluster_level: Callable[[], int] = lambda: 0,
+        own_address: str = "",
     ) -> None:
         """`open_call` opens the stream on a channel; with fault injection it is a shaped one."""
         self._cluster_level = cluster_level
@@ -88,7 +89,8 @@ class PeerLink:
         self.is_up = False
         self._node_id = node_id
         self._cluster_id = cluster_id
-        self._address = address
+        self.address = address
+        self._own_address = own_address
         self._epoch = first_epoch
         self._pacer = pacer
         self._events = events
@@ -161,7 +163,7 @@ class PeerLink:
             self._events.peer_disconnected(self.peer)
 
     async def _connect_and_send(self) -> None:
-        async with services.open_pipe_channel(self._address) as channel:
+        async with services.open_pipe_channel(self.address) as channel:
             call = self._open_call(channel)
             try:
                 await self._greet(call)
@@ -190,6 +192,7 @@ class PeerLink:
         hello = replication_pb2.PeerHello(
             node_id=self._node_id, cluster_id=self._cluster_id, epoch=self._epoch, target=self.peer, level=LEVEL
         )
+        hello.address = self._own_address
         async with asyncio.timeout(_HELLO_TIMEOUT_S):
             await call.write(replication_pb2.PeerFrame(hello=hello))
             answer = await call.read()
@@ -199,7 +202,7 @@ class PeerLink:
         self._epoch = max(self._epoch, answer.epoch)
         reason = refusal(answer.level, self._cluster_level()) if answer.accepted else answer.reason
         if reason:
-            log.error("peer_refused", peer=self.peer, address=self._address, reason=reason)
+            log.error("peer_refused", peer=self.peer, address=self.address, reason=reason)
             raise ConnectionError(reason)
 
     def _take_frame(self) -> replication_pb2.PeerFrame:
@@ -244,8 +247,10 @@ class PeerLinks:
         self.links[link.peer] = link
 
     def send(self, target: str, group_id: int, message: PeerMessage) -> None:
-        """Queue for the stream to `target`."""
-        self.links[target].send(group_id, message)
+        """Queue for the stream to `target`. Dropped if that node is not known yet or was removed."""
+        link = self.links.get(target)
+        if link is not None:
+            link.send(group_id, message)
 
     def flush(self) -> None:
         """Let what is queued leave before the turn goes on."""
@@ -265,14 +270,19 @@ class PeerService:
         *,
         node_id: str,
         cluster_id: str,
-        peers: frozenset[str],
+        peers: Container[str],
         events: PeerEvents,
         count_frame: Callable[[], None],
         broken: Callable[[BaseException], None],
         count_unknown: Callable[[], None] = lambda: None,
         cluster_level: Callable[[], int] = lambda: 0,
+        heard_address: Callable[[str, str], None] = lambda _peer, _address: None,
     ) -> None:
-        """`count_unknown` is called for each message of a kind that only a newer program knows."""
+        """`peers` may change. `count_unknown` is called for each message of a kind that only a newer program knows.
+
+        `heard_address` gets the id and address of every node of this cluster that connects, even an unknown one.
+        """
+        self._heard_address = heard_address
         self._count_unknown = count_unknown
         self._cluster_level = cluster_level
         self._node_id = node_id
@@ -302,6 +312,8 @@ class PeerService:
         if first is None:
             return
         hello = first.hello
+        if hello.cluster_id == self._cluster_id and hello.address:
+            self._heard_address(hello.node_id, hello.address)
         reason = self._refusal(hello)
         sender, epoch = hello.node_id, hello.epoch
         if reason:

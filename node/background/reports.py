@@ -1,0 +1,86 @@
+"""Delivers a node's reports to the catalog's leader, and takes the newer catalogs that come back.
+
+Used by node.background.tables. Invariant: every known node is tried sooner or later, because the catalog's replicas may
+all have moved while this node was away. Any node replies with its catalog if that is newer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import grpc
+import grpc.aio
+
+from node.host import NodeHost
+from topology.moves import find, holders
+from topology.placement import CATALOG_PARTITION
+from wire import data_pb2, services
+from wire.http2.unary import UnaryChannel
+
+_CALL_TIMEOUT_S: Final = 0.5
+
+# One request and its response.
+Call = Callable[..., Awaitable[Any]]
+
+
+class ReportSender:
+    def __init__(
+        self,
+        host: NodeHost,
+        open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel],
+        shape_call: Callable[[str, Call], Call],
+    ) -> None:
+        self._host = host
+        self._open_channel = open_channel
+        self._shape_call = shape_call
+        # By address.
+        self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
+        self._last_leader = ""
+        self._searches = 0
+
+    async def send(self, report: data_pb2.NodeReport) -> bool:
+        """Returns whether the catalog's leader took the report, so that this node now has the newest catalog."""
+        addresses = self._host.directory.strangers | self._host.directory.peers
+        for address in [address for address in self._channels if address not in addresses.values()]:
+            await self._channels.pop(address).close()
+        for node_id in self._candidates(list(addresses)):
+            if await self._send_to(node_id, addresses[node_id], report):
+                self._last_leader = node_id
+                return True
+        self._last_leader = ""
+        self._searches += 1
+        return False
+
+    def _candidates(self, known: list[str]) -> list[str]:
+        """The likely leaders, followed by one other node, which is a different one after each failed search."""
+        host = self._host
+        group = host.replicas.groups.get(CATALOG_PARTITION)
+        record = find(host.catalog, CATALOG_PARTITION) if host.catalog is not None else None
+        members = holders(record) if record is not None else host.settings.partitions[CATALOG_PARTITION]
+        likely = [group.leader_id if group is not None else None, self._last_leader, *members]
+        found = [node_id for node_id in dict.fromkeys(likely) if node_id is not None and node_id in known]
+        others = [node_id for node_id in known if node_id not in found]
+        return [*found, others[self._searches % len(others)]] if others else found
+
+    async def _send_to(self, node_id: str, address: str, report: data_pb2.NodeReport) -> bool:
+        if address not in self._channels:
+            self._channels[address] = self._open_channel(address)
+        call: Call = self._channels[address].unary_unary(
+            services.CONTROL_REPORT,
+            request_serializer=data_pb2.NodeReport.SerializeToString,
+            response_deserializer=data_pb2.NodeReportReply.FromString,
+        )
+        try:
+            reply: data_pb2.NodeReportReply = await self._shape_call(node_id, call)(report, timeout=_CALL_TIMEOUT_S)
+        except grpc.aio.AioRpcError:
+            return False
+        if reply.HasField("catalog"):
+            if self._host.settings.cluster_id not in ("", reply.catalog.cluster_id):
+                return False
+            self._host.take_remote_catalog(reply.catalog)
+        return reply.accepted
+
+    async def close(self) -> None:
+        for channel in self._channels.values():
+            await channel.close()

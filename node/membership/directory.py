@@ -1,0 +1,108 @@
+"""The other nodes of the cluster and their addresses, as far as this node knows them.
+
+Owned by node.host. Invariant: the list is stored whenever it changes, because all founding nodes may be gone when this
+node starts again. Record: META `peers` -> a Catalog with only its version, nodes and former nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from replication.ports import Family, Store, StoreReader
+from wire import catalog_pb2
+
+_KEY: Final = b"peers"
+# Addresses of nodes that connected but are not in this node's catalog.
+STRANGERS_MAX: Final = 16
+
+
+def stored_nodes(store: StoreReader) -> catalog_pb2.Catalog:
+    """The last list of nodes in a store. It is empty if the nodes are still those of the settings."""
+    return catalog_pb2.Catalog.FromString(store.get(Family.META, _KEY) or b"")
+
+
+def store_nodes(store: Store, catalog: catalog_pb2.Catalog) -> None:
+    """Add the nodes of a catalog to the store's batch."""
+    record = catalog_pb2.Catalog(version=catalog.version, nodes=catalog.nodes, former_nodes=catalog.former_nodes)
+    store.put(Family.META, _KEY, record.SerializeToString())
+
+
+def _host_of(address: str) -> str:
+    return address.rpartition(":")[0]
+
+
+class NodeDirectory:
+    """`peers` and `other_clocks` are changed in place, so other parts can keep a reference to them."""
+
+    def __init__(self, node_id: str, address: str, founders: Mapping[str, str], store: Store) -> None:
+        """`founders` holds the addresses in the settings, which take precedence over those in the catalog."""
+        self._node_id = node_id
+        self._address = address
+        self._founders = founders
+        self._store = store
+        self._version = 0
+        # All nodes, this one included, with the addresses that the catalog has for them.
+        self._listed = dict(founders)
+        # Addresses that nodes announced when they connected, where they differ from the catalog's.
+        self._announced: dict[str, str] = {}
+        self._former: frozenset[str] = frozenset()
+        self.peers: dict[str, str] = {}
+        # The peers on other hosts.
+        self.other_clocks: set[str] = set()
+        self.on_changed: Callable[[], None] = lambda: None
+        self._adopt(stored_nodes(store))
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether this node was removed from the cluster."""
+        return self._node_id in self._former
+
+    @property
+    def strangers(self) -> dict[str, str]:
+        """Nodes that this one does not know but that connected to it. They must have a newer catalog."""
+        return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
+
+    def take(self, catalog: catalog_pb2.Catalog) -> bool:
+        """Use the nodes of `catalog` if it is newer. Returns whether they changed, and were added to the batch."""
+        if catalog.version <= self._version or not catalog.nodes:
+            return False
+        if self._addresses_in(catalog) == self._listed and self._former == frozenset(catalog.former_nodes):
+            return False
+        store_nodes(self._store, catalog)
+        self._adopt(catalog)
+        return True
+
+    def heard(self, node_id: str, address: str) -> None:
+        """Note the address that a node announced. It may have restarted elsewhere, or be new."""
+        if node_id == self._node_id or node_id in self._former or node_id in self._founders:
+            return
+        if address != self._announced.get(node_id, self._listed.get(node_id)):
+            self._announced[node_id] = address
+            for stranger in list(self.strangers)[:-STRANGERS_MAX]:
+                del self._announced[stranger]
+            self._refresh()
+
+    def _addresses_in(self, catalog: catalog_pb2.Catalog) -> dict[str, str]:
+        return {node.id: self._founders.get(node.id, node.address) for node in catalog.nodes}
+
+    def _adopt(self, catalog: catalog_pb2.Catalog) -> None:
+        before = self._listed
+        self._version, self._former = catalog.version, frozenset(catalog.former_nodes)
+        self._listed = self._addresses_in(catalog) or before
+        self._announced = {
+            node_id: address
+            for node_id, address in self._announced.items()
+            if node_id in before and before[node_id] == self._listed.get(node_id)
+        }
+        self._refresh()
+
+    def _refresh(self) -> None:
+        self.peers.clear()
+        for node_id, address in self._listed.items():
+            if node_id != self._node_id:
+                self.peers[node_id] = self._announced.get(node_id, address)
+        self.other_clocks.clear()
+        own = _host_of(self._address)
+        self.other_clocks.update(node_id for node_id, address in self.peers.items() if _host_of(address) != own)
+        self.on_changed()

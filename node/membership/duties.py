@@ -1,0 +1,91 @@
+"""A node's routine part in membership: what it reports about itself and, on the catalog's leader, the next steps.
+
+Driven by node.background.tables. Invariant: the leader proposes one plan at a time, so every plan starts from a catalog
+that includes the previous one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from node.host import NodeHost
+from node.membership.planner import Planner
+from node.membership.sizes import Size, Sizes
+from runtime.logs import get_logger
+from topology import nodes
+from topology.placement import CATALOG_PARTITION
+from wire import catalog_pb2, data_pb2, log_pb2
+
+log = get_logger()
+
+
+class MembershipDuties:
+    def __init__(self, host: NodeHost, sizes: Sizes, changed: Callable[[], None]) -> None:
+        """`changed` is called when a plan has been committed or has failed."""
+        self._host = host
+        self._sizes = sizes
+        self._changed = changed
+        # None unless this node leads the catalog.
+        self._planner: Planner | None = None
+        self._planner_term = 0
+        self._is_proposing = False
+        self.wants_to_leave = False
+
+    @property
+    def is_changing(self) -> bool:
+        """Whether this node's report can change without any activity in its groups."""
+        catalog = self._host.catalog
+        states = (catalog_pb2.NODE_JOINING, catalog_pb2.NODE_LEAVING)
+        return catalog is not None and any(node.state in states and not node.lost for node in catalog.nodes)
+
+    def sizes(self) -> dict[int, Size]:
+        """The estimated sizes of this node's data replicas."""
+        return self._sizes([group_id for group_id in self._host.replicas if group_id != CATALOG_PARTITION])
+
+    def add_to(self, report: data_pb2.NodeReport) -> None:
+        """Add to this node's report what the planner needs to know."""
+        host, catalog = self._host, self._host.catalog
+        own = nodes.find(catalog, host.settings.node_id) if catalog is not None else None
+        if catalog is None or own is None:
+            return
+        if own.disk_id and own.address != host.settings.address:
+            report.address = host.settings.address
+        report.holds_nothing = own.state == catalog_pb2.NODE_LEAVING and not host.replicas
+        report.wants_to_leave = self.wants_to_leave
+        if any(node.state == catalog_pb2.NODE_JOINING and not node.lost for node in catalog.nodes):
+            for group_id, size in self.sizes().items():
+                if host.group(group_id).is_leader:
+                    report.partition_bytes[group_id] = size.stored_bytes
+
+    def plan(self, reports: Iterable[data_pb2.NodeReport], now: float) -> None:
+        """Propose the next steps, if this node leads the catalog. `reports` are those of the nodes that are alive."""
+        host, catalog = self._host, self._host.catalog
+        replica = host.replicas.get(CATALOG_PARTITION)
+        if catalog is None or replica is None or not replica.group.is_ready_leader:
+            self._planner = None
+            return
+        if self._planner is None or self._planner_term != replica.group.term:
+            self._planner = Planner(host.settings.membership.replace_after_ms / 1000, host.settings.leaders_az)
+            self._planner_term, self._is_proposing = replica.group.term, False
+        if self._is_proposing:
+            return
+        commands = self._planner.commands(catalog, reports, {host.settings.node_id, *host.manager.connected_peers}, now)
+        if commands:
+            for command in commands:
+                _log_command(command)
+            self._is_proposing = True
+            replica.propose_own(log_pb2.LogEntry(catalog_commands=commands), self._proposal_ended)
+            host.wake(CATALOG_PARTITION)
+
+    def _proposal_ended(self, _is_committed: bool) -> None:
+        self._is_proposing = False
+        self._changed()
+
+
+def _log_command(command: catalog_pb2.CatalogCommand) -> None:
+    if command.HasField("move_partition"):
+        move = command.move_partition
+        log.info("move_planned", partition=move.partition, replicas=list(move.target_replicas))
+    elif command.HasField("change_node"):
+        change = command.change_node
+        log.info("node_change_planned", node=change.node_id, change=catalog_pb2.NodeChange.Name(change.change).lower())

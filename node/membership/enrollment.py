@@ -1,0 +1,180 @@
+"""Starts a node that is not in cluster.yaml: joins the cluster on the first start, and checks it on later ones.
+
+Called by node.configuration before the store is opened. Invariant: everything that can be checked locally is checked
+before the node asks to join, so that a failed start leaves no node in the catalog.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import dataclasses
+import socket
+import uuid
+from dataclasses import dataclass
+from typing import Final
+
+from node.membership.home import Home, Record, Stage
+from node.membership.joining import RETRY_S, JoinFailed, describe, join
+from runtime.files import write_whole
+from runtime.listening import bind_hosts, has_ipv6
+from topology.settings import ClusterSettings, join_address, load_settings, split_address
+from wire import catalog_pb2, data_pb2
+from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
+
+JOIN_TIMEOUT_S: Final = 20.0
+DEFAULT_PORT: Final = 7101
+DEFAULT_METRICS_PORT: Final = 7201
+# The other sections are for routers, and some contain secrets.
+_SHARED_SECTIONS: Final = {
+    *("cluster", "nodes", "routers", "partitions", "replication", "durability", "storage", "timeouts", "limits"),
+    *("background", "membership", "streams", "fault_injection", "logging"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Enrollment:
+    """A node's place in its cluster. `layout` is empty if no other node responded to a restarting member."""
+
+    home: Home
+    record: Record
+    layout: catalog_pb2.Catalog
+
+    def reach(self, stage: Stage) -> None:
+        """Store the record with a new stage."""
+        self.home.write(dataclasses.replace(self.record, stage=stage))
+
+
+def shared_settings(settings: ClusterSettings) -> bytes:
+    """The settings that are sent to a joining node."""
+    return settings.model_dump_json(include=_SHARED_SECTIONS, indent=1).encode()
+
+
+def fetched_settings(home: Home) -> ClusterSettings:
+    return load_settings(home.settings.read_bytes(), str(home.settings), is_resolved=True)
+
+
+async def enroll(options: argparse.Namespace, cluster_id: str) -> Enrollment:
+    """`cluster_id` is the one that --config refers to, if any. Raises JoinFailed or OSError."""
+    home = Home(options.data)
+    record = home.read()
+    if record is not None and record.stage == "removed":
+        if options.id == record.id or not options.join:
+            raise JoinFailed(f"node {record.id} was removed from the cluster; to join as a new node, omit --id")
+        home.clear_store()
+        record = None
+    is_member = record is not None and record.stage == "member"
+    if not is_member and not (options.join and (options.az or record)):
+        raise JoinFailed(f"{home.path} belongs to no node yet; specify --join HOST:PORT and --az AZ")
+    status = await (describe(options.join) if is_member else _wait_for_cluster(options.join))
+    record = _updated(record, options, cluster_id or (status.cluster_id if status is not None else ""))
+    if status is not None and status.cluster_id != record.cluster_id:
+        raise JoinFailed(
+            f"node {status.node_id} at the --join address is in cluster {status.cluster_id}, "
+            f"but this node belongs to cluster {record.cluster_id}"
+        )
+    layout = status.layout if status is not None else catalog_pb2.Catalog()
+    if not is_member:
+        _check_ports(record)
+        home.write(record)
+        layout = await _join(record, options.join)
+        record = dataclasses.replace(record, id=next(one.id for one in layout.nodes if one.disk_id == record.disk_id))
+    if status is not None and options.config is None:
+        write_whole(home.settings, status.settings_json.decode())
+    return Enrollment(home, record, layout)
+
+
+async def _wait_for_cluster(seeds: list[str]) -> data_pb2.NodeStatus:
+    try:
+        async with asyncio.timeout(JOIN_TIMEOUT_S):
+            while (status := await describe(seeds)) is None:  # noqa: ASYNC110 - polls other processes
+                await asyncio.sleep(RETRY_S)
+    except TimeoutError:
+        raise JoinFailed(
+            f"no node responded at {', '.join(seeds)} within {JOIN_TIMEOUT_S:g} s; "
+            "--join needs the gRPC address of a running node"
+        ) from None
+    if status.cluster_level < MEMBERSHIP_LEVEL:
+        raise JoinFailed(needs_finished_upgrade("Additional nodes"))
+    return status
+
+
+async def _join(record: Record, seeds: list[str]) -> catalog_pb2.Catalog:
+    address = join_address(record.host, record.port)
+    node = catalog_pb2.Node(id=record.id, az=record.az, address=address, disk_id=record.disk_id)
+    try:
+        async with asyncio.timeout(JOIN_TIMEOUT_S):
+            return await join(node, record.cluster_id, seeds)
+    except TimeoutError:
+        raise JoinFailed(
+            f"the catalog's leader did not respond within {JOIN_TIMEOUT_S:g} s; check that the addresses in "
+            "`trizone node list` are reachable from this machine, then run the same command again"
+        ) from None
+
+
+def _updated(record: Record | None, options: argparse.Namespace, cluster_id: str) -> Record:
+    """The record with the options that were given. The identity of a member cannot change."""
+    if record is None:
+        record = Record(
+            cluster_id=cluster_id,
+            disk_id=str(uuid.uuid4()),
+            id="",
+            az="",
+            host="",
+            port=DEFAULT_PORT,
+            metrics_port=DEFAULT_METRICS_PORT,
+            listen_host="",
+        )
+    elif record.stage == "member":
+        if options.id not in (None, record.id) or options.az not in (None, record.az):
+            raise JoinFailed(f"{options.data} belongs to node {record.id} in {record.az}; use another directory")
+        if options.config is not None and cluster_id != record.cluster_id:
+            raise JoinFailed(f"{options.data} belongs to cluster {record.cluster_id}, not to {cluster_id}")
+    else:
+        # It has no data yet, so it may still join any cluster.
+        record = dataclasses.replace(record, cluster_id=cluster_id)
+    names = ("id", "az", "host", "port", "metrics_port", "listen_host")
+    record = dataclasses.replace(record, **{name: value for name in names if (value := getattr(options, name))})
+    if not options.host and not (record.host and _is_local(record.host)):
+        record = dataclasses.replace(record, host=_host_towards(options.join) or record.host)
+    return record
+
+
+def _is_local(host: str) -> bool:
+    """False for an IP address that this machine no longer has, as after the restart of a container."""
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, 0, flags=socket.AI_NUMERICHOST)[0]
+    except OSError:
+        return True
+    try:
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)
+    except OSError:
+        return False
+    return True
+
+
+def _host_towards(seeds: list[str]) -> str:
+    """This machine's address on the network that leads to the first seed that resolves. Sends no packets."""
+    for seed in seeds:
+        try:
+            family, kind, _, _, address = socket.getaddrinfo(*split_address(seed), type=socket.SOCK_DGRAM)[0]
+            with socket.socket(family, kind) as probe:
+                probe.connect(address)
+                return str(probe.getsockname()[0])
+        except OSError:
+            continue
+    return ""
+
+
+def _check_ports(record: Record) -> None:
+    if record.port == record.metrics_port:
+        raise JoinFailed(f"--port and --metrics-port are both {record.port}")
+    host = bind_hosts(record.listen_host or record.host, ipv6=has_ipv6())[0]
+    for option, port in (("--port", record.port), ("--metrics-port", record.metrics_port)):
+        try:
+            socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
+        except OSError as error:
+            raise JoinFailed(
+                f"cannot listen on {join_address(host, port)}: {error.strerror}; check --host and {option}"
+            ) from error

@@ -1,0 +1,74 @@
+"""The data directory of a node that joined a running cluster.
+
+    node.json       who the node is, and the options that it was last started with
+    cluster.yaml    the cluster's settings as last fetched, unless the node is started with --config
+    store/          its replicas
+
+Invariant: node.json has the disk id before the node asks to join, and says `member` before the node takes part in any
+group. A member whose store is empty has therefore lost its data, and must not vote.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Literal
+
+from node.damage import rebuild_begun
+from node.membership.joining import JoinFailed
+from runtime.files import write_whole
+
+STORE: Final = "store"
+_RECORD: Final = "node.json"
+# What a new volume may contain, and what an interrupted first start leaves.
+_HARMLESS: Final = frozenset(("lost+found", f"{_RECORD}.new"))
+
+Stage = Literal["joining", "member", "removed"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record:
+    """The contents of node.json."""
+
+    stage: Stage = "joining"
+    cluster_id: str
+    disk_id: str
+    # Empty until the cluster has assigned one, unless the user chose it.
+    id: str
+    az: str
+    host: str
+    port: int
+    metrics_port: int
+    listen_host: str
+
+
+class Home:
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.store = path / STORE
+        self.settings = path / "cluster.yaml"
+
+    def read(self) -> Record | None:
+        """None for a new directory. Raises JoinFailed if it has other contents."""
+        try:
+            return Record(**json.loads((self.path / _RECORD).read_bytes()))
+        except (ValueError, TypeError) as error:
+            raise JoinFailed(f"{self.path / _RECORD} is damaged: {error}") from error
+        except FileNotFoundError:
+            if self.path.exists() and {entry.name for entry in self.path.iterdir()} - _HARMLESS:
+                raise JoinFailed(f"{self.path} is not empty and has no {_RECORD}; use an empty directory") from None
+            return None
+
+    def write(self, record: Record) -> None:
+        # Only for its owner, because it will hold items in the clear.
+        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_whole(self.path / _RECORD, json.dumps(dataclasses.asdict(record), indent=1) + "\n")
+
+    def clear_store(self) -> None:
+        """Delete the store of a removed node. All its partitions have three replicas on other nodes."""
+        if self.store.exists():
+            shutil.rmtree(self.store)
+        rebuild_begun(self.store)

@@ -1,0 +1,75 @@
+"""The client side of joining: asks any node about its cluster, then asks the catalog's leader for admission.
+
+Used by node.membership.enrollment and by the simulation. Invariant: the request carries the disk id, so repeating it
+after a lost response or a crash adds no second node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import grpc
+import grpc.aio
+
+from wire import catalog_pb2, data_pb2, services
+from wire.http2.unary import UnaryChannel
+from wire.levels import LEVEL
+
+CALL_TIMEOUT_S: Final = 2.0
+RETRY_S: Final = 0.1
+
+OpenChannel = Callable[[str], grpc.aio.Channel | UnaryChannel]
+
+
+class JoinFailed(Exception):
+    """This node cannot become or remain a member. The message gives the reason."""
+
+
+async def _call(open_channel: OpenChannel, address: str, path: str, request: Any, reply_type: Any) -> Any:
+    """The reply, or None if there is none. Raises JoinFailed if the cluster's level does not allow the call."""
+    channel = open_channel(address)
+    try:
+        method = channel.unary_unary(
+            path, request_serializer=type(request).SerializeToString, response_deserializer=reply_type.FromString
+        )
+        return await method(request, timeout=CALL_TIMEOUT_S)
+    except grpc.aio.AioRpcError as error:
+        if error.code() == grpc.StatusCode.FAILED_PRECONDITION:
+            raise JoinFailed(str(error.details())) from error
+        return None
+    finally:
+        await channel.close()
+
+
+async def describe(seeds: Sequence[str], open_channel: OpenChannel = UnaryChannel) -> data_pb2.NodeStatus | None:
+    """The status and settings of the first of `seeds` that responds and has a catalog."""
+    request = data_pb2.StatusRequest(with_settings=True)
+    for seed in seeds:
+        status: data_pb2.NodeStatus | None = await _call(
+            open_channel, seed, services.ADMIN_STATUS, request, data_pb2.NodeStatus
+        )
+        if status is not None and status.catalog_version:
+            return status
+    return None
+
+
+async def join(
+    node: catalog_pb2.Node, cluster_id: str, seeds: Sequence[str], open_channel: OpenChannel = UnaryChannel
+) -> catalog_pb2.Catalog:
+    """Ask until the catalog has the node, and return the cluster's layout. Raises JoinFailed if it is refused."""
+    request = data_pb2.JoinRequest(node=node, cluster_id=cluster_id, level=LEVEL)
+    layout = catalog_pb2.Catalog()
+    while True:
+        members = layout.partitions[0].replicas if layout.partitions else ()
+        for address in [*(other.address for other in layout.nodes if other.id in members), *seeds]:
+            reply = await _call(open_channel, address, services.CONTROL_JOIN, request, data_pb2.NodeReply)
+            if reply is None:
+                continue
+            if reply.reason:
+                raise JoinFailed(reply.reason)
+            layout = max(layout, reply.layout, key=lambda one: one.version)
+            if reply.accepted:
+                return layout
+        await asyncio.sleep(RETRY_S)

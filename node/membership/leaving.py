@@ -1,0 +1,42 @@
+"""Removes a node from the cluster when it is stopped, for containers whose data goes away with them.
+
+Called by node.process if the node was started with --leave-on-stop. Invariant: the node keeps serving until the cluster
+has removed it. If that cannot happen, it stops as any other node does and keeps its replicas.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from node.background.tables import TableDaemon
+from node.host import NodeHost
+from node.membership.planner import refusal
+from runtime.clock import Clock
+from runtime.logs import get_logger
+from wire import catalog_pb2
+
+log = get_logger()
+
+# How long the node waits without a response from the catalog's leader.
+LEADERLESS_S_MAX: Final = 15.0
+_CHECK_S: Final = 0.2
+
+
+async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio.Event) -> None:
+    """Ask to be removed, and return when `stop` is set, by the removal or by a signal, or when it is hopeless."""
+    log.info("node_leaves")
+    began_at = clock.monotonic()
+    change = catalog_pb2.ChangeNode(node_id=host.settings.node_id, change=catalog_pb2.REMOVE_NODE)
+    tables.membership.wants_to_leave = True
+    tables.changed()
+    while not stop.is_set():
+        reason = refusal(host.catalog, catalog_pb2.CatalogCommand(change_node=change)) if host.catalog else ""
+        if clock.monotonic() - max(began_at, tables.confirmed_at) > LEADERLESS_S_MAX:
+            reason = "the catalog has no leader"
+        if reason:
+            log.error("node_cannot_leave", reason=reason)
+            return
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(stop.wait(), _CHECK_S)

@@ -1,0 +1,86 @@
+"""Decides on the catalog's leader which nodes are lost or can be forgotten, and which replicas move. Pure.
+
+Called by node.background.tables; the moves come from topology.balance. Invariant: a node is declared lost only after
+this leader has been running, and has not heard from it, for the whole configured time.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping, Set
+from typing import Final
+
+from topology import balance, nodes
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+from wire.levels import MEMBERSHIP_LEVEL
+
+# A longer gap between two calls means that this process was paused, which says nothing about the other nodes.
+_STEP_MAX_S: Final = 2.0
+# A silent node that is being removed anyway is declared lost after this time.
+LEAVING_PATIENCE_S: Final = 5.0
+
+
+class Planner:
+    """The state of one leadership of the catalog."""
+
+    def __init__(self, replace_after_s: float, leaders_az: str) -> None:
+        self._replace_after_s = replace_after_s
+        self._leaders_az = leaders_az
+        self._planned_at: float | None = None
+        self._silent_s: dict[str, float] = {}
+
+    def commands(
+        self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
+    ) -> list[pb.CatalogCommand]:
+        """What to propose next. `reports` are the recent ones, and `connected` the nodes that this one can reach."""
+        step_s = 0.0 if self._planned_at is None else min(_STEP_MAX_S, now - self._planned_at)
+        self._planned_at = now
+        if catalog.level < MEMBERSHIP_LEVEL:
+            return []
+        heard = {report.node_id: report for report in reports}
+        silent = [node.id for node in catalog.nodes if node.id not in heard]
+        self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
+        changes = [*self._losses(catalog), *_reported_changes(catalog, heard)]
+        commands = [pb.CatalogCommand(change_node=change) for change in changes]
+        sizes = {one: size for report in heard.values() for one, size in report.partition_bytes.items()}
+        return [command for command in commands if not refusal(catalog, command)] or balance.next_commands(
+            catalog, heard.keys() & connected, sizes, self._leaders_az
+        )
+
+    def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
+        present = [node for node in catalog.nodes if not node.lost]
+        # So many silent nodes suggest a network failure. Copying their data would only burden the rest.
+        is_outage = 3 * sum(node.id in self._silent_s for node in present) > len(present)
+        patience_s = math.inf if is_outage else self._replace_after_s
+        return [
+            pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_LOST)
+            for node in present
+            if self._silent_s.get(node.id, 0.0)
+            >= (min(patience_s, LEAVING_PATIENCE_S) if node.state == pb.NODE_LEAVING else patience_s)
+        ]
+
+
+def _reported_changes(catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeReport]) -> Iterator[pb.ChangeNode]:
+    for node in catalog.nodes:
+        report = heard.get(node.id)
+        if report is not None:
+            if node.lost:
+                yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FOUND)
+            if report.address not in ("", node.address):
+                yield pb.ChangeNode(node_id=node.id, change=pb.SET_NODE_ADDRESS, address=report.address)
+            if report.wants_to_leave and node.state != pb.NODE_LEAVING:
+                yield pb.ChangeNode(node_id=node.id, change=pb.REMOVE_NODE)
+        # After a cancelled move a node can still be a voter of a partition that does not name it.
+        is_empty = node.lost if report is None else report.holds_nothing
+        if node.state == pb.NODE_LEAVING and is_empty:
+            yield pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE)
+
+
+def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:
+    """Why the catalog would refuse a command for nodes. Empty if it would not."""
+    try:
+        nodes.apply(nodes.layout_of(catalog), command)
+    except nodes.Refused as error:
+        return str(error)
+    return ""

@@ -1,0 +1,61 @@
+"""The calls that change the cluster's nodes: Control.Join and Admin.SetNode. Only the catalog's leader accepts them.
+
+Registered by node.service. Invariant: repeating a call is harmless, whatever became of the first attempt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import grpc.aio
+
+from node.host import NodeHost
+from node.membership.planner import refusal
+from topology import nodes
+from topology.placement import CATALOG_PARTITION
+from wire import catalog_pb2, data_pb2, levels
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class MembershipService:
+    def __init__(
+        self,
+        host: NodeHost,
+        cluster_id: str,
+        commit: Callable[[catalog_pb2.CatalogCommand, Context], Awaitable[None]],
+    ) -> None:
+        """`commit` has the catalog's group commit a command, or aborts the call."""
+        self._host = host
+        self._cluster_id = cluster_id
+        self._commit = commit
+
+    async def join(self, request: data_pb2.JoinRequest, context: Context) -> data_pb2.NodeReply:
+        """Add a node. Its id is in the reply's layout, next to its disk id."""
+        if request.cluster_id != self._cluster_id:
+            reason = f"the node belongs to cluster {request.cluster_id}, but this is cluster {self._cluster_id}"
+            return data_pb2.NodeReply(reason=reason)
+        if too_old := levels.refusal(request.level, self._host.level):
+            return data_pb2.NodeReply(reason=too_old)
+        return await self._apply(catalog_pb2.CatalogCommand(add_node=catalog_pb2.AddNode(node=request.node)), context)
+
+    async def set_node(self, request: catalog_pb2.ChangeNode, context: Context) -> data_pb2.NodeReply:
+        """Start to drain or remove a node, or cancel that."""
+        if request.change not in (catalog_pb2.DRAIN_NODE, catalog_pb2.REMOVE_NODE, catalog_pb2.RESUME_NODE):
+            return data_pb2.NodeReply(reason="a node can only be drained, removed or resumed")
+        return await self._apply(catalog_pb2.CatalogCommand(change_node=request), context)
+
+    async def _apply(self, command: catalog_pb2.CatalogCommand, context: Context) -> data_pb2.NodeReply:
+        catalog, group = self._host.catalog, self._host.replicas.groups.get(CATALOG_PARTITION)
+        if catalog is None:
+            return data_pb2.NodeReply()
+        if group is None or not group.is_ready_leader:
+            leader = (group.leader_id if group is not None else None) or ""
+            return data_pb2.NodeReply(leader=leader, layout=nodes.layout_of(catalog))
+        if not (reason := refusal(catalog, command)):
+            await self._commit(command, context)
+            catalog = self._host.catalog or catalog
+            # A concurrent command may have come first. If this one took effect, it is still acceptable now.
+            reason = refusal(catalog, command)
+        return data_pb2.NodeReply(accepted=not reason, reason=reason, layout=nodes.layout_of(catalog))

@@ -1,0 +1,181 @@
+"""Decides which replicas move next when nodes join, drain or are lost. Pure.
+
+Called by node.membership.planner on the catalog's leader. Invariants: the plan depends only on the catalog and on which
+nodes are alive, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three in
+different AZs. Replicas move only off nodes that do not serve and onto nodes that are joining, so a manual move stays.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Set
+from typing import Final
+
+from topology.moves import wanted_replicas
+from topology.nodes import is_serving
+from topology.placement import CATALOG_PARTITION, preferred_leaders
+from wire import catalog_pb2 as pb
+
+# In the whole cluster. Each node receives one replica at a time.
+MOVES_MAX: Final = 2
+# A node that joins N - 1 others receives at most this many Nths of the stored data.
+JOIN_SHARE_MAX: Final = 1.2
+# Added to every estimated size, so that partitions with little data count as equal.
+_BASE_BYTES: Final = 16 << 20
+
+
+class _Plan:
+    """Where the replicas will be once the moves in progress, and those planned so far, are complete."""
+
+    def __init__(self, catalog: pb.Catalog, alive: Set[str], sizes: Mapping[int, int]) -> None:
+        self.nodes = {node.id: node for node in catalog.nodes}
+        self.partitions = {partition.id: partition for partition in catalog.partitions}
+        self.replicas = {partition.id: wanted_replicas(partition) for partition in catalog.partitions}
+        self.alive = alive
+        self._sizes = {one: sizes.get(one, 0) + _BASE_BYTES for one in self.partitions if one != CATALOG_PARTITION}
+        self._loads = Counter(node_id for one in self._sizes for node_id in self.replicas[one])
+
+    def replace(self, partition: int, old: str, new: str) -> None:
+        self.replicas[partition] = tuple(new if node_id == old else node_id for node_id in self.replicas[partition])
+        if partition != CATALOG_PARTITION:
+            self._loads.update({old: -1, new: 1})
+
+    def _fits(self, partition: int, old: str, new: str) -> bool:
+        zones = {self.nodes[node_id].az for node_id in self.replicas[partition] if node_id != old}
+        return new != old and self.nodes[new].az not in zones
+
+    def successor(self, partition: int, old: str) -> str | None:
+        """The least loaded node that can take over a replica, preferably in the same AZ."""
+        fitting = [
+            node
+            for node in self.nodes.values()
+            if is_serving(node) and node.id in self.alive and self._fits(partition, old, node.id)
+        ]
+        az = self.nodes[old].az
+        return min(((self._loads[node.id], node.az != az, node.id) for node in fitting), default=(0, 0, None))[2]
+
+    def evacuations(self) -> list[tuple[int, str]]:
+        """The replicas on nodes that do not serve, as (partition, node). Those of lost nodes come first."""
+        found = [(one, node_id) for one, replicas in self.replicas.items() for node_id in replicas]
+        leaving = [(one, node_id) for one, node_id in found if not is_serving(self.nodes[node_id])]
+        return sorted(leaving, key=lambda replica: (not self.nodes[replica[1]].lost, replica))
+
+    def donations(self, receiver: str) -> list[tuple[int, str]]:
+        """The replicas that a joining node could take to even out the load, as (partition, donor), best first."""
+        stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
+        held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])
+        room = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
+        found = [
+            (-self._loads[donor], size, one, donor)
+            for one, size in self._sizes.items()
+            if size <= room
+            for donor in self.replicas[one]
+            if self._loads[donor] - self._loads[receiver] >= 2 and self._fits(one, donor, receiver)
+        ]
+        return [(one, donor) for _, _, one, donor in sorted(found)]
+
+    def joining(self) -> list[str]:
+        """The joining nodes that are alive, least loaded first."""
+        found = [node for node in self.nodes.values() if node.state == pb.NODE_JOINING and not node.lost]
+        return sorted((node.id for node in found if node.id in self.alive), key=lambda one: (self._loads[one], one))
+
+    def is_hopeless(self, partition: pb.Partition) -> bool:
+        """Whether a move in progress goes to a node that does not serve, or delays the repair of a lost replica."""
+        return any(
+            not is_serving(self.nodes[node_id])
+            if node_id not in partition.replicas
+            else self.nodes[node_id].lost and self.successor(partition.id, node_id) is not None
+            for node_id in partition.target_replicas
+        )
+
+
+def next_commands(
+    catalog: pb.Catalog, alive: Set[str], sizes: Mapping[int, int], leaders_az: str = ""
+) -> list[pb.CatalogCommand]:
+    """The moves to start or cancel now or, if there are none, the commands that complete a join.
+
+    `sizes` holds the estimated bytes of each partition. `leaders_az` is that of the settings.
+    """
+    if all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes):
+        return []
+    plan = _Plan(catalog, alive, sizes)
+    if hopeless := [partition for partition in catalog.partitions if plan.is_hopeless(partition)]:
+        return [_move(partition, tuple(partition.replicas)) for partition in hopeless]
+    return list(_new_moves(plan)) or _completed_joins(plan, leaders_az)
+
+
+def _receivers(plan: _Plan) -> list[str]:
+    """The nodes that moves in progress go to. Silent ones are left out, so that they do not hold up other moves."""
+    return [
+        node_id
+        for one in plan.partitions.values()
+        for node_id in one.target_replicas
+        if node_id not in one.replicas and node_id in plan.alive
+    ]
+
+
+def _new_moves(plan: _Plan) -> Iterator[pb.CatalogCommand]:
+    busy = _receivers(plan)
+    # A partition without a majority cannot change its members.
+    ready = {
+        one.id
+        for one in plan.partitions.values()
+        if not one.target_replicas and 2 * sum(node_id in plan.alive for node_id in one.replicas) > len(one.replicas)
+    }
+    for partition, old, new in _candidates(plan):
+        if len(busy) >= MOVES_MAX:
+            return
+        if partition in ready and new not in busy:
+            ready.remove(partition)
+            busy.append(new)
+            plan.replace(partition, old, new)
+            yield _move(plan.partitions[partition], plan.replicas[partition])
+
+
+def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
+    """Possible moves as (partition, from, to), most urgent first."""
+    repairing = set()
+    for partition, old in plan.evacuations():
+        if partition not in repairing and (new := plan.successor(partition, old)) is not None:
+            # Even if this move has to wait, no less urgent one may start in its partition.
+            repairing.add(partition)
+            yield partition, old, new
+    if not repairing:
+        for receiver in plan.joining():
+            yield from ((partition, donor, receiver) for partition, donor in plan.donations(receiver))
+
+
+def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:
+    joined = plan.joining()
+    if not joined or _receivers(plan) or next(_candidates(plan), None) is not None:
+        return []
+    eligible = {
+        one: [node_id for node_id in replicas if is_serving(plan.nodes[node_id])] or replicas
+        for one, replicas in plan.replicas.items()
+    }
+    leaders = preferred_leaders(eligible, {node.id: node.az for node in plan.nodes.values()}, leaders_az)
+    return [
+        pb.CatalogCommand(set_preferred_leaders=pb.SetPreferredLeaders(leaders=leaders)),
+        *(pb.CatalogCommand(change_node=pb.ChangeNode(node_id=one, change=pb.ACTIVATE_NODE)) for one in joined),
+    ]
+
+
+def _move(partition: pb.Partition, target: tuple[str, ...]) -> pb.CatalogCommand:
+    move = pb.MovePartition(partition=partition.id, target_replicas=target, if_generation=partition.generation)
+    return pb.CatalogCommand(move_partition=move)
+
+
+def planned_moves(catalog: pb.Catalog) -> list[tuple[int, str, str]]:
+    """The moves that have not started yet, as (partition, from, to), assuming that all serving nodes are alive."""
+    plan = _Plan(catalog, {node.id for node in catalog.nodes}, {})
+    moves = []
+    while move := next(_candidates(plan), None):
+        plan.replace(*move)
+        moves.append(move)
+    return moves
+
+
+def zones_in_need(catalog: pb.Catalog) -> list[str]:
+    """The AZs that need a node, because replicas of a lost or draining node have nowhere to go."""
+    plan = _Plan(catalog, {node.id for node in catalog.nodes}, {})
+    return sorted({plan.nodes[old].az for one, old in plan.evacuations() if plan.successor(one, old) is None})
