@@ -46,6 +46,17 @@ def is_serving(node: pb.Node) -> bool:
     return not node.lost and node.state in (pb.NODE_ACTIVE, pb.NODE_JOINING)
 
 
+def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
+    """Whether the other nodes could take over its replicas and keep each partition in three AZs."""
+    zones = {other.az for other in catalog.nodes if other.id != node.id and is_serving(other)}
+    return node.az in zones or len(zones) >= REPLICAS
+
+
+def is_outage(silent: int, total: int) -> bool:
+    """Whether so many nodes are silent that none is marked as lost automatically."""
+    return 3 * silent > total
+
+
 def held_by(catalog: pb.Catalog, node_id: str) -> list[int]:
     """The partitions that have a replica on the node or are moving one there."""
     return [one.id for one in catalog.partitions if node_id in one.replicas or node_id in one.target_replicas]
@@ -138,8 +149,7 @@ def _change(catalog: pb.Catalog, command: pb.ChangeNode) -> bool:
 
 
 def _check_replaceable(catalog: pb.Catalog, node: pb.Node) -> None:
-    zones = {other.az for other in catalog.nodes if other.id != node.id and is_serving(other)}
-    if node.az not in zones and len(zones) < REPLICAS:
+    if not is_replaceable(catalog, node):
         raise Refused(
             f"no other node in {node.az} can take over the replicas of {node.id}, and every partition needs a replica "
             f"in each of {REPLICAS} AZs; add a node in {node.az} first"

@@ -51,7 +51,7 @@ class Planner:
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
         # So many silent nodes suggest a network failure. Copying their data would only burden the rest.
-        is_outage = 3 * sum(node.id in self._silent_s for node in present) > len(present)
+        is_outage = nodes.is_outage(sum(node.id in self._silent_s for node in present), len(present))
         patience_s = math.inf if is_outage else self._replace_after_s
         return [
             pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_LOST)
