@@ -3,6 +3,7 @@
 # reachable. Then try:
 #   aws dynamodb list-tables --region us-east-1 --endpoint-url http://127.0.0.1:8000
 #   docker compose -f deploy/compose.yaml exec r1 trizone status
+#   docker compose -f deploy/compose.yaml up --detach --scale extra-a=1
 # The console is at http://127.0.0.1:7211 and the dashboards are at http://127.0.0.1:3000.
 # This file works with Compose v2 and docker-compose 1.29. Configure it with the ${...} variables, which are described
 # in deploy/OVERVIEW.md.
@@ -64,6 +65,33 @@ x-node: &node
   # 0 means all cores. Docker refuses to start a container whose limit exceeds the machine's core count.
   cpus: ${TRIZONE_NODE_CPUS:-0}
   pids_limit: 512
+
+# A node that joins the cluster when its container starts, and leaves it when the container stops. Its volume is
+# anonymous, because all containers of a service would share a named one.
+x-extra: &extra
+  <<: *node
+  # The host name is the container's short id, which Docker resolves on each of its networks, also after a reconnect.
+  command:
+    - sh
+    - -c
+    - >-
+      exec python -m node --config data/cluster.yaml --data nodes/extra --az "$$AZ" --leave-on-stop
+      --host "$$HOSTNAME" --listen-host 0.0.0.0
+      --join n1.az-a:7101 --join n2.az-b:7101 --join n3.az-c:7101
+      --join extra-a:7101 --join extra-b:7101 --join extra-c:7101
+  healthcheck: *node-health
+  # Time to move all replicas to other nodes. The container stops as soon as that is done.
+  stop_grace_period: 1h
+  # `stop` and `down` keep these nodes running until the extra nodes have left. The condition is not `service_healthy`,
+  # because a node that was removed from the cluster exits immediately.
+  depends_on:
+    init: {condition: service_completed_successfully}
+    n1: {condition: service_started}
+    n2: {condition: service_started}
+    n3: {condition: service_started}
+  # Docker chooses a free port.
+  ports: ["127.0.0.1::7101"]
+  volumes: ["cluster:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
 
 x-router: &router
   <<: *process
@@ -146,6 +174,24 @@ services:
       into-a: {}
       into-b: {}
     volumes: ["cluster:/var/lib/trizone/data:ro", "n3:/var/lib/trizone/nodes"]
+
+  extra-a:
+    <<: *extra
+    scale: ${TRIZONE_EXTRA_A:-0}
+    environment: {<<: *environment, AZ: az-a}
+    networks: {az-a: {}, into-a: {}, into-b: {}, into-c: {}}
+
+  extra-b:
+    <<: *extra
+    scale: ${TRIZONE_EXTRA_B:-0}
+    environment: {<<: *environment, AZ: az-b}
+    networks: {az-b: {}, into-a: {}, into-b: {}, into-c: {}}
+
+  extra-c:
+    <<: *extra
+    scale: ${TRIZONE_EXTRA_C:-0}
+    environment: {<<: *environment, AZ: az-c}
+    networks: {az-c: {}, into-a: {}, into-b: {}, into-c: {}}
 
   r1:
     <<: *router
@@ -249,6 +295,7 @@ services:
 # `az-x` carries the traffic within an AZ and its published ports. `into-x` carries traffic from other AZs into AZ x:
 # the AZ's node has its alias there, and every process in another AZ is connected to it. To isolate an AZ, disconnect
 # its members from all `into-*` networks. To cut one direction, disconnect one node from one of these networks.
+# An extra node has the same name on all its networks, so other AZs may reach it through any `into-*` network.
 networks:
   az-a: {}
   az-b: {}

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from deploy.docker import EngineError, compose_command, docker, run
 
@@ -18,7 +19,13 @@ FILE = Path(__file__).with_name("compose.yaml")
 SETTINGS_FILE = Path(__file__).with_name("cluster.yaml")
 PROJECT_LABEL = "com.docker.compose.project"
 SERVICE_LABEL = "com.docker.compose.service"
+NUMBER_LABEL = "com.docker.compose.container-number"
 UP_TIMEOUT_S = 180.0
+# Includes the time that leaving nodes need to move their replicas.
+SCALE_TIMEOUT_S = 900.0
+# The service that adds nodes to each AZ.
+EXTRA_SERVICES = {"az-a": "extra-a", "az-b": "extra-b", "az-c": "extra-c"}
+NODE_PORT = 7101
 # Networks by which an AZ is reached from the others, see compose.yaml.
 WAY_IN = "into-"
 CALLS_MAX = 8
@@ -46,6 +53,25 @@ class Attachment:
     service: str
     network: str
     aliases: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraNode:
+    """A running container of one of EXTRA_SERVICES."""
+
+    # The service and the container's number, such as `extra-a-1`. The methods of Project accept it as a service.
+    name: str
+    az: str
+    # Its address in the catalog, which resolves only inside the project's networks.
+    address: str
+    # Its gRPC port on 127.0.0.1 of this machine. It changes when the container restarts.
+    port: int
+
+
+def container_name(labels: Mapping[str, str]) -> str:
+    """The name of a container within its project: its service, followed by its number if it is an extra node."""
+    service = labels[SERVICE_LABEL]
+    return f"{service}-{labels[NUMBER_LABEL]}" if service in EXTRA_SERVICES.values() else service
 
 
 _Command = Callable[[Attachment, str], list[str]]
@@ -82,10 +108,32 @@ class Project:
 
     def up(self) -> None:
         """Create and start everything. Raises EngineError; what was created until then stays for `remove`."""
-        command = [*compose_command(), "--file", str(FILE), "--project-name", self.name]
-        up = ["up", "--detach", "--no-build", *self._services]
-        run([*command, *up], timeout_s=UP_TIMEOUT_S, environment=self._environment)
+        self.compose("up", "--detach", "--no-build", *self._services)
         self._attachments = self._attached()
+
+    def compose(self, *arguments: str, timeout_s: float = UP_TIMEOUT_S) -> str:
+        """Run a Compose command for this project and return its output. Raises EngineError."""
+        command = [*compose_command(), "--file", str(FILE), "--project-name", self.name, *arguments]
+        return run(command, timeout_s=timeout_s, environment=self._environment)
+
+    def scale(self, counts: Mapping[str, int]) -> None:
+        """Set the number of extra nodes in some AZs. Raises EngineError.
+
+        Returns when new containers have started, which is before their nodes have joined, and when surplus nodes have
+        left the cluster. Compose removes the containers with the highest numbers.
+        """
+        services = {EXTRA_SERVICES[az]: count for az, count in counts.items()}
+        options = [f"--scale={service}={count}" for service, count in services.items()]
+        before, volumes = self.containers(), self.anonymous_volumes()
+        up = ["up", "--detach", "--no-build", "--no-deps", "--no-recreate", *options, *services]
+        self.compose(*up, timeout_s=SCALE_TIMEOUT_S)
+        kept = before.keys() & self.containers().keys()
+        # The earlier records also cover networks that are disconnected now.
+        self._attachments = [one for one in self._attachments if one.service in kept]
+        self._attachments += [one for one in self._attached() if one.service not in kept]
+        # Compose leaves them behind, and they have no label by which `remove` could find them.
+        if unused := volumes - self.anonymous_volumes():
+            docker("volume", "rm", *unused)
 
     def remove(self) -> None:
         """Remove every container, network and volume of the project. Raises EngineError when something is left."""
@@ -123,11 +171,37 @@ class Project:
     # --- containers
 
     def containers(self) -> dict[str, str]:
-        """Container id by service, of containers that run or have ended."""
-        shown = f'{{{{.ID}}}} {{{{.Label "{SERVICE_LABEL}"}}}}'
+        """The ids of running and stopped containers, by `container_name`."""
+        labels = (SERVICE_LABEL, NUMBER_LABEL)
+        shown = " ".join(["{{.ID}}", *(f'{{{{.Label "{label}"}}}}' for label in labels)])
         mine = f"label={PROJECT_LABEL}={self.name}"
         lines = docker("container", "ls", "--all", "--no-trunc", "--filter", mine, "--format", shown).splitlines()
-        return {service: container for container, service in (line.split() for line in lines)}
+        rows = (line.split() for line in lines)
+        return {container_name(dict(zip(labels, values, strict=False))): container for container, *values in rows}
+
+    def extra_nodes(self) -> list[ExtraNode]:
+        """The extra nodes whose containers are running."""
+        zones = {service: az for az, service in EXTRA_SERVICES.items()}
+        found = []
+        for name, document in sorted(self._documents().items()):
+            az = zones.get(document["Config"]["Labels"][SERVICE_LABEL])
+            published = (document["NetworkSettings"]["Ports"] or {}).get(f"{NODE_PORT}/tcp")
+            if az is not None and published:
+                address = f"{document['Config']['Hostname']}:{NODE_PORT}"
+                found.append(ExtraNode(name, az, address, int(published[0]["HostPort"])))
+        return found
+
+    def anonymous_volumes(self) -> set[str]:
+        """The volumes that belong to a single container, such as those of the extra nodes."""
+        mounts = [mount for document in self._documents().values() for mount in document["Mounts"]]
+        names = {mount["Name"] for mount in mounts if mount["Type"] == "volume"}
+        return {name for name in names if not name.startswith(f"{self.name}_")}
+
+    def _documents(self) -> dict[str, Any]:
+        """The output of `docker inspect` for each container."""
+        containers = self.containers()
+        documents = json.loads(docker("container", "inspect", *containers.values())) if containers else []
+        return dict(zip(containers, documents, strict=True))
 
     def container(self, service: str) -> str:
         """The container's id. Raises EngineError when there is none."""
@@ -155,12 +229,8 @@ class Project:
     # --- networks
 
     def _attached(self) -> list[Attachment]:
-        containers = self.containers()
-        documents = json.loads(docker("container", "inspect", *containers.values()))
-        services = {container: service for service, container in containers.items()}
         found = []
-        for document in documents:
-            service = services[document["Id"]]
+        for service, document in self._documents().items():
             for network, place in document["NetworkSettings"]["Networks"].items():
                 # The engine adds the short id as an alias by itself.
                 aliases = [name for name in place["Aliases"] or () if not document["Id"].startswith(name)]

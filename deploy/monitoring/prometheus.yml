@@ -9,6 +9,15 @@ scrape_configs:
       - {targets: ["n1.az-a:7201"], labels: {process: n1, az: az-a}}
       - {targets: ["n2.az-b:7201"], labels: {process: n2, az: az-b}}
       - {targets: ["n3.az-c:7201"], labels: {process: n3, az: az-c}}
+    # The name of a service resolves to all its containers. These nodes are labeled with their service and IP address.
+    dns_sd_configs:
+      - {names: [extra-a, extra-b, extra-c], type: A, port: 7201, refresh_interval: 10s}
+    relabel_configs:
+      - {source_labels: [__meta_dns_name], regex: "extra-(.)", target_label: az, replacement: "az-$1"}
+      - source_labels: [__meta_dns_name, __address__]
+        regex: "(extra-.);(.+):7201"
+        target_label: process
+        replacement: "$1@$2"
   - job_name: routers
     static_configs:
       - {targets: ["r1.az-a:7201"], labels: {process: r1, az: az-a}}

@@ -13,7 +13,7 @@ import yaml
 from cli import init
 from deploy.beside import Beside, published_image
 from deploy.image import ROOT, source_digest, source_files
-from deploy.project import FILE, SETTINGS_FILE, WAY_IN, Ports
+from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE, WAY_IN, Ports
 from local.folder import ClusterFolder
 from scripts.compose.up import WITHOUT_BALANCER, call
 from topology.settings import load_settings
@@ -26,10 +26,11 @@ PORTS_INSIDE = {"balancer": 8000, "prometheus": 9090, "grafana": 3000}
 SETTINGS = load_settings(SETTINGS_FILE.read_text(), "cluster.yaml")
 MEMBERS = sorted(SETTINGS.zones)
 BESIDE = list(PORTS_INSIDE)
+EXTRAS = list(EXTRA_SERVICES.values())
 
 
 def test_there_is_a_service_for_every_process_and_for_what_stands_beside() -> None:
-    assert sorted(SERVICES) == sorted([*MEMBERS, "init", *BESIDE])
+    assert sorted(SERVICES) == sorted([*MEMBERS, *EXTRAS, "init", *BESIDE])
 
 
 @pytest.mark.parametrize("name", MEMBERS)
@@ -53,7 +54,7 @@ def test_containers_are_many_machines_to_init_and_leaders_are_spread(
     assert made.routers == SETTINGS.routers
 
 
-@pytest.mark.parametrize("name", [*MEMBERS, "init", *BESIDE])
+@pytest.mark.parametrize("name", [*MEMBERS, *EXTRAS, "init", *BESIDE])
 def test_every_container_is_confined(name: str) -> None:
     service = SERVICES[name]
     assert service["read_only"] is True
@@ -65,7 +66,7 @@ def test_every_container_is_confined(name: str) -> None:
 def test_a_machine_with_one_core_may_start_every_container() -> None:
     # An engine refuses a container that may use more cores than there are; 0 is no limit.
     usual = [re.fullmatch(r"\$\{\w+:-(.+)\}", service["cpus"]) for service in SERVICES.values() if "cpus" in service]
-    assert len(usual) == len([*MEMBERS, *BESIDE])
+    assert len(usual) == len([*MEMBERS, *EXTRAS, *BESIDE])
     assert all(found is not None and float(found[1]) <= 1 for found in usual)
 
 
