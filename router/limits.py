@@ -145,6 +145,9 @@ RECONNECT_MS_MIN = 50
 RECONNECT_MS_MAX = 500
 # The node belongs to another cluster: only an operator can mend that.
 MISMATCH_RETRY_MS = 5_000
+# How often a router that reaches no majority asks all known addresses for the current nodes, and how long it waits.
+DISCOVERY_INTERVAL_MS: Final = 1_000
+DISCOVERY_CALL_MS_MAX: Final = 2_000
 
 # --- Catalog ------------------------------------------------------------------------------------------------------
 # Between the starts of two strong catalog reads made for unknown table names: bounds what a client that asks for

@@ -24,6 +24,7 @@ from router.regions.link import Regions
 from router.regions.transport import PipeTransport
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.catalog_reader import CatalogReader
+from router.routing.discovery import NodeSources
 from router.routing.dispatcher import Dispatcher
 from router.routing.write_check import WriteCheck
 from router.transactions.counting import TransactionCounts
@@ -97,6 +98,7 @@ def build_core(
     memory_bytes: int = 4 << 30,
     region_transport: RegionTransport | None = None,
     is_worker: bool = False,
+    node_sources: NodeSources | None = None,
 ) -> RouterCore:
     """Wire a router on the running loop.
 
@@ -115,6 +117,7 @@ def build_core(
         rng=rng,
         tasks=tasks,
         open_channel=open_channel,
+        node_sources=node_sources,
     )
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory = _request_budget(memory_bytes)

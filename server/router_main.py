@@ -15,6 +15,7 @@ import uvloop
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from server.admin.console import Identity
+from server.node_file import NodeOptions, add_node_options
 from server.router_process import run
 from topology.settings import ClusterSettings, SettingsError, load_settings
 
@@ -53,6 +54,7 @@ def main(arguments: list[str] | None = None) -> int:
         help="path of the resolved cluster.yaml; the cluster-id file must be in the same directory",
     )
     parser.add_argument("--id", required=True, help="ID of this router in cluster.yaml")
+    add_node_options(parser)
     # For `trizone upgrade`, not for people: connect, say so on this file descriptor, take the ports when they are free.
     parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments)
@@ -65,8 +67,10 @@ def main(arguments: list[str] | None = None) -> int:
     folder = options.config.resolve().parent
     fault_token = _fault_token(folder, is_enabled=settings.fault_injection.enabled)
     identity = Identity(options.id, cluster_id, folder, fault_token)
+    node_options = NodeOptions(options.state or folder, options.join)
     try:
-        return uvloop.run(run(settings, identity, options.ready_descriptor))
+        sources = node_options.sources(options.id, cluster_id)
+        return uvloop.run(run(settings, identity, sources, node_options.for_worker, options.ready_descriptor))
     except OSError as error:
         logs.get_logger().error("router_failed", reason=str(error))
         return 1

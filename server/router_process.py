@@ -26,6 +26,7 @@ from router.metrics import Gauges, RouterCollector
 from router.operations.large import LargeCalls
 from router.regions.elsewhere import for_clients
 from router.routing.catalog_copy import CatalogCopy
+from router.routing.discovery import NodeSources
 from router.rpc.region_streams import RegionStreams
 from router.rpc.server import RpcServer
 from router.rpc.standard_services import Health
@@ -63,7 +64,7 @@ class RouterParts:
     large: LargeCalls
 
 
-def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner) -> RouterParts:
+def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner, node_sources: NodeSources) -> RouterParts:
     """Wire a router on the running loop; nothing listens or connects yet."""
     clock = SystemClock()
     router_id, cluster_id = identity.router_id, identity.cluster_id
@@ -79,6 +80,7 @@ def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner) -> Ro
         rng=random.SystemRandom(),
         stores=stores_of(settings, identity.folder),
         memory_bytes=memory_bytes,
+        node_sources=node_sources,
     )
     loop = asyncio.get_running_loop()
     large = LargeCalls(
@@ -177,11 +179,17 @@ async def _begin(
     return port, await take_over.when_free(serve_admin)
 
 
-async def run(settings: ClusterSettings, identity: Identity, ready_descriptor: int | None = None) -> int:
+async def run(
+    settings: ClusterSettings,
+    identity: Identity,
+    node_sources: NodeSources,
+    worker_options: Callable[[list[str]], list[str]],
+    ready_descriptor: int | None = None,
+) -> int:
     """Serve until SIGTERM or SIGINT; the exit status. Raises OSError when a port is taken.
 
     With `ready_descriptor` another router has the ports still, and is asked to go when this one says there that it is
-    connected (server.take_over).
+    connected (server.take_over). `worker_options` turns the addresses of joined nodes into arguments for the worker.
     """
     loop = asyncio.get_running_loop()
     stopping = asyncio.Event()
@@ -197,7 +205,7 @@ async def run(settings: ClusterSettings, identity: Identity, ready_descriptor: i
     # Each door takes as many connections as the settings say.
     allow_open_files(2 * settings.limits.connections_max + limits.OTHER_OPEN_FILES)
     tasks = TaskOwner(failed)
-    parts = build(settings, identity, tasks)
+    parts = build(settings, identity, tasks, node_sources)
     worker = TaskOwner(failed)
     stop_admin: Callable[[], None] | None = None
     try:
@@ -213,7 +221,11 @@ async def run(settings: ClusterSettings, identity: Identity, ready_descriptor: i
             metrics_port=own.metrics_port,
         )
         # Only with all ports: then the router that this one replaces has ended its worker.
-        worker.start("worker", WorkerSupervisor(parts.core.copy, identity.folder, identity.router_id).run())
+        core = parts.core
+        supervisor = WorkerSupervisor(
+            core.copy, identity.folder, identity.router_id, lambda: worker_options(core.dispatcher.joined_addresses)
+        )
+        worker.start("worker", supervisor.run())
         await stopping.wait()
         log.info("router_stopping")
         # First, for functions that are running call this router.

@@ -17,12 +17,14 @@ from pathlib import Path
 import uvloop
 
 from archive.locations import stores_of
+from router.routing.discovery import NodeSources
 from runtime import logs
 from runtime.clock import SystemClock
 from runtime.garbage import end_start_up
 from runtime.tasks import TaskOwner
 from server.core import build_core
 from server.features import job_kinds
+from server.node_file import NodeOptions, add_node_options
 from server.router_main import load_cluster
 from services.jobs.context import Context
 from services.jobs.worker import Worker
@@ -32,7 +34,9 @@ from topology.settings import ClusterSettings
 _GC_THRESHOLDS = (50_000, 20, 50)
 
 
-async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router_id: str) -> None:
+async def serve(
+    settings: ClusterSettings, cluster_id: str, folder: Path, router_id: str, node_sources: NodeSources
+) -> None:
     """Work until there is nothing to do, or until told to stop."""
     loop, clock, channel = asyncio.get_running_loop(), SystemClock(), sys.stdin.fileno()
 
@@ -50,6 +54,7 @@ async def serve(settings: ClusterSettings, cluster_id: str, folder: Path, router
         rng=random.SystemRandom(),
         stores=stores_of(settings, folder),
         is_worker=True,
+        node_sources=node_sources,
     )
     worker = Worker(Context(core.cluster, folder, router_id), job_kinds())
     loop.add_signal_handler(signal.SIGTERM, stop)
@@ -72,13 +77,16 @@ def main() -> int:
     )
     parser.add_argument("folder", type=Path)
     parser.add_argument("router_id")
+    add_node_options(parser)
     options = parser.parse_args()
     component = f"worker:{options.router_id}"
     logs.configure(component=component)
     try:
         settings, cluster_id = load_cluster(options.folder / "cluster.yaml", options.router_id)
         logs.configure(component=component, level=settings.logging.level)
-        uvloop.run(serve(settings, cluster_id, options.folder, options.router_id))
+        node_options = NodeOptions(options.state or options.folder, options.join)
+        sources = node_options.sources(options.router_id, cluster_id, is_worker=True)
+        uvloop.run(serve(settings, cluster_id, options.folder, options.router_id, sources))
     except Exception as error:
         # The log is the router's, and has JSON lines only.
         logs.get_logger().error("worker_failed", exc_info=error)

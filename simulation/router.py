@@ -1,13 +1,13 @@
 """One router of the simulation: the real routing and the real operations, without HTTP.
 
-Made by simulation.cluster, asked by simulation.client, broken by simulation.faults. Invariant: a router keeps nothing
-between two lives; whoever it had not answered when it died is told that the connection broke.
+Made by simulation.cluster, asked by simulation.client, broken by simulation.faults. Invariant: a router keeps only its
+list of nodes between two lives; whoever it had not answered when it died is told that the connection broke.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -15,6 +15,7 @@ from dynamo.errors import DynamoError
 from router.operations.call import Call, ClientWrite
 from router.operations.registry import target_of
 from router.regions.calls import RegionCall, RegionUnreachable
+from router.routing.discovery import NodeSources
 from runtime.tasks import TaskOwner
 from server.core import build_core
 from services.backups.start_recording import OPENING_MS_MAX
@@ -27,6 +28,7 @@ from simulation.pipes import Pipes
 from simulation.process import RESTART_S
 from simulation.world import World
 from topology.settings import ClusterSettings
+from wire.catalog_pb2 import Catalog
 from wire.regions_pb2 import RegionAnswer, RegionRequest
 
 REGION = "us-east-1"
@@ -96,6 +98,12 @@ class RouterProcess(Life):
             offload=self._offload,
             region_transport=partial(machine.call_router, self),
             is_worker=self.is_worker,
+            node_sources=NodeSources(
+                remembered=machine.remembered_nodes,
+                save=None if self.is_worker else partial(self._offload, machine.remember_nodes),
+                seeds=machine.seeds,
+                open_channel=machine.pipes.open_channel(self),
+            ),
         )
         self.core.operations.on_defect = self._operation_broke
         regions = self.core.cluster.regions
@@ -187,6 +195,9 @@ class RouterMachine:
         self.process: RouterProcess | None = None
         self.region = settings.regions.own or REGION
         self.call_router: _CallRouter = _call_nobody
+        # The router's file of nodes, and its --join addresses. A process reads both when it starts.
+        self.remembered_nodes = Catalog()
+        self.seeds: Sequence[str] = ()
         self.has_power = True
         self.crashes = 0
         self.on_crash: Callable[[], None] = lambda: None
@@ -198,6 +209,10 @@ class RouterMachine:
             self.answer_bound_s += ACTIVATION_S_MAX + OPENING_MS_MAX / 1000
         self._randomness = world.random_stream(router_id)
         self.clock = DriftingClock(world, self._randomness, knobs.clock_drift)
+
+    def remember_nodes(self, nodes: Catalog) -> None:
+        """Keep the list for the next start."""
+        self.remembered_nodes = nodes
 
     def start(self) -> None:
         """Start the router unless it runs."""

@@ -36,6 +36,11 @@ class BatchSender:
         self._wake_writers.append(wake)
         return self._batching.new_stream()
 
+    def remove_stream(self, stream: Stream, wake: Callable[[], None]) -> None:
+        """Undo `add_stream`."""
+        self._wake_writers.remove(wake)
+        self._batching.remove_stream(stream)
+
     def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
         """One more operation of `size` bytes waits. Hot path."""
         self._batching.queued(size, is_eventual_read=is_eventual_read, is_write=is_write)

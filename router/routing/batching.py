@@ -72,9 +72,13 @@ class Batching:
         self._began_at: float | None = None
 
     def new_stream(self) -> Stream:
-        """One more node, for as long as this router lives."""
+        """One more node."""
         self._streams.append(stream := Stream())
         return stream
+
+    def remove_stream(self, stream: Stream) -> None:
+        """Forget a stream that has nothing in flight."""
+        self._streams.remove(stream)
 
     def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
         """One more operation of `size` bytes waits."""

@@ -1,7 +1,7 @@
 """The shell around router.routing.state: clock, timer, streams, catalog copy.
 
-Owned by server.router_process; router.operations submit to it. Invariant: only this module and node_link act; what to
-do is decided in RoutingState and CatalogCopy.
+Owned by server.router_process; router.operations submit to it. Invariant: only this module, node_link and discovery
+act; what to do is decided in RoutingState, CatalogCopy and KnownNodes.
 """
 
 from __future__ import annotations
@@ -9,12 +9,15 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 
 from router import limits
 from router.counts import Counts
 from router.routing.batch_sender import BatchSender
 from router.routing.catalog_copy import CatalogCopy
+from router.routing.discovery import Discovery, NodeSources
+from router.routing.known_nodes import KnownNodes
 from router.routing.link_queue import LinkQueue
 from router.routing.node_link import NodeLink
 from router.routing.pending import Pending
@@ -45,7 +48,9 @@ class Dispatcher:
         rng: random.Random,
         tasks: TaskOwner,
         open_channel: OpenPipeChannel = open_pipe_channel,
+        node_sources: NodeSources | None = None,
     ) -> None:
+        """Without `node_sources`, nodes are learned only from the settings and from the catalogs that nodes send."""
         self._open_channel = open_channel
         self._loop = asyncio.get_running_loop()
         self._settings = settings
@@ -62,7 +67,11 @@ class Dispatcher:
         self._batch_sender = BatchSender(clock.monotonic, shares_cores=settings.partitions.shares_cores)
         self._links: dict[str, NodeLink] = {}
         self._queues: dict[str, LinkQueue] = {}
-        self._addresses = {node.id: node.address for node in settings.nodes}
+        self._link_tasks: dict[str, asyncio.Task[None]] = {}
+        # Removed nodes whose links stay open for the operations in flight.
+        self._removed: list[str] = []
+        self._nodes = KnownNodes({node.id: node.address for node in settings.nodes})
+        self._discovery = Discovery(node_sources, self._nodes, cluster_id) if node_sources is not None else None
         self._ids = count(1)
         self._timer: asyncio.TimerHandle | None = None
         self._is_idle = False
@@ -73,7 +82,7 @@ class Dispatcher:
         self.state = RoutingState(
             streams=self._queues,
             own_az=own.az,
-            node_ids=tuple(self._addresses),
+            node_ids=tuple(self._nodes.addresses),
             in_flight_max=settings.limits.operations_in_flight_max,
             next_id=self._ids.__next__,
             replica_delay_ms=settings.replication.replica_delay_ms,
@@ -82,9 +91,11 @@ class Dispatcher:
     # --- life ---------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Connect to every node of the settings."""
-        for node_id, address in self._addresses.items():
-            self._add_link(node_id, address)
+        """Connect to every known node."""
+        self._update_links()
+        if (discovery := self._discovery) is not None:
+            self._tasks.start("find-nodes", discovery.keep_asking(lambda: self.reaches_majority, self._take_nodes))
+            self._tasks.start("save-nodes", discovery.keep_saving())
         self._tick()
 
     def close(self) -> None:
@@ -110,8 +121,36 @@ class Dispatcher:
     @property
     def reaches_majority(self) -> bool:
         """Whether nodes of most AZs are connected: without them no partition can be written or read strongly."""
-        azs = {node.id: node.az for node in self._settings.nodes}
-        return self.ready and 2 * len({azs.get(node) for node in self.state.live_nodes}) > len(set(azs.values()))
+        partition_map = self._copy.partition_map
+        return partition_map is not None and partition_map.is_majority(self.state.live_nodes)
+
+    @property
+    def joined_addresses(self) -> list[str]:
+        """The addresses of the known nodes that are not in the settings."""
+        return [address for node_id, address in self._nodes.addresses.items() if node_id not in self._nodes.founders]
+
+    def _take_nodes(self, catalog: catalog_pb2.Catalog) -> None:
+        if self._nodes.take(catalog):
+            log.info("nodes_changed", version=catalog.version, nodes=list(self._nodes.addresses))
+            self._update_links()
+            if self._discovery is not None:
+                self._discovery.nodes_changed()
+
+    def _update_links(self) -> None:
+        addresses = self._nodes.addresses
+        for node_id, address in addresses.items():
+            link = self._links.get(node_id)
+            if link is None:
+                self._add_link(node_id, address)
+            elif link.address != address:
+                link.address = address
+                # An open stream is kept until it breaks. Otherwise, stop waiting for the old address.
+                if node_id not in self.state.live_nodes:
+                    self._link_tasks[node_id].cancel()
+                    self._run_link(link)
+        self._removed = [node_id for node_id in self._link_tasks if node_id not in addresses]
+        for node_id in self._removed:
+            self.state.node_removed(node_id)
 
     def _add_link(self, node_id: str, address: str) -> None:
         link = NodeLink(
@@ -130,11 +169,29 @@ class Dispatcher:
         self._queues[node_id] = link.queue
         if self._copy.version and self.acknowledges_catalog:
             link.acknowledge(self._copy.version)
-        self._tasks.start(f"link:{node_id}", link.run())
+        self._run_link(link)
+
+    def _run_link(self, link: NodeLink) -> None:
+        self._link_tasks[link.node_id] = self._tasks.start(f"link:{link.node_id}", link.run())
+
+    def _end_removed_links(self) -> None:
+        """Closing a stream earlier would leave the outcome of its writes unknown. Their deadlines limit the wait."""
+        in_flight = self.state.outstanding()
+        for node_id in [node_id for node_id in self._removed if not in_flight.get(node_id)]:
+            self._removed.remove(node_id)
+            task = self._link_tasks.pop(node_id)
+            task.add_done_callback(partial(self._forget_link, node_id))
+            task.cancel()
+
+    def _forget_link(self, node_id: str, _task: asyncio.Task[None]) -> None:
+        del self._links[node_id], self._counts.streams[node_id]
+        self._queues.pop(node_id).close()
 
     def _tick(self) -> None:
         now_s = self._now_s()
         self.state.tick(now_s)
+        if self._removed:
+            self._end_removed_links()
         self._copy.tick(now_s)
         self._counts.retries = self.state.retries
         self._counts.repeats = self.state.repeats
@@ -211,9 +268,7 @@ class Dispatcher:
         partition_map = self._copy.partition_map
         assert partition_map is not None, "replace has just set it"
         log.info("catalog_replaced", version=catalog.version, tables=len(catalog.tables))
-        for node_id, address in partition_map.addresses.items():
-            if node_id not in self._links:
-                self._add_link(node_id, address)
+        self._take_nodes(catalog)
         self.state.map_changed(partition_map, self._now_s())
         if self.acknowledges_catalog:
             for link in self._links.values():

@@ -108,3 +108,7 @@ class LinkQueue:
         self.clear()
         self._pages.clear()
         self._batch_sender.lost(self._stream)
+
+    def close(self) -> None:
+        """The node was removed, and its stream has ended."""
+        self._batch_sender.remove_stream(self._stream, self._leave)

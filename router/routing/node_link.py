@@ -84,6 +84,9 @@ class NodeLink:
         # With the number of the stream it is this link's own.
         self._hello = pb.RouterHello()
         self._hello.CopyFrom(hello)
+        # A node ends the older streams with the same process id. If it has taken over the address of another node, the
+        # attempts to reach that node must not end its own stream.
+        self._hello.process_id += node_id.encode()
         self._owner = owner
         self._counts = counts
         self._connect_s = connect_ms / 1000

@@ -6,7 +6,7 @@ that a key is never routed by half an old and half a new map.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from topology.catalog import ring_of
@@ -26,9 +26,9 @@ class PartitionMap:
     """Ring and replicas of one catalog."""
 
     __slots__ = (
+        "_holder_azs",
         "_ranges",
         "_replica_delay_ms",
-        "addresses",
         "azs",
         "locate",
         "preferred_leaders",
@@ -48,7 +48,14 @@ class PartitionMap:
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}
         self.preferred_leaders: Mapping[int, str] = {one.id: one.preferred_leader for one in catalog.partitions}
         self.azs: Mapping[str, str] = {node.id: node.az for node in catalog.nodes}
-        self.addresses: Mapping[str, str] = {node.id: node.address for node in catalog.nodes}
+        holders = {node_id for replicas in self.replicas.values() for node_id in replicas}
+        # Only the nodes that hold replicas: one that has just joined or is drained cannot serve anything.
+        self._holder_azs: Mapping[str, str] = {node_id: az for node_id, az in self.azs.items() if node_id in holders}
+
+    def is_majority(self, node_ids: Iterable[str]) -> bool:
+        """Whether these nodes hold replicas in most of the AZs that have any."""
+        azs = self._holder_azs
+        return 2 * len({azs[node_id] for node_id in node_ids if node_id in azs}) > len(set(azs.values()))
 
     def delays_replicas(self, setting_ms: int) -> bool:
         """Whether followers are to be stale, given what cluster.yaml says."""

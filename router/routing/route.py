@@ -42,6 +42,7 @@ class Route:
             return tuple(reversed(ring[place:] + ring[:place]))
         if avoids_leader and self.leader in self.reads:
             return (*[node_id for node_id in self.reads if node_id != self.leader], self.leader)
-        if pending.prefers_leader and self.leader in self.reads:
+        if pending.prefers_leader and self.leader:
+            # During a move the leader can be on a node that the catalog does not list as a replica yet.
             return (self.leader, *self.reads)
         return self.reads

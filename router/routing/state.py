@@ -63,8 +63,8 @@ class RoutingState:
         next_id: Callable[[], int],
         replica_delay_ms: int = 0,
     ) -> None:
-        """`streams` has one for every node that is ever up; its owner adds to it. `node_ids` are the nodes of the
-        settings: asked for the catalog before one is known. `next_id` gives a repeat an operation id of its own: an
+        """`streams` has one for every node that is ever up; its owner adds to it. `node_ids` are the nodes known at
+        the start: asked for the catalog before one is known. `next_id` gives a repeat an operation id of its own: an
         answer to what was sent before must not pass for its answer."""
         self._streams = streams
         self._own_az = own_az
@@ -117,6 +117,12 @@ class RoutingState:
         self.node_times.pop(node_id, None)
         for pending in lost.values():
             self._leave(pending, now_s)
+
+    def node_removed(self, node_id: str) -> None:
+        """The node has left the cluster, so it leads nothing. What is in flight on its stream can still be answered."""
+        for route in self._routes.values():
+            if route.leader == node_id:
+                route.leader, route.leader_term = "", 0
 
     def node_heard(self, node_id: str, now_s: float, hybrid_time: int = 0) -> None:
         """Something came from the node: its process runs. It stamps later than `hybrid_time` from now on. Hot path."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -34,7 +35,9 @@ def signs_of_work(copy: CatalogCopy) -> list[int]:
 
 
 class WorkerSupervisor:
-    def __init__(self, copy: CatalogCopy, folder: Path, router_id: str) -> None:
+    def __init__(self, copy: CatalogCopy, folder: Path, router_id: str, options: Callable[[], list[str]]) -> None:
+        """`options` returns the further arguments for the next worker."""
+        self._options = options
         self._copy = copy
         self._command = [sys.executable, "-P", "-m", "trizone_server.run", "services", str(folder), router_id]
         self._changed = asyncio.Event()
@@ -63,7 +66,7 @@ class WorkerSupervisor:
         """The catalog version at which it found nothing to do; None: it ended for another reason."""
         loop = asyncio.get_running_loop()
         try:
-            child = await asyncio.to_thread(Child, self._command)
+            child = await asyncio.to_thread(Child, [*self._command, *self._options()])
         except OSError as error:
             log.error("worker_not_started", reason=str(error))
             return None

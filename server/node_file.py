@@ -1,0 +1,111 @@
+"""The file in which a router remembers the cluster's nodes, and the options that tell a process where to find nodes.
+
+Used by the entry points of routers and workers. Invariant: the file is only a hint. A process also starts if the file
+is missing, damaged or from another cluster, and keeps serving if it cannot be written.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from google.protobuf import json_format
+
+from router.routing.discovery import NodeSources
+from runtime.files import write_whole
+from runtime.logs import get_logger
+from runtime.threads import Threads
+from topology.settings import split_address
+from wire import catalog_pb2
+
+log = get_logger()
+
+_SUFFIX: Final = ".nodes.json"
+
+
+class NodeFile:
+    """Each router writes its own file, so that several can share a directory."""
+
+    def __init__(self, folder: Path, router_id: str, cluster_id: str) -> None:
+        self._path = folder / f"{router_id}{_SUFFIX}"
+        self._cluster_id = cluster_id
+        self._threads = Threads()
+        self._has_warned = False
+
+    def load(self) -> catalog_pb2.Catalog:
+        """The newest list of this cluster in the directory, so that a new router can use that of another. Blocks."""
+        records = [_read(path) for path in self._path.parent.glob(f"*{_SUFFIX}")]
+        own = [record for record in records if record.cluster_id == self._cluster_id]
+        return max(own, key=lambda record: record.version, default=catalog_pb2.Catalog())
+
+    async def save(self, nodes: catalog_pb2.Catalog) -> None:
+        """Replace the file. Only the first failure is logged."""
+        record = catalog_pb2.Catalog(cluster_id=self._cluster_id, version=nodes.version, nodes=nodes.nodes)
+        try:
+            await self._threads.run(self._write, json_format.MessageToJson(record, preserving_proto_field_name=True))
+        except OSError as error:
+            if not self._has_warned:
+                self._has_warned = True
+                advice = "pass a writable directory with --state, or a current node with --join"
+                log.warning("nodes_not_saved", path=str(self._path), reason=str(error), advice=advice)
+
+    def _write(self, text: str) -> None:
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        write_whole(self._path, text + "\n")
+
+
+def _read(path: Path) -> catalog_pb2.Catalog:
+    try:
+        record = json_format.Parse(path.read_text(encoding="utf-8"), catalog_pb2.Catalog(), ignore_unknown_fields=True)
+        for node in record.nodes:
+            split_address(node.address)
+    except (OSError, ValueError, json_format.ParseError) as error:
+        log.warning("node_file_ignored", path=str(path), reason=str(error))
+        return catalog_pb2.Catalog()
+    return record
+
+
+@dataclass(frozen=True, slots=True)
+class NodeOptions:
+    """The values of --state and --join."""
+
+    state: Path
+    seeds: Sequence[str] = ()
+
+    def sources(self, router_id: str, cluster_id: str, *, is_worker: bool = False) -> NodeSources:
+        """Reads the file, so call it before the event loop starts."""
+        file = NodeFile(self.state, router_id, cluster_id)
+        return NodeSources(remembered=file.load(), save=None if is_worker else file.save, seeds=self.seeds)
+
+    def for_worker(self, addresses: Iterable[str]) -> list[str]:
+        """The arguments for a worker. It also gets the router's `addresses`, in case they could not be saved."""
+        return [f"--state={self.state}", *(f"--join={seed}" for seed in dict.fromkeys([*self.seeds, *addresses]))]
+
+
+def add_node_options(parser: argparse.ArgumentParser) -> None:
+    """Add --state and --join."""
+    parser.add_argument(
+        "--state",
+        type=Path,
+        metavar="DIR",
+        help="directory in which the router remembers the cluster's nodes (default: the directory of cluster.yaml)",
+    )
+    parser.add_argument(
+        "--join",
+        type=_address,
+        action="append",
+        default=[],
+        metavar="HOST:PORT",
+        help="address of a node to ask for the current nodes if the known ones are unreachable; can be repeated",
+    )
+
+
+def _address(text: str) -> str:
+    try:
+        split_address(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    return text
