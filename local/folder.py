@@ -4,6 +4,8 @@
     ports.json     which port was asked for and which given      lock         held by the supervisor, names its pid
     fault-token    who has it may inject faults, where those are enabled
     settings-file  names the file that the last `up` was given
+    members.json   the nodes and routers that were added or removed since (local.members)
+    routers.yaml   cluster.yaml with the current routers, which read it instead once one was added or removed
     nodes/<id>/    a node's data     logs/<name>.log     run/<name>.pid
     archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
     nodes/<id>.rebuild    beside it until that node has begun to be rebuilt (node.damage)
@@ -21,19 +23,22 @@ import os
 import secrets
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 import yaml
+from pydantic import ValidationError
 
 from archive.locations import with_absolute_folders
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import TRIZONE, Commands, option, shortest
+from local.members import Members, RemoteNode
 from local.processes import ProcessRecord, identify
 from local.resolve import PortUse, Previous, Resolved, with_ports
 from runtime.files import write_whole
 from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
+from wire import catalog_pb2
 
 DEFAULT_FOLDER = Path("data")
 DEFAULT_CONFIG = Path("cluster.yaml")
@@ -75,6 +80,30 @@ def settings_to_start(config: Path) -> ClusterSettings:
     return read_settings(SHIPPED_CONFIG if config == DEFAULT_CONFIG and not config.exists() else config)
 
 
+def _write_settings(path: Path, settings: ClusterSettings) -> None:
+    text = yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False)
+    has_secrets = settings.regions.token or any(one.env for one in settings.functions)
+    write_whole(path, HEADER + text, mode=0o600 if has_secrets else 0o644)
+
+
+class JoinedNode(RemoteNode):
+    """The part of a node's node.json (node.membership.home) that commands need."""
+
+    cluster_id: str
+    # joining, member or removed.
+    stage: str
+
+
+def _joined_node(home: Path) -> JoinedNode | None:
+    path = home / "node.json"
+    try:
+        return JoinedNode.model_validate_json(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except ValidationError as error:
+        raise CommandError(f"{path} is damaged", hint="restore it from a copy of the directory") from error
+
+
 class ClusterFolder:
     """The paths and small files of one cluster. What the system refuses is an OSError, see local.errors.explain."""
 
@@ -87,6 +116,7 @@ class ClusterFolder:
         self.settings_path = self.path / "cluster.yaml"
         self.run_path = self.path / "run"
         self._ports_path = self.path / "ports.json"
+        self._members_path = self.path / "members.json"
         self._id_path = self.path / "cluster-id"
         self._lock_path = self.path / "lock"
         self._token_path = self.path / "fault-token"
@@ -177,7 +207,11 @@ class ClusterFolder:
         return self.path / "logs" / f"{name}.log"
 
     def settings(self) -> ClusterSettings:
-        """The resolved settings. Raises CommandError when there is no cluster here."""
+        """The resolved settings, with the current nodes and routers as last known. Raises CommandError."""
+        return self.members().applied_to(self.founding_settings())
+
+    def founding_settings(self) -> ClusterSettings:
+        """The resolved settings as they are in cluster.yaml. Raises CommandError when there is no cluster here."""
         if not self.exists:
             self.require_one_cluster()
             raise CommandError(
@@ -186,11 +220,68 @@ class ClusterFolder:
             )
         return read_settings(self.settings_path, is_resolved=True)
 
+    def members(self) -> Members:
+        """How the nodes and routers differ from those in cluster.yaml. Raises CommandError."""
+        try:
+            return Members.model_validate_json(self._members_path.read_bytes())
+        except (FileNotFoundError, NotADirectoryError):
+            return Members()
+        except ValidationError as error:
+            hint = "restore it from a copy of the directory; it lists the nodes and routers that were added or removed"
+            raise CommandError(f"{self._members_path} is damaged", hint=hint) from error
+
+    @contextmanager
+    def changing_members(self) -> Iterator[Members]:
+        """The members, which no other process can change until the block ends."""
+        with (self.path / "members.lock").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield self.members()
+
+    def write_members(self, members: Members) -> None:
+        """Call this inside `changing_members`."""
+        write_whole(self._members_path, members.model_dump_json(indent=1) + "\n")
+
+    def record_layout(self, layout: catalog_pb2.Catalog) -> ClusterSettings:
+        """Note which nodes the cluster has, if this directory is writable. Returns the settings with these nodes."""
+        founding, known = self.founding_settings(), self.members()
+        current = known.with_layout(layout, founding.nodes)
+        if current != known:
+            # In a container it is read-only.
+            with suppress(OSError), self.changing_members() as members:
+                self.write_members(members.with_layout(layout, founding.nodes))
+        return current.applied_to(founding)
+
+    def node_home(self, node_id: str) -> Path:
+        """The directory of a node that was added on this machine. It contains node.json and store/."""
+        return self.path / "nodes" / node_id
+
+    def node_stage(self, node_id: str) -> str:
+        """`joining`, `member` or `removed`, according to an added node itself."""
+        record = _joined_node(self.node_home(node_id))
+        return record.stage if record is not None else "joining"
+
+    def unjoined_nodes(self) -> list[str]:
+        """The added nodes that have not completed their first start."""
+        return [node.id for node in self.members().added_nodes if self.node_stage(node.id) == "joining"]
+
+    def joined_node(self) -> JoinedNode | None:
+        """The node that owns this directory, if it is that of a single node instead of a cluster."""
+        return _joined_node(self.path)
+
+    def settings_for_routers(self) -> Path:
+        """The file that a router starts with. Nodes keep reading cluster.yaml, whose first router places leaders."""
+        members = self.members()
+        if not (members.added_routers or members.removed_routers):
+            return self.settings_path
+        founding, path = self.founding_settings(), self.path / "routers.yaml"
+        _write_settings(path, founding.model_copy(update={"routers": members.routers(founding.routers)}))
+        return path
+
     def previous(self) -> Previous | None:
         """What the last `up` left here, or None for a new folder."""
         if not self.exists:
             return None
-        return Previous(self.settings(), self._ports())
+        return Previous(self.founding_settings(), self._ports())
 
     def _ports(self) -> dict[str, PortUse]:
         try:
@@ -206,7 +297,7 @@ class ClusterFolder:
 
     def own_settings(self) -> ClusterSettings:
         """The resolved settings as a file to start from: the ports asked for, and nothing that was for one run only."""
-        settings = with_ports(self.settings(), {name: use.asked for name, use in self._ports().items()})
+        settings = with_ports(self.founding_settings(), {name: use.asked for name, use in self._ports().items()})
         if self._one_run_path.exists():
             settings = settings.model_copy(update={"fault_injection": FaultInjectionSettings()})
         return settings
@@ -230,9 +321,7 @@ class ClusterFolder:
             write_whole(self._token_path, f"{secrets.token_hex(32)}\n", mode=0o600)
         # Ports first: cluster.yaml is what says that a cluster exists.
         write_whole(self._ports_path, json.dumps(uses, indent=1) + "\n")
-        text = yaml.safe_dump(resolved.settings.model_dump(mode="json"), sort_keys=False)
-        has_secrets = resolved.settings.regions.token or any(one.env for one in resolved.settings.functions)
-        write_whole(self.settings_path, HEADER + text, mode=0o600 if has_secrets else 0o644)
+        _write_settings(self.settings_path, resolved.settings)
 
     def remember_source(self, config: Path) -> None:
         """Note by which settings file the cluster is started."""

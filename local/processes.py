@@ -29,6 +29,8 @@ LOG_BYTES_MAX = 64 * 1024 * 1024
 LOOK_INTERVAL_S = 0.1
 
 LAUNCHER = Path(__file__).with_name("launch.py")
+# Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
+_GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
 
 
 def usable_cores() -> int:
@@ -130,21 +132,24 @@ def member_command(module: str, settings_path: Path, name: str, *options: str) -
 
 
 def start(
-    command: Sequence[str], log_path: Path, *, die_with_parent: bool, pass_fds: Sequence[int] = ()
+    command: Sequence[str], log_path: Path, *, die_with_parent: bool, pass_fds: Sequence[int] = (), held: bool = False
 ) -> subprocess.Popen[bytes]:
     """Start `command` in its own session, its output appended to `log_path`, with the file descriptors `pass_fds`.
 
     With `die_with_parent` the kernel kills it when this process ends for any reason (local.launch).
+    A process that is `held` runs `command` only after `release`, and exits if this process ends first.
     """
     with contextlib.suppress(FileNotFoundError):
         if log_path.stat().st_size > LOG_BYTES_MAX:
             log_path.replace(log_path.with_suffix(".log.1"))
+    if held:
+        command = [*_GATE, *command]
     if die_with_parent:
         command = [sys.executable, "-I", "-S", str(LAUNCHER), str(os.getpid()), *command]
     with log_path.open("ab") as log:
         return subprocess.Popen(
             command,
-            stdin=subprocess.DEVNULL,
+            stdin=subprocess.PIPE if held else subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
             # A Ctrl-C in the terminal reaches the supervisor alone, which stops the processes in order.
@@ -152,6 +157,14 @@ def start(
             pass_fds=pass_fds,
             env={**os.environ, "PYTHONUNBUFFERED": "1"},
         )
+
+
+def release(child: subprocess.Popen[bytes]) -> None:
+    """Let a held process run its command."""
+    assert child.stdin is not None, "the process was started with held=True"
+    # It may have been killed already.
+    with contextlib.suppress(BrokenPipeError), child.stdin as gate:
+        gate.write(b"\n")
 
 
 def send(record: ProcessRecord, number: signal.Signals) -> bool:

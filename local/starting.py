@@ -14,6 +14,7 @@ from local.folder import ClusterFolder
 from local.invocation import Commands, shortest
 from local.ports import is_free, spare_ports
 from local.processes import ProcessTable, usable_cores, wait_for_end
+from local.region_layout import ports_of
 from local.resolve import Resolved, resolve
 from local.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
@@ -30,7 +31,8 @@ def with_faults(settings: ClusterSettings) -> ClusterSettings:
 
 def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
     """The names of its live processes."""
-    return frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
+    names = folder.members().applied_to(settings).zones
+    return frozenset(record.name for record in ProcessTable(folder.run_path).live(names))
 
 
 def resolve_here(
@@ -43,13 +45,23 @@ def resolve_here(
     keeps_ports: bool = False,
 ) -> Resolved:
     """local.resolve for this machine. `taken` are ports of clusters that may not listen yet."""
+    previous, members = folder.previous(), folder.members()
+    running = running_in(folder, wanted)
+    retired: set[int] = set()
+    if previous is not None:
+        # Removed members keep their entries, but nothing will listen on their ports. Added members keep their ports.
+        founding, current = ports_of([previous.settings]), ports_of([members.applied_to(previous.settings)])
+        removed = {*members.removed_nodes, *members.removed_routers}
+        retired = {use.given for use in previous.ports.values() if use.member in removed}
+        remote = {node.port for node in members.remote_nodes}
+        taken = {*taken, *(current - founding - remote)}
     return resolve(
         wanted,
         folder=folder.path,
-        previous=folder.previous(),
+        previous=previous,
         http_port=http_port,
-        running=running_in(folder, wanted),
-        is_free=lambda host, port: port not in taken and is_free(host, port),
+        running=running,
+        is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port)),
         spare_ports=spare_ports(folder.path),
         cores=usable_cores(),
         commands=commands,

@@ -17,12 +17,24 @@ from collections.abc import Callable, Collection, Sequence
 from local.errors import CommandError, InterruptedByUser, unknown_name
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
+from local.members import Members
 from local.probe import NodeProbe, ask_cluster, ask_routers
-from local.processes import ProcessRecord, ProcessTable, identify, last_lines, member_command, send, start, wait_for_end
+from local.processes import (
+    ProcessRecord,
+    ProcessTable,
+    identify,
+    last_lines,
+    member_command,
+    release,
+    send,
+    start,
+    wait_for_end,
+)
 from local.signals import StopRequests
 from local.status import ClusterStatus, collect
+from local.survey import Surveyor
 from runtime.clock import SystemClock
-from topology.settings import ClusterSettings
+from topology.settings import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
 LOOK_INTERVAL_S = 0.1
@@ -43,16 +55,23 @@ class Supervisor:
         self, folder: ClusterFolder, settings: ClusterSettings, stops: StopRequests, say: Say, *, die_with_parent: bool
     ) -> None:
         self._folder = folder
-        self._settings = settings
+        self._given_settings = settings
         self._stops = stops
         self._say = say
         self._die_with_parent = die_with_parent
         self._table = ProcessTable(folder.run_path)
         self._children: dict[int, subprocess.Popen[bytes]] = {}
         self._clock = SystemClock()
-        self.node_names = [node.id for node in settings.nodes]
-        self.router_names = [router.id for router in settings.routers]
-        self._zones = settings.zones
+        self._reload()
+
+    def _reload(self) -> None:
+        """Read the folder's record of the members, which other commands change."""
+        self._members: Members = self._folder.members()
+        self._settings = self._members.applied_to(self._given_settings)
+        remote = {node.id for node in self._members.remote_nodes}
+        # The current members that run on this machine.
+        self.node_names = [node.id for node in self._settings.nodes if node.id not in remote]
+        self.router_names = [router.id for router in self._settings.routers]
 
     # --- up
 
@@ -62,16 +81,16 @@ class Supervisor:
         Raises CommandError with the reason and the last log lines, or InterruptedByUser; what this call started is
         stopped again in both cases.
         """
-        cluster_id = self._folder.cluster_id()
+        self._reload()
+        unjoined = self._folder.unjoined_nodes()
         started: list[ProcessRecord] = []
         deadline = self._clock.monotonic() + timeout_s
         try:
-            with NodeProbe(self._settings.nodes, cluster_id) as probe:
-                self._start_missing(self.node_names, started)
-                self._await_nodes(probe, started, deadline)
-                self._start_missing(self.router_names, started)
-                self._await_leaders(probe, started, deadline)
-                self._await_routers(started, deadline)
+            self._start_nodes([name for name in self.node_names if name not in unjoined], started, deadline)
+            self._start_missing(self.router_names, started)
+            self._await_leaders(started, deadline)
+            self._await_routers(started, deadline)
+            self._finish_joins(unjoined)
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
             if started:
@@ -81,28 +100,38 @@ class Supervisor:
                 self._stop_in_order(started)
             raise
 
+    def _finish_joins(self, names: Sequence[str]) -> None:
+        """Start the nodes whose `node add` was interrupted. The cluster does not depend on them."""
+        for name in [name for name in names if name in self.node_names]:
+            try:
+                self.start_one(name)
+            except CommandError as error:
+                self._say(f"warning: {error}")
+                self._say(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
+
     def start_one(self, name: str, *options: str, timeout_s: float = START_TIMEOUT_S) -> bool:
         """Start the process called `name` and wait until it answers; False when it runs already.
 
         `options` are for the process itself.
         """
-        return self.start_some([name], timeout_s, *options) > 0
+        self._reload()
+        self.require_member(name)
+        was_started = self.start_some([name], timeout_s, *options) > 0
+        # It may have learned only now that it was removed.
+        self.require_member(name)
+        return was_started
 
     def start_some(self, names: Sequence[str], timeout_s: float = START_TIMEOUT_S, *options: str) -> int:
         """Start those of `names` that do not run, all at once, and wait until they answer; how many these were.
 
         Raises CommandError or InterruptedByUser; what this call started is stopped again in both cases.
         """
-        cluster_id = self._folder.cluster_id()
+        self._reload()
         started: list[ProcessRecord] = []
         missing = [name for name in names if self._table.find(name) is None]
         deadline = self._clock.monotonic() + timeout_s
         try:
-            self._start_missing(missing, started, *options)
-            nodes = [node for node in self._settings.nodes if node.id in missing]
-            if nodes:
-                with NodeProbe(nodes, cluster_id) as probe:
-                    self._await_nodes(probe, started, deadline)
+            self._start_nodes(missing, started, deadline, *options)
             routers = [name for name in missing if name in self.router_names]
             if routers:
                 self._await_routers(started, deadline, routers)
@@ -110,6 +139,13 @@ class Supervisor:
             self._stop_in_order(started)
             raise
         return len(missing)
+
+    def _start_nodes(self, names: Sequence[str], started: list[ProcessRecord], deadline: float, *options: str) -> None:
+        """Start the processes, and wait for those among them that are nodes."""
+        nodes = [node for node in self._settings.nodes if node.id in names]
+        with NodeProbe(nodes, self._folder.cluster_id()) as probe:
+            self._start_missing(names, started, *options)
+            self._await_nodes(probe, started, deadline)
 
     def _start_missing(self, names: Sequence[str], started: list[ProcessRecord], *options: str) -> None:
         for name in names:
@@ -121,12 +157,17 @@ class Supervisor:
 
     def _spawn(self, name: str, started: list[ProcessRecord], *options: str, pass_fds: Sequence[int] = ()) -> None:
         title = self.title(name)
-        module = "router" if name in self.router_names else "node"
+        is_router = name in self.router_names
+        if added := self._members.added_node(name):
+            options = (*self._options_of(added), *options)
+        config = self._folder.settings_for_routers() if is_router else self._folder.settings_path
+        # It is held until its pid file exists, so that `down` finds it even if this command is killed.
         child = start(
-            member_command(module, self._folder.settings_path, name, *options),
+            member_command("router" if is_router else "node", config, name, *options),
             self._folder.log_path(name),
             die_with_parent=self._die_with_parent,
             pass_fds=pass_fds,
+            held=True,
         )
         self._children[child.pid] = child
         record = identify(name, child.pid)
@@ -135,7 +176,19 @@ class Supervisor:
         # Before its pid file: should the disk be full, it is stopped again like the others.
         started.append(record)
         self._table.add(record)
-        self._say(f"{title} ({self._zones[name]}) started, pid {child.pid}")
+        release(child)
+        self._say(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
+
+    def _options_of(self, node: NodeSettings) -> list[str]:
+        """The command line of a node that is not in cluster.yaml."""
+        options = [f"--data={self._folder.node_home(node.id)}", f"--az={node.az}", f"--host={node.host}"]
+        options += [f"--listen-host={node.bind_host}", f"--port={node.port}", f"--metrics-port={node.metrics_port}"]
+        if self._folder.node_stage(node.id) == "joining":
+            survey = Surveyor(self._folder).poll()
+            # It tries them in this order.
+            seeds = sorted(survey.nodes, key=lambda seed: seed.id not in survey.statuses)
+            options += [f"--join={seed.address}" for seed in seeds if seed.id != node.id]
+        return options
 
     def replace_router(self, name: str, timeout_s: float = START_TIMEOUT_S) -> None:
         """Start the router called `name` anew beside the old one, which goes when the new one is connected.
@@ -170,7 +223,7 @@ class Supervisor:
         silent: dict[str, str] | None = None
         while silent is None or silent:
             before = silent
-            answers = probe.ask()
+            answers = [answer for answer in probe.ask() if answer.node_id in self.node_names]
             silent = {answer.node_id: answer.reason for answer in answers if answer.status is None}
             for answer in answers:
                 if answer.node_id not in silent and (before is None or answer.node_id in before):
@@ -179,10 +232,13 @@ class Supervisor:
                 missing = ", ".join(f"node {name}: {reason}" for name, reason in silent.items())
                 self._pause(started, deadline, missing)
 
-    def _await_leaders(self, probe: NodeProbe, started: Sequence[ProcessRecord], deadline: float) -> None:
+    def _await_leaders(self, started: Sequence[ProcessRecord], deadline: float) -> None:
         catalog_leader, with_leader = "", 0
+        surveyor = Surveyor(self._folder)
         while True:
-            status = collect(self._settings, self._folder.cluster_id(), probe.ask(), (), {})
+            answers = surveyor.poll().answers
+            self._reload()
+            status = collect(self._settings, self._folder.cluster_id(), answers, (), {})
             if status.catalog_leader and not catalog_leader:
                 self._say(f"catalog group has a leader: {status.catalog_leader}")
             if status.with_leader > with_leader:
@@ -210,14 +266,31 @@ class Supervisor:
 
     def _pause(self, started: Sequence[ProcessRecord], deadline: float, missing: str) -> None:
         """Until something may have changed. Raises when a process ended, the user stops it, or the time is over."""
-        ended = wait_for_end(started, LOOK_INTERVAL_S, self._stops.wake)
+        members = [record for record in started if record.name not in self._members.removed_nodes]
+        ended = wait_for_end(members, LOOK_INTERVAL_S, self._stops.wake)
         if self._stops.take():
             raise InterruptedByUser
-        if ended:
-            raise self._ended_early(ended[0])
+        for record in ended:
+            if not self._notice_removal(record.name):
+                raise self._ended_early(record)
         if self._clock.monotonic() > deadline:
             logs = f"{self._folder.path / 'logs'}/*.log"
             raise CommandError(f"the cluster did not start in time: {missing}", hint=f"check the logs in {logs}")
+
+    def _notice_removal(self, name: str) -> bool:
+        """Whether a process exited because it is a node that the cluster has removed. If so, record and report it."""
+        if name not in self.node_names and name not in self._members.removed_nodes:
+            return False
+        lines = last_lines(self._folder.log_path(name), LOG_LINES_SHOWN)
+        if self._folder.node_stage(name) == "removed" or any('"node_removed"' in line for line in lines):
+            with self._folder.changing_members() as members:
+                self._folder.write_members(members.without_node(name))
+        elif self._folder.exists:
+            Surveyor(self._folder).poll()
+        self._reload()
+        if name in self._members.removed_nodes:
+            self._say(f"node {name} was removed from the cluster and has exited")
+        return name in self._members.removed_nodes
 
     def _ended_early(self, record: ProcessRecord) -> CommandError:
         path = self._folder.log_path(record.name)
@@ -240,9 +313,10 @@ class Supervisor:
         """The same for several; whether any process is left."""
 
         def live() -> dict[tuple[Supervisor, str], ProcessRecord]:
-            return {(one, record.name): record for one in clusters for record in one._table.live(one._names)}
+            return {(one, record.name): record for one in clusters for record in one._live()}
 
         current = live()
+        known = {(one, name) for one in clusters for name in one._names}
         while current and not stops.take():
             ended = wait_for_end(list(current.values()), WATCH_INTERVAL_S, stops.wake)
             for (cluster, name), record in list(current.items()):
@@ -252,12 +326,22 @@ class Supervisor:
                     del current[cluster, name]
             for (cluster, name), record in live().items():
                 if (cluster, name) not in current:
-                    cluster._say(f"{cluster.title(name)} is back, pid {record.pid}")
+                    event = "is back" if (cluster, name) in known else "was added"
+                    cluster._say(f"{cluster.title(name)} {event}, pid {record.pid}")
+                    known.add((cluster, name))
                 current[cluster, name] = record
         return bool(current)
 
     def _report_end(self, record: ProcessRecord) -> None:
         status = self._exit_status(record)
+        if self._notice_removal(record.name):
+            return
+        # `router remove` holds the lock from before the router stops until it is recorded as removed.
+        with self._folder.changing_members():
+            self._reload()
+        if record.name not in (*self.node_names, *self.router_names):
+            self._say(f"{record.name} was removed from the cluster and has exited")
+            return
         self._say(f"{self.title(record.name)} (pid {record.pid}) {status}")
         if "exit status" in status and not status.endswith(" 0"):
             for line in last_lines(self._folder.log_path(record.name), LOG_LINES_SHOWN):
@@ -287,12 +371,13 @@ class Supervisor:
 
     def stop_all(self, but: Collection[str] = ()) -> int:
         """Stop routers, then nodes; returns how many processes were running."""
-        live = self._table.live([name for name in self._names if name not in but])
+        live = [record for record in self._live() if record.name not in but]
         self._stop_in_order(live)
         return len(live)
 
     def stop_one(self, name: str, number: signal.Signals = signal.SIGTERM) -> bool:
         """Stop the process called `name`, at once with SIGKILL; False when it is not running."""
+        self._reload()
         record = self._table.find(name)
         if record is None:
             return False
@@ -351,14 +436,15 @@ class Supervisor:
             self._table.remove(record)
         child = self._children.pop(record.pid, None)
         if child is not None:
-            child.wait()
+            with child:
+                child.wait()
         return False
 
     # --- status
 
     def status(self) -> ClusterStatus:
         """Ask every process now."""
-        pids = {record.name: record.pid for record in self._table.live(self._names)}
+        pids = {record.name: record.pid for record in self._live()}
         cluster_id = self._folder.cluster_id()
         return collect(self._settings, cluster_id, *ask_cluster(self._settings, cluster_id), pids)
 
@@ -366,14 +452,31 @@ class Supervisor:
     def _names(self) -> list[str]:
         return [*self.node_names, *self.router_names]
 
+    def _live(self) -> list[ProcessRecord]:
+        """The running processes, including removed nodes that have not exited yet."""
+        self._reload()
+        return self._table.live([*self._names, *self._members.removed_nodes])
+
     def running(self) -> frozenset[str]:
         """Names of the processes that run now."""
-        return frozenset(record.name for record in self._table.live(self._names))
+        return frozenset(record.name for record in self._live())
 
     def title(self, name: str) -> str:
         """`node n1` or `router r1`. Raises CommandError for a name that is neither."""
-        if name in self.router_names:
+        if name in self.router_names or name in self._members.removed_routers:
             return f"router {name}"
-        if name in self.node_names:
+        if name in self.node_names or name in self._members.removed_nodes:
             return f"node {name}"
+        if name in self._settings.zones:
+            raise CommandError(
+                f"node {name} joined from {self._settings.node(name).address} and is not run from this directory",
+                hint=f"manage it where it runs, or remove it: {TRIZONE} node remove {name}{self._folder.option}",
+            )
         raise unknown_name("process", name, self._names)
+
+    def require_member(self, name: str) -> None:
+        """Raises CommandError unless `name` is a current member that runs on this machine."""
+        title = self.title(name)
+        if name not in self._names:
+            hint = f"add a new one with `{TRIZONE} {title.split()[0]} add{self._folder.option}`"
+            raise CommandError(f"{title} was removed from the cluster", hint=hint)

@@ -21,10 +21,12 @@ from typing import Any, ClassVar
 import psutil
 import yaml
 
+from local import membership
 from local.folder import ClusterFolder, read_settings
 from local.harness.http import HttpConnection
 from local.harness.settings import HOST, Overrides, free_http_port, settings_text
 from local.harness.waiting import wait_until
+from local.node_changes import is_settled
 from local.probe import NodeProbe
 from local.processes import ProcessRecord, ProcessTable, identify, wait_for_end
 from local.region_layout import ports_of
@@ -32,12 +34,14 @@ from local.signals import StopRequests
 from local.starting import resolve_here
 from local.status import ClusterStatus
 from local.supervisor import Supervisor
+from local.survey import Surveyor
 from runtime.clock import SystemClock
 from topology.catalog import bootstrap_catalog
 from topology.settings import ClusterSettings
-from wire import data_pb2
+from wire import catalog_pb2, data_pb2
 
 WHOLE_TIMEOUT_S = 30.0
+SETTLED_TIMEOUT_S = 90.0
 END_TIMEOUT_S = 20.0
 COMMAND_TIMEOUT_S = 90.0
 
@@ -61,7 +65,6 @@ class LocalCluster:
         """Nothing runs yet; `folder` must not be another cluster's. The rest: local.harness.settings.settings_text."""
         self.data = folder / "data"
         self._config = folder / "cluster.yaml"
-        self._nodes = nodes
         self._routers = routers
         folder.mkdir(parents=True, exist_ok=True)
         text = settings_text(nodes=nodes, routers=routers, overrides=overrides or {}, data_folders=data_folders or {})
@@ -89,7 +92,7 @@ class LocalCluster:
 
     def resolve(self) -> ClusterSettings:
         """Write the settings that its processes will read, with free ports that no other open cluster has."""
-        taken = ports_of(settings for data, settings in self._open.items() if data != self.data)
+        taken = self._ports_of_others()
         self._folder.create()
         previous = self._folder.previous()
         first = previous.settings.routers[0].http_port if previous else free_http_port(self.data, self._routers, taken)
@@ -97,6 +100,10 @@ class LocalCluster:
         self._folder.remember(resolved)
         self._settings = self._open[self.data] = resolved.settings
         return resolved.settings
+
+    def _ports_of_others(self) -> set[int]:
+        others = {data: settings for data, settings in self._open.items() if data != self.data}
+        return ports_of(ClusterFolder(data).members().applied_to(settings) for data, settings in others.items())
 
     def stop(self) -> None:
         """Stop everything in order, as `trizone down` does; the data stays."""
@@ -185,6 +192,35 @@ class LocalCluster:
             raise RuntimeError(f"{name} has just exited")
         return record
 
+    # --- membership -------------------------------------------------------------------------------------------------
+
+    def add_node(self, az: str = "") -> str:
+        """Start a new node and return its id once it has joined. Replicas move to it afterwards."""
+        self._require_main_thread()
+        return membership.add_node(self._folder, self.supervisor, az, is_new_az=True, taken=self._ports_of_others())
+
+    def drain_node(self, node_id: str) -> None:
+        """Start moving all replicas off a node. Raises CommandError if the cluster refuses."""
+        membership.drain_node(Surveyor(self._folder), node_id)
+
+    def remove_node(self, node_id: str) -> None:
+        """Start to drain and remove a node, which then exits. Raises CommandError if the cluster refuses."""
+        membership.remove_node(Surveyor(self._folder), node_id, self.supervisor)
+
+    def layout(self) -> catalog_pb2.Catalog:
+        """The cluster's nodes and partitions. This also updates `settings`."""
+        return Surveyor(self._folder).poll().layout
+
+    def wait_settled(self, timeout_s: float = SETTLED_TIMEOUT_S) -> catalog_pb2.Catalog:
+        """Wait until all joins, drains and removals are complete, and return the layout."""
+        surveyor = Surveyor(self._folder)
+
+        def settled() -> catalog_pb2.Catalog | None:
+            survey = surveyor.poll()
+            return survey.layout if survey.has_catalog_leader and is_settled(survey.layout) else None
+
+        return wait_until(settled, timeout_s=timeout_s, what="no replica is moving and no node is joining or leaving")
+
     # --- looking ----------------------------------------------------------------------------------------------------
 
     @property
@@ -196,10 +232,10 @@ class LocalCluster:
 
     @property
     def settings(self) -> ClusterSettings:
-        """The resolved settings. Raises RuntimeError before `start`."""
+        """The resolved settings with the current members. Raises RuntimeError before `start`."""
         if self._settings is None:
             raise RuntimeError("the cluster was never started")
-        return self._settings
+        return self._folder.members().applied_to(self._settings)
 
     @property
     def cluster_id(self) -> str:
@@ -209,7 +245,7 @@ class LocalCluster:
     @property
     def router_names(self) -> list[str]:
         """r1, r2, ..."""
-        return [f"r{number + 1}" for number in range(self._routers)]
+        return [router.id for router in self.settings.routers]
 
     def status(self) -> ClusterStatus:
         """What the processes say now."""
@@ -236,9 +272,9 @@ class LocalCluster:
             replicas = [replica for partition in status.partitions for replica in partition.replicas]
             whole = (
                 status.healthy
-                and all(node.up and len(node.peers) == self._nodes - 1 for node in status.nodes)
+                and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
                 and all(router.ready for router in status.routers)
-                and all(node.routers == self._routers for node in status.nodes)
+                and all(node.routers == len(status.routers) for node in status.nodes)
                 and all(replica.lag is not None and replica.lag <= lag_entries_max for replica in replicas)
                 and all(replica.role != "rebuilding" for replica in replicas)
             )
@@ -258,7 +294,8 @@ class LocalCluster:
 
     def wait_preferred(self, timeout_s: float = WHOLE_TIMEOUT_S) -> None:
         """Until every leader, the catalog's too, is where the first catalog wants it: no transfer comes any more."""
-        wanted = {one.id: one.preferred_leader for one in bootstrap_catalog(self.settings, self.cluster_id).partitions}
+        first = bootstrap_catalog(self._folder.founding_settings(), self.cluster_id)
+        wanted = {one.id: one.preferred_leader for one in first.partitions}
         wait_until(lambda: self.leaders() == wanted, timeout_s=timeout_s, what="leaders are on their preferred nodes")
 
     def leaders(self) -> dict[int, str]:

@@ -1,0 +1,81 @@
+"""Asks a cluster's nodes who its members are now, and keeps the data directory's record up to date.
+
+Used by every command that talks to nodes. Invariant: it works from a read-only directory too, because what it learns is
+also kept in memory.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from local.folder import ClusterFolder
+from local.members import Members, RemoteNode
+from local.probe import NodeAnswer, NodeProbe
+from topology.placement import CATALOG_PARTITION
+from topology.settings import ClusterSettings, NodeSettings
+from wire import catalog_pb2, data_pb2
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The newest layout that a node has reported, and the latest response of each member."""
+
+    # Empty if no node responded, or only nodes of an older version.
+    layout: catalog_pb2.Catalog
+    nodes: tuple[NodeSettings, ...]
+    answers: tuple[NodeAnswer, ...]
+
+    @property
+    def statuses(self) -> dict[str, data_pb2.NodeStatus]:
+        """By id, the nodes that responded."""
+        return {answer.node_id: answer.status for answer in self.answers if answer.status is not None}
+
+    @property
+    def leaders(self) -> dict[int, data_pb2.ReplicaStatus]:
+        """By partition, the status of its leader, if it has one."""
+        replicas = [one for status in self.statuses.values() for one in status.replicas if one.role == "leader"]
+        return {one.partition: one for one in sorted(replicas, key=lambda one: one.term)}
+
+    @property
+    def has_catalog_leader(self) -> bool:
+        return CATALOG_PARTITION in self.leaders
+
+    @property
+    def lost(self) -> set[str]:
+        """The nodes that the cluster has declared lost."""
+        return {node.id for node in self.layout.nodes if node.lost}
+
+
+class Surveyor:
+    """Follows the members of one cluster, given its data directory or that of a node that joined it."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self.folder = folder
+        self._layout = catalog_pb2.Catalog()
+        self._own = folder.joined_node()
+        self._founders = () if self._own else folder.founding_settings().nodes
+        self._cluster_id = self._own.cluster_id if self._own else folder.cluster_id()
+        self._members = Members()
+        if own := self._own:
+            self._members = Members(remote_nodes=(RemoteNode(id=own.id, az=own.az, host=own.host, port=own.port),))
+
+    def poll(self) -> Survey:
+        """Ask all known nodes, and then those that only they knew of."""
+        if self._own is None:
+            self._members = self.folder.members().with_layout(self._layout, self._founders)
+        answers: dict[str, NodeAnswer] = {}
+        while unasked := [node for node in self._members.nodes(self._founders) if node.id not in answers]:
+            with NodeProbe(unasked, self._cluster_id) as probe:
+                answers |= {answer.node_id: answer for answer in probe.ask()}
+            layouts = [answer.status.layout for answer in answers.values() if answer.status is not None]
+            self._layout = max([self._layout, *layouts], key=lambda layout: layout.version)
+            self._members = self._members.with_layout(self._layout, self._founders)
+        if self._own is None:
+            self.folder.record_layout(self._layout)
+        nodes = self._members.nodes(self._founders)
+        return Survey(self._layout, nodes, tuple(answers[node.id] for node in nodes))
+
+
+def current_settings(folder: ClusterFolder) -> ClusterSettings:
+    """`folder.settings()` with the nodes that the cluster has now, as far as any node responds."""
+    return folder.settings().model_copy(update={"nodes": Surveyor(folder).poll().nodes})
