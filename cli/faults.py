@@ -23,6 +23,7 @@ from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
+from local.survey import current_settings
 from runtime.listening import reachable_host
 from topology.settings import ClusterSettings, join_address
 from wire import fault_rules
@@ -50,7 +51,7 @@ class _Cluster:
 
     def __init__(self, data: Path) -> None:
         folder = ClusterFolder(data)
-        self.settings: ClusterSettings = folder.settings()
+        self.settings: ClusterSettings = current_settings(folder)
         self.nodes = {node.id: join_address(reachable_host(node.host), node.port) for node in self.settings.nodes}
         self.routers = {router.id for router in self.settings.routers}
         self._option = folder.option

@@ -38,7 +38,6 @@ from cli.streams.commands import stream
 from cli.tail import follow_file, tail_file
 from cli.transactions import transactions
 from cli.upgrade import upgrade
-from local.admin import Operator
 from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser, explain
 from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
 from local.invocation import TRIZONE
@@ -47,6 +46,7 @@ from local.signals import StopRequests
 from local.starting import bring_up, first_command, installed_client, resolve_here, warn_of_risks, with_faults
 from local.status import process_table
 from local.supervisor import Say, Supervisor
+from local.survey import current_settings, operator_for
 from runtime import compiled
 from runtime.clock import SystemClock
 from topology.settings import ClusterSettings
@@ -63,6 +63,8 @@ LAZY_COMMANDS = {
     "import": "cli.transfer.import_command:import_files",
     "inspect": "cli.inspection.commands:app",
     "load": "cli.load.commands:app",
+    "node": "cli.members.nodes:app",
+    "router": "cli.members.routers:app",
     "trigger": "cli.triggers.commands:app",
 }
 
@@ -160,11 +162,11 @@ def up(
         say(f"execution mode: {compiled.describe()}")
         bring_up(cluster, folder, say)
         if detach:
-            _show_cluster(cluster, settings, folder)
+            _show_cluster(cluster, folder)
             say(f"stop it with: {TRIZONE} down{folder.option}")
             return
         try:
-            _show_cluster(cluster, settings, folder)
+            _show_cluster(cluster, folder)
             say("Ctrl-C stops the cluster and keeps its data.")
             cluster.watch()
         finally:
@@ -195,7 +197,8 @@ def _resolve(
     return resolved.settings
 
 
-def _show_cluster(cluster: Supervisor, settings: ClusterSettings, folder: ClusterFolder) -> None:
+def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
+    settings = folder.settings()
     endpoint = settings.routers[0].endpoint
     show(out)
     show(out, process_table(cluster.status()))
@@ -259,10 +262,11 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
         start_region(folder, name)
         return
     folder, name = process_in(folder, name)
-    settings = folder.settings()
+    settings = _settings_with(folder, name)
     with StopRequests() as stops:
         cluster = Supervisor(folder, settings, stops, say, die_with_parent=False)
         title = cluster.title(name)
+        cluster.require_member(name)
         options: tuple[str, ...] = ()
         if rebuild:
             _set_data_aside(cluster, folder, settings, name)
@@ -271,6 +275,12 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
             say(f"{title} is already running")
         elif rebuild:
             say(f"{title} is being rebuilt from its peers; `{TRIZONE} status{folder.option}` shows the progress")
+
+
+def _settings_with(folder: ClusterFolder, name: str) -> ClusterSettings:
+    """The folder's settings. If `name` is not among them, it may be a node that has joined from elsewhere since."""
+    settings = folder.settings()
+    return settings if name in settings.zones else current_settings(folder)
 
 
 def _set_data_aside(cluster: Supervisor, folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
@@ -314,9 +324,10 @@ def _end_one(name: str, data: Path, number: signal.Signals) -> None:
         return
     folder, name = process_in(folder, name)
     with StopRequests() as stops:
-        cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
+        cluster = Supervisor(folder, _settings_with(folder, name), stops, say, die_with_parent=False)
         title = cluster.title(name)
         if not cluster.stop_one(name, number):
+            cluster.require_member(name)
             raise CommandError(f"{title} is not running", hint=f"{TRIZONE} start {name}{folder.option}")
 
 
@@ -335,7 +346,7 @@ def logs(
     """
     folder, name = process_in(ClusterFolder(data), name)
     with StopRequests() as stops:
-        cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
+        cluster = Supervisor(folder, _settings_with(folder, name), stops, say, die_with_parent=False)
         title = cluster.title(name)
         path = folder.log_path(name)
         if not path.exists():
@@ -356,7 +367,7 @@ def ttl_sweep(data: DataOption = DEFAULT_FOLDER) -> None:
     Example: trizone ttl sweep
     """
     folder = ClusterFolder(data)
-    with Operator(folder.settings().nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         deleted = operator.sweep()
     say(f"{deleted} expired {'item' if deleted == 1 else 'items'} deleted")
 

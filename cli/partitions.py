@@ -12,9 +12,9 @@ import typer
 from cli.completion import complete_node_list, complete_partition
 from cli.console import say
 from cli.options import DataOption
-from local.admin import Operator
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
+from local.survey import operator_for
 
 partition = typer.Typer(no_args_is_help=True, help="Manage the placement of partition replicas.")
 
@@ -25,8 +25,8 @@ def move(
         int,
         typer.Argument(
             metavar="PARTITION",
-            min=1,
-            help="Partition number, as shown by `trizone status`.",
+            min=0,
+            help="Partition number, as shown by `trizone status` (0 is the catalog).",
             autocompletion=complete_partition,
         ),
     ],
@@ -48,6 +48,6 @@ def move(
     """
     target = [name.strip() for name in to.split(",") if name.strip()]
     folder = ClusterFolder(data)
-    with Operator(folder.settings().nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.move(number, target)
     say(f"moving partition {number} to {', '.join(target)}; `{TRIZONE} status{folder.option}` shows the progress")

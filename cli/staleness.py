@@ -11,9 +11,9 @@ import typer
 
 from cli.console import say
 from cli.options import DataOption, SettingOption, value_or_setting
-from local.admin import Operator
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.survey import operator_for
 from topology.settings import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
 from wire import catalog_pb2 as pb
 
@@ -44,7 +44,7 @@ def replica_delay(
     value = value_or_setting(delay_ms, is_setting=setting)
     folder = ClusterFolder(data)
     settings = folder.settings()
-    with Operator(settings.nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.tune(pb.REPLICA_DELAY_MS, value)
     held_ms = settings.replication.replica_delay_ms if value is None else value
     say(f"eventually consistent reads lag behind writes by at least {held_ms} ms" if held_ms else "no delay")
@@ -77,7 +77,7 @@ def index_wait(
             hint="use a shorter wait, or raise timeouts.operation_ms in cluster.yaml",
             exit_code=EXIT_USAGE,
         )
-    with Operator(settings.nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.tune(pb.INDEX_WAIT_MS, value)
     held_ms = settings.timeouts.index_wait_ms if value is None else value
     say(f"writes wait at most {held_ms} ms for global index updates" if held_ms else "writes do not wait")
@@ -96,6 +96,6 @@ def index_delay(
     Example: trizone index delay 0
     """
     folder = ClusterFolder(data)
-    with Operator(folder.settings().nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.set_index_delay(delay_ms)
     say(f"global indexes lag behind writes by at least {delay_ms} ms" if delay_ms else "no delay")

@@ -17,6 +17,7 @@ from cli.options import DataOption, JsonOption
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.probe import PROBE_TIMEOUT_S, node_channels
+from local.survey import current_settings
 from local.tables import FittedTable
 from topology.settings import ClusterSettings
 from topology.transaction_view import OpenRow, TransactionsView, view_of
@@ -40,7 +41,7 @@ def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
     Example: trizone transactions --json
     """
     folder = ClusterFolder(data)
-    settings = folder.settings()
+    settings = current_settings(folder)
     found = look(settings, folder.cluster_id())
     if len(found.silent) == len(settings.nodes):
         reasons = ", ".join(f"{node}: {reason}" for node, reason in found.silent.items())

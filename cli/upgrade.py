@@ -7,7 +7,7 @@ processes write what the programs from before read, so that these can be started
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Annotated
 
 import typer
@@ -22,6 +22,7 @@ from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.status import ClusterStatus
 from local.supervisor import Supervisor
+from local.survey import Surveyor, current_settings
 from runtime.clock import SystemClock
 
 # A node that was away for a few seconds has little to catch up with; one that lacks more is waited for as well.
@@ -34,9 +35,9 @@ _SHOWN_MAX = 3
 upgrade = typer.Typer()
 
 
-def missing(status: ClusterStatus) -> list[str]:
-    """What keeps a further node from being stopped without harm, in words."""
-    found = [f"node {node.id} is not responding" for node in status.nodes if not node.up]
+def missing(status: ClusterStatus, lost: Collection[str] = ()) -> list[str]:
+    """What keeps a further node from being stopped without harm. The cluster no longer relies on `lost` nodes."""
+    found = [f"node {node.id} is not responding" for node in status.nodes if not node.up and node.id not in lost]
     for partition in status.partitions:
         if not partition.leader:
             found.append(f"partition {partition.id} has no leader")
@@ -53,11 +54,17 @@ class RollingUpgrade:
     """Restarts the processes of one cluster, one at a time."""
 
     def __init__(
-        self, cluster: Supervisor, stops: StopRequests, say: Callable[[str], None], folder_option: str
+        self,
+        cluster: Supervisor,
+        stops: StopRequests,
+        say: Callable[[str], None],
+        folder_option: str,
+        lost: Collection[str] = (),
     ) -> None:
         """`folder_option`: what a command needs to find the cluster's folder (ClusterFolder.option)."""
         self._folder_option = folder_option
         self._cluster = cluster
+        self._lost = lost
         self._stops = stops
         self._say = say
         self._clock = SystemClock()
@@ -68,13 +75,14 @@ class RollingUpgrade:
         Raises CommandError, with everything still running, when a replica is missing or does not catch up.
         """
         running = self._cluster.running()
-        for name in [*self._cluster.node_names, *self._cluster.router_names]:
+        nodes = [name for name in self._cluster.node_names if name in running or name not in self._lost]
+        for name in [*nodes, *self._cluster.router_names]:
             if name not in running:
                 raise CommandError(
                     f"{self._cluster.title(name)} is not running; a rolling upgrade requires all processes",
                     hint=f"run `{TRIZONE} start {name}{self._folder_option}`, then retry",
                 )
-        for name in self._cluster.node_names:
+        for name in nodes:
             self._await_whole(f"timed out before restarting {name}")
             self._cluster.stop_one(name)
             self._cluster.start_one(name)
@@ -85,7 +93,7 @@ class RollingUpgrade:
     def _await_whole(self, when: str) -> None:
         deadline = self._clock.monotonic() + CATCH_UP_TIMEOUT_S
         told = False
-        while found := missing(self._cluster.status()):
+        while found := missing(self._cluster.status(), self._lost):
             if self._clock.monotonic() > deadline:
                 raise CommandError(
                     f"{when}: {', '.join(found[:_SHOWN_MAX])}", hint="retry when all replicas are up and have caught up"
@@ -110,10 +118,15 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     if context.invoked_subcommand is not None:
         return
     folder = ClusterFolder(data)
+    lost = Surveyor(folder).poll().lost
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
-        RollingUpgrade(cluster, stops, say, folder.option).run()
-    say("every process runs this version; its new features are enabled after one day, or when you run")
+        RollingUpgrade(cluster, stops, say, folder.option, lost).run()
+    if remote := [node.id for node in folder.members().remote_nodes if node.id not in lost]:
+        say(f"now restart these nodes with this version where they run, one at a time: {', '.join(remote)}")
+    say(
+        f"every {'local ' if remote else ''}process runs this version; its new features are enabled after one day, or when you run"
+    )
     say(f"  {TRIZONE} upgrade finish{folder.option}")
 
 
@@ -132,7 +145,7 @@ def finish(
     """
     folder = ClusterFolder(data)
     lost = [name.strip() for name in without.split(",") if name.strip()]
-    nodes = folder.settings().nodes
+    nodes = current_settings(folder).nodes
     known = [node.id for node in nodes]
     for name in lost:
         if name not in known:

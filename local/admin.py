@@ -109,12 +109,12 @@ class Operator:
         if not reply.accepted:
             raise CommandError(f"cannot move partition {partition}: {reply.reason}", hint=self._commands.status)
 
-    def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str) -> None:
+    def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str, hint: str) -> None:
         """Drain, remove or resume a node. Raises CommandError with `failure` and the reason if the cluster refuses."""
         request = catalog_pb2.ChangeNode(node_id=node_id, change=change)
         reply: pb.NodeReply = self._ask_catalog_leader(ADMIN_SET_NODE, request, pb.NodeReply, failure)
         if not reply.accepted:
-            raise CommandError(f"{failure}: {reply.reason}")
+            raise CommandError(f"{failure}: {reply.reason}", hint=hint)
 
     def finish_upgrade(self, without: Sequence[str] = ()) -> int:
         """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""

@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Collection, Iterator
 
 from local.admin import Operator
-from local.errors import EXIT_USAGE, CommandError, unknown_name
+from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_name
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from local.members import zone_for_node, zone_for_router
@@ -51,7 +51,7 @@ def add_node(
     if not survey.has_catalog_leader:
         raise CommandError("cannot add a node: the catalog has no leader", hint=folder.commands.status)
     az = az or zone_for_node(survey.layout)
-    _check_az(az, {node.az for node in survey.layout.nodes}, is_new=is_new_az, option="--new-az")
+    check_az(az, {node.az for node in survey.layout.nodes}, is_new=is_new_az, option="--new-az")
     with folder.changing_members() as members:
         founding = folder.founding_settings()
         like = founding.nodes[0]
@@ -70,16 +70,17 @@ def add_node(
         folder.write_members(members.with_node(node))
     try:
         cluster.start_one(node_id)
-    except CommandError:
+    except (CommandError, InterruptedByUser):
         if _never_joined(folder, surveyor.poll(), node_id):
             _discard(folder, node_id)
         raise
     return node_id
 
 
-def _check_az(az: str, known: Collection[str], *, is_new: bool = False, option: str = "") -> None:
+def check_az(az: str, known: Collection[str], *, is_new: bool = False, option: str = "") -> None:
+    """Raises CommandError unless `az` is known, or is a valid name and meant to be new. `option` allows a new one."""
     if not nodes.NAME.fullmatch(az):
-        raise CommandError(f"invalid AZ {az!r}: use 1 to 32 characters of a-z, 0-9 and -", exit_code=EXIT_USAGE)
+        raise CommandError(f"invalid AZ {az!r}", hint="use 1 to 32 characters of a-z, 0-9 and -", exit_code=EXIT_USAGE)
     if az not in known and not is_new:
         otherwise = f", or create it with {option}" if option else ""
         raise CommandError(
@@ -114,10 +115,10 @@ def _discard(folder: ClusterFolder, node_id: str) -> None:
         folder.write_members(members.without_node(node_id, has_joined=False))
 
 
-def require_node(survey: Survey, node_id: str) -> NodeSettings:
+def require_node(folder: ClusterFolder, survey: Survey, node_id: str) -> NodeSettings:
     """The member with this id. Raises CommandError."""
     if node_id in survey.layout.former_nodes:
-        raise CommandError(f"node {node_id} was removed from the cluster")
+        raise CommandError(f"node {node_id} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
     for node in survey.nodes:
         if node.id == node_id:
             return node
@@ -125,11 +126,12 @@ def require_node(survey: Survey, node_id: str) -> NodeSettings:
 
 
 def _change(surveyor: Surveyor, survey: Survey, node_id: str, change: pb.NodeChange, verb: str) -> None:
-    require_node(survey, node_id)
+    az = require_node(surveyor.folder, survey, node_id).az
+    hint = f"{TRIZONE} node {'list' if change == pb.RESUME_NODE else f'add --az {az}'}{surveyor.folder.option}"
     # Each silent node would delay the search for the catalog's leader.
     responding = [node for node in survey.nodes if node.id in survey.statuses]
     with Operator(responding, surveyor.folder.commands) as operator:
-        operator.change_node(node_id, change, f"cannot {verb} node {node_id}")
+        operator.change_node(node_id, change, f"cannot {verb} node {node_id}", hint)
 
 
 def drain_node(surveyor: Surveyor, node_id: str) -> None:
@@ -164,7 +166,7 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
     with folder.changing_members() as members:
         settings = folder.settings()
         az = az or zone_for_router(settings)
-        _check_az(az, set(settings.zones.values()))
+        check_az(az, set(settings.zones.values()))
         used = {*settings.zones, *members.removed_routers, *members.removed_nodes}
         router_id = next(name for number in itertools.count(1) if (name := f"r{number}") not in used)
         like = settings.routers[0]
@@ -181,7 +183,7 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
         folder.write_members(members.with_router(router))
     try:
         cluster.start_one(router_id)
-    except CommandError:
+    except (CommandError, InterruptedByUser):
         with folder.changing_members() as members:
             folder.write_members(members.without_router(router_id, has_served=False))
         raise

@@ -87,14 +87,15 @@ def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Prog
     obstacle = _cluster_obstacle(survey) or _node_obstacle(survey, node_id, goal)
     return Progress(
         is_complete=is_complete,
-        running={move: _percent(survey, move) for move in started if node_id in (move.source, move.target)},
+        running={move: copied_percent(survey, move) for move in started if node_id in (move.source, move.target)},
         planned=[move for move in planned if node_id in (move.source, move.target)],
         done=done,
         obstacle=obstacle or _move_obstacle(survey, [*started, *planned]),
     )
 
 
-def _percent(survey: Survey, move: Move) -> int:
+def copied_percent(survey: Survey, move: Move) -> int:
+    """How much of the replica its new node has received."""
     leader = survey.leaders.get(move.partition)
     if leader is None:
         return 0

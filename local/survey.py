@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from local.admin import Operator
 from local.folder import ClusterFolder
 from local.members import Members, RemoteNode
 from local.probe import NodeAnswer, NodeProbe
@@ -79,3 +80,10 @@ class Surveyor:
 def current_settings(folder: ClusterFolder) -> ClusterSettings:
     """`folder.settings()` with the nodes that the cluster has now, as far as any node responds."""
     return folder.settings().model_copy(update={"nodes": Surveyor(folder).poll().nodes})
+
+
+def operator_for(folder: ClusterFolder) -> Operator:
+    """An operator for the current nodes, except for those that are lost and silent."""
+    survey = Surveyor(folder).poll()
+    gone = survey.lost - survey.statuses.keys()
+    return Operator([node for node in survey.nodes if node.id not in gone], folder.commands)

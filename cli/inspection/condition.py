@@ -47,7 +47,11 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
         yield pid_finding(folder, settings)
     yield owner_finding(folder.path)
     try:
+        removed = folder.members().removed_nodes
         for name, path in node_folders(folder.path).items():
+            if name in removed:
+                yield good(f"data of {name}", f"the node was removed from the cluster, so {path} can be deleted")
+                continue
             yield from data_findings(node_document(name, path), cluster_id, folder.option, folder.up_option)
     except CommandError as error:
         yield _told("data", error)

@@ -78,6 +78,8 @@ def _check(folder: ClusterFolder, config: Path) -> Iterator[Finding]:
     yield from check_machine(folder.path, nodes, usable_cores(), SystemClock())
     if settings is not None:
         running = frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
+        # The ports of a remote node are not this machine's concern.
+        running |= {node.id for node in folder.members().remote_nodes}
         option = folder.up_option if folder.exists else config_option(config) + folder.option
         yield port_finding(settings, running, is_free, is_new=not folder.exists, option=option)
     if folder.path.exists():

@@ -17,6 +17,7 @@ from cli.inspection.replicas import partitions_in, read_catalog, retired_in
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
+from node.membership.home import STORE
 from node.storage.errors import StoreError
 from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
@@ -28,11 +29,14 @@ NODES = "nodes"
 
 def node_folders(data: Path) -> dict[str, Path]:
     """By name, every folder that holds a node's data, also those set aside. Raises CommandError when there is none."""
-    configured = {node.id: data / node.data_folder for node in _configured_nodes(data)}
+    # A node that was added later has its store in a subdirectory.
+    configured = {path.parent.name: path.with_name(STORE) for path in (data / NODES).glob("*/node.json")}
+    configured |= {node.id: data / node.data_folder for node in _configured_nodes(data)}
     # Without settings that can be read, what lies in the usual place is enough.
     candidates = {path.name: path for path in (data / NODES).glob("*")} | configured
-    for path in configured.values():
-        candidates |= {beside.name: beside for beside in path.parent.glob(f"{path.name}.*")}
+    for name, path in configured.items():
+        prefix = name if path.name == STORE else path.name
+        candidates |= {prefix + one.name.removeprefix(path.name): one for one in path.parent.glob(f"{path.name}.*")}
     found = {name: path for name, path in sorted(candidates.items()) if path.is_dir()}
     if not found:
         raise CommandError(

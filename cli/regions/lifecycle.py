@@ -120,7 +120,7 @@ def _resolve(
     before = {name: root.region(name).settings() for name in wanted if root.region(name).exists}
     running = [name for name, one in before.items() if running_in(root.region(name), one)]
     # These follow the first region's, and may pass from one region to another.
-    http_ports = {router.http_port for one in before.values() for router in one.routers}
+    http_ports = {router.http_port for name in before for router in root.region(name).founding_settings().routers}
     resolved: dict[str, Resolved] = {}
     for name, one in wanted.items():
         taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports

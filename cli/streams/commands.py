@@ -26,14 +26,13 @@ from cli.streams.view import (
     stream_table,
     usage_line,
 )
-from local.admin import Operator
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
-from local.probe import NodeProbe
 from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.stream_api import StreamsApi
+from local.survey import Surveyor, operator_for
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
@@ -155,8 +154,7 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
     """
     folder = ClusterFolder(data)
     settings, region = folder.settings(), _region_in(folder, region)
-    with NodeProbe(settings.nodes, folder.cluster_id()) as probe:
-        nodes = [answer.status for answer in probe.ask() if answer.status is not None]
+    nodes = list(Surveyor(folder).poll().statuses.values())
     replicas = best_replicas(nodes)
     api = StreamsApi(settings.routers, region, folder.commands)
     rows = [
@@ -225,7 +223,7 @@ def retention(
 
 def _tune(folder: ClusterFolder, tunable: pb.Tunable, value: int | None, setting: int) -> int:
     """What holds afterwards."""
-    with Operator(folder.settings().nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.tune(tunable, value)
     return setting if value is None else value
 
@@ -248,7 +246,7 @@ def rollover(
         require_table(folder, region, table)
         raise _no_stream(f"{table!r} has no enabled stream in {region}", folder)
     parents = open_shards(described)
-    with Operator(settings.nodes, folder.commands) as operator:
+    with operator_for(folder) as operator:
         operator.roll_over(region, described["TableName"])
     _wait_closed(api, described["StreamArn"], parents, folder)
     say(f"{len(parents)} {'shard' if len(parents) == 1 else 'shards'} of {table} rolled over")

@@ -1,0 +1,1 @@
+"""`trizone node` and `trizone router`: change the members of a running cluster."""

@@ -1,0 +1,90 @@
+"""What `trizone node list` shows. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from rich.markup import escape
+
+from local.invocation import TRIZONE
+from local.node_changes import Move, copied_percent, replicas_on, running_moves
+from local.survey import Survey
+from local.tables import FittedTable
+from runtime.plurals import counted
+from topology import balance, nodes
+from topology.settings import NodeSettings
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRow:
+    """`replicas` and `leaders` include the catalog's partition."""
+
+    id: str
+    az: str
+    address: str
+    state: str
+    up: bool
+    replicas: int
+    leaders: int
+
+
+@dataclass(frozen=True, slots=True)
+class NodeList:
+    nodes: list[NodeRow]
+    # The moves in progress, with the percentage that has been copied.
+    moves: dict[Move, int]
+    planned_moves: int
+    azs_in_need: list[str]
+    removed: list[str]
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "nodes": [asdict(row) for row in self.nodes],
+            "moves": [asdict(move) | {"percent": percent} for move, percent in self.moves.items()],
+            "planned_moves": self.planned_moves,
+            "azs_in_need": self.azs_in_need,
+            "removed": self.removed,
+        }
+
+
+def node_list(survey: Survey) -> NodeList:
+    return NodeList(
+        nodes=[_row(survey, node) for node in survey.nodes],
+        moves={move: copied_percent(survey, move) for move in running_moves(survey.layout)},
+        planned_moves=len(balance.planned_moves(survey.layout)),
+        azs_in_need=balance.zones_in_need(survey.layout),
+        removed=list(survey.layout.former_nodes),
+    )
+
+
+def _row(survey: Survey, node: NodeSettings) -> NodeRow:
+    layout, status = survey.layout, survey.statuses.get(node.id)
+    held = status.replicas if status is not None else ()
+    if not layout.nodes:
+        # Older versions report no layout, and their nodes never change.
+        state, replicas = "active", len(held)
+    else:
+        listed = nodes.find(layout, node.id)
+        state = "not joined" if listed is None else nodes.state_name(layout, listed)
+        replicas = len(replicas_on(layout, node.id))
+    leaders = sum(replica.role == "leader" for replica in held)
+    return NodeRow(node.id, node.az, node.address, state, status is not None, replicas, leaders)
+
+
+def node_table(listed: NodeList) -> FittedTable:
+    headings = ("node", "AZ", "state", "process", "replicas", "leaders", "address")
+    table = FittedTable(*headings, numbers=("replicas", "leaders"), drops=("address", "leaders"))
+    for row in listed.nodes:
+        state = row.state if row.state == "active" else f"[{'red' if row.state == 'lost' else 'yellow'}]{row.state}[/]"
+        process = "up" if row.up else "[red]down[/]"
+        table.add_row(row.id, row.az, state, process, str(row.replicas), str(row.leaders), escape(row.address))
+    return table
+
+
+def notes(listed: NodeList, option: str) -> list[str]:
+    """The lines below the table. `option` is the `--data` option for hints."""
+    lines = [f"moving {move}: {percent}% copied" for move, percent in listed.moves.items()]
+    if listed.planned_moves:
+        lines.append(f"{counted(listed.planned_moves, 'move')} not started yet")
+    return lines + [f"{az} needs a node: {TRIZONE} node add --az {az}{option}" for az in listed.azs_in_need]

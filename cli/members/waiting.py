@@ -1,0 +1,85 @@
+"""Waits for a node's join, drain or removal, with progress bars on a terminal and plain lines elsewhere.
+
+Invariant: the wait ends with the reason when nothing can move, and neither that nor Ctrl-C cancels the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from rich.console import RenderableType
+from rich.live import Live
+from rich.progress_bar import ProgressBar
+from rich.table import Table
+
+from cli.console import err, note
+from local.errors import CommandError, InterruptedByUser
+from local.invocation import TRIZONE
+from local.node_changes import Goal, Progress, progress, replicas_on
+from local.processes import wait_for_end
+from local.signals import StopRequests
+from local.survey import Surveyor
+from runtime.clock import SystemClock
+
+POLL_S = 0.2
+# Long enough for an election, or for a node to restart.
+OBSTACLE_S_MAX = 15.0
+_BAR_COLUMNS = 24
+_TITLES: dict[Goal, str] = {"joined": "moving replicas to", "drained": "draining", "removed": "removing"}
+
+
+def bars(title: str, state: Progress) -> RenderableType:
+    """One bar for all moves, and one for each copy in progress."""
+    grid = Table.grid(padding=(0, 1))
+    overall = ProgressBar(total=max(1, state.total), completed=state.done, width=_BAR_COLUMNS)
+    grid.add_row(title, overall, f"{state.done} of {state.total} moves")
+    for move, percent in state.running.items():
+        grid.add_row(f"  {move}", ProgressBar(completed=percent, width=_BAR_COLUMNS), f"{percent}%")
+    if state.obstacle:
+        grid.add_row(f"  waiting: {state.obstacle}")
+    return grid
+
+
+def lines(title: str, before: Progress | None, state: Progress) -> list[str]:
+    """What has changed since `before`."""
+    found = [f"moving {move}" for move in state.running if before is None or move not in before.running]
+    if state.total and (before is None or before.done != state.done):
+        found.insert(0, f"{title}: {state.done} of {state.total} moves done")
+    return found
+
+
+def until_complete(poll: Callable[[], Progress], now_s: Callable[[], float], hint: str) -> Iterator[Progress]:
+    """Yield each state up to the complete one. Raises CommandError if there is an obstacle for too long."""
+    moving_at_s = now_s()
+    while not (state := poll()).is_complete:
+        if not state.obstacle:
+            moving_at_s = now_s()
+        elif now_s() - moving_at_s > OBSTACLE_S_MAX:
+            raise CommandError(f"cannot make progress: {state.obstacle}", hint=hint)
+        yield state
+    yield state
+
+
+def wait_for(surveyor: Surveyor, node_id: str, goal: Goal, stops: StopRequests) -> None:
+    """Raises CommandError or InterruptedByUser."""
+    list_command = f"{TRIZONE} node list{surveyor.folder.option}"
+    hint = f"the change continues once that is resolved; see `{list_command}`"
+    title = f"{_TITLES[goal]} {node_id}"
+    held = replicas_on(surveyor.poll().layout, node_id)
+    before = None
+    with Live(console=err, transient=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False) as live:
+        for state in until_complete(
+            lambda: progress(surveyor.poll(), node_id, goal, held), SystemClock.monotonic, hint
+        ):
+            if err.is_terminal:
+                live.update(bars(title, state), refresh=True)
+            else:
+                for line in lines(title, before, state):
+                    note(line)
+            if state.is_complete:
+                return
+            before = state
+            wait_for_end([], POLL_S, stops.wake)
+            if stops.take():
+                note(f"stopped waiting; the cluster continues {title}, and `{list_command}` shows the progress")
+                raise InterruptedByUser
