@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import http.client
 import re
 import signal
@@ -16,6 +17,10 @@ import pytest
 
 from local.harness.settings import free_http_port
 from local.harness.waiting import wait_until
+from server.node_file import NodeFile
+from wire import data_pb2, services
+from wire.catalog_pb2 import Catalog, Node
+from wire.http2.server import PipeServer
 
 pytestmark = pytest.mark.integration
 
@@ -167,6 +172,34 @@ def test_a_request_under_way_is_answered_before_it_stops(running: tuple[subproce
     assert (answer.status, answer.getheader("Connection")) == (503, "close")
     assert process.wait(10) == 0
     connection.close()
+
+
+def test_it_learns_the_nodes_from_a_seed_and_remembers_them(tmp_path: Path) -> None:
+    ports = free_ports(tmp_path)
+    config, seed = write_settings(tmp_path, ports), f"127.0.0.1:{ports[4]}"
+    layout = Catalog(version=9, nodes=[Node(id="n4", address=seed)])
+    file = NodeFile(tmp_path / "state", "r1", "some-cluster")
+
+    async def status(*_: object) -> data_pb2.NodeStatus:
+        return data_pb2.NodeStatus(cluster_id="some-cluster", layout=layout)
+
+    async def serve_until_saved() -> None:
+        server = PipeServer()
+        handlers = {services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, status)}
+        server.add_generic_rpc_handlers(tuple(services.unary_handlers(handlers)))
+        server.add_insecure_port(seed)
+        await server.start()
+        try:
+            await asyncio.to_thread(wait_until, lambda: file.load().version, timeout_s=START_S, what="the saved nodes")
+        finally:
+            await server.stop(None)
+
+    with subprocess.Popen([*command(config), "--join", seed, "--state", str(tmp_path / "state")], cwd=ROOT) as process:
+        try:
+            asyncio.run(serve_until_saved())
+        finally:
+            process.kill()
+    assert file.load().nodes == layout.nodes
 
 
 @pytest.mark.parametrize(
