@@ -105,8 +105,7 @@ def build_core(
     `rng` makes ids that no other process may make: the system's, on a machine. `memory_bytes` is what this one may use.
     `offload` runs what blocks; None: in threads. `region_transport` reaches other routers; None: by gRPC.
     """
-    copy = CatalogCopy(settings.streams.delay_ms)
-    counts = Counts(features.OPERATIONS.metric_names)
+    copy, counts = CatalogCopy(settings.streams.delay_ms), Counts(features.OPERATIONS.metric_names)
     dispatcher = Dispatcher(
         settings=settings,
         router_id=router_id,
@@ -121,8 +120,8 @@ def build_core(
     )
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory = _request_budget(memory_bytes)
-    transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
-    writes, reads = transactions["write"], transactions["read"]
+    writes, reads = TransactionCounts(clock.monotonic), TransactionCounts(clock.monotonic)
+    transactions = {"write": writes, "read": reads}
     # Ids need to differ, not to be secret: no system call for each.
     id_bytes = random.Random(rng.getrandbits(128)).randbytes
     writer = TransactionWriter(dispatcher, id_bytes)
@@ -153,6 +152,5 @@ def build_core(
     cluster = Cluster(settings, cluster_id, operations, reader, stores, offload or Threads().run, rng, regions_of)
     port.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
-
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
     return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster)

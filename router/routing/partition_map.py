@@ -29,6 +29,7 @@ class PartitionMap:
         "_holder_azs",
         "_ranges",
         "_replica_delay_ms",
+        "addresses",
         "azs",
         "locate",
         "preferred_leaders",
@@ -48,6 +49,7 @@ class PartitionMap:
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}
         self.preferred_leaders: Mapping[int, str] = {one.id: one.preferred_leader for one in catalog.partitions}
         self.azs: Mapping[str, str] = {node.id: node.az for node in catalog.nodes}
+        self.addresses: Mapping[str, str] = {node.id: node.address for node in catalog.nodes}
         holders = {node_id for replicas in self.replicas.values() for node_id in replicas}
         # Only the nodes that hold replicas: one that has just joined or is drained cannot serve anything.
         self._holder_azs: Mapping[str, str] = {node_id: az for node_id, az in self.azs.items() if node_id in holders}
