@@ -118,15 +118,14 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     if context.invoked_subcommand is not None:
         return
     folder = ClusterFolder(data)
-    lost = Surveyor(folder).poll().lost
+    lost = Surveyor(folder).poll().written_off
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
         RollingUpgrade(cluster, stops, say, folder.option, lost).run()
     if remote := [node.id for node in folder.members().remote_nodes if node.id not in lost]:
         say(f"now restart these nodes with this version where they run, one at a time: {', '.join(remote)}")
-    say(
-        f"every {'local ' if remote else ''}process runs this version; its new features are enabled after one day, or when you run"
-    )
+    which = "every local process" if remote else "every process"
+    say(f"{which} runs this version; its new features are enabled after one day, or when you run")
     say(f"  {TRIZONE} upgrade finish{folder.option}")
 
 

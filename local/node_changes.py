@@ -11,21 +11,10 @@ from typing import Literal
 
 from local.survey import Survey
 from topology import balance, nodes
+from topology.progress import WAITING, Move, moves_in_progress
 from wire import catalog_pb2 as pb
 
 Goal = Literal["joined", "drained", "removed"]
-
-
-@dataclass(frozen=True, slots=True)
-class Move:
-    """One replica that moves, or is planned to."""
-
-    partition: int
-    source: str
-    target: str
-
-    def __str__(self) -> str:
-        return f"partition {self.partition} from {self.source} to {self.target}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +22,7 @@ class Progress:
     """The state of one node's change."""
 
     is_complete: bool
-    # The moves in progress, with the percentage that has been copied.
-    running: dict[Move, int]
+    running: list[Move]
     planned: list[Move]
     # The partitions that have their replica on a joining node, or no longer on a departing one.
     done: int
@@ -44,18 +32,6 @@ class Progress:
     @property
     def total(self) -> int:
         return self.done + len(self.running) + len(self.planned)
-
-
-def running_moves(layout: pb.Catalog) -> list[Move]:
-    return [
-        Move(one.id, source, target)
-        for one in layout.partitions
-        for source, target in zip(
-            [node for node in one.replicas if node not in one.target_replicas],
-            [node for node in one.target_replicas if node not in one.replicas],
-            strict=False,
-        )
-    ]
 
 
 def replicas_on(layout: pb.Catalog, node_id: str) -> set[int]:
@@ -76,8 +52,8 @@ def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Prog
     """`before` is the result of `replicas_on` when the waiting began."""
     layout = survey.layout
     node = nodes.find(layout, node_id)
-    started = running_moves(layout)
-    planned = [Move(*move) for move in balance.planned_moves(layout)]
+    started = moves_in_progress(layout, survey.statuses.values())
+    planned = [Move(*move, WAITING) for move in balance.planned_moves(layout)]
     held = replicas_on(layout, node_id)
     if goal == "joined":
         is_complete, done = node is not None and node.state == pb.NODE_ACTIVE, len(held - before)
@@ -87,21 +63,11 @@ def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Prog
     obstacle = _cluster_obstacle(survey) or _node_obstacle(survey, node_id, goal)
     return Progress(
         is_complete=is_complete,
-        running={move: copied_percent(survey, move) for move in started if node_id in (move.source, move.target)},
-        planned=[move for move in planned if node_id in (move.source, move.target)],
+        running=[move for move in started if node_id in (move.source, move.destination)],
+        planned=[move for move in planned if node_id in (move.source, move.destination)],
         done=done,
         obstacle=obstacle or _move_obstacle(survey, [*started, *planned]),
     )
-
-
-def copied_percent(survey: Survey, move: Move) -> int:
-    """How much of the replica its new node has received."""
-    leader = survey.leaders.get(move.partition)
-    if leader is None:
-        return 0
-    if move.target in leader.voters:
-        return 100
-    return next((copy.percent for copy in leader.copies if copy.node_id == move.target), 0)
 
 
 def _cluster_obstacle(survey: Survey) -> str:
@@ -126,8 +92,8 @@ def _node_obstacle(survey: Survey, node_id: str, goal: Goal) -> str:
 def _move_obstacle(survey: Survey, moves: list[Move]) -> str:
     """Why none of the moves can continue."""
     statuses, leaders = survey.statuses, survey.leaders
-    if not moves or any(move.target in statuses and move.partition in leaders for move in moves):
+    if not moves or any(move.destination in statuses and move.partition in leaders for move in moves):
         return ""
-    if moves[0].target not in statuses:
-        return f"node {moves[0].target}, which is to receive partition {moves[0].partition}, is not responding"
+    if moves[0].destination not in statuses:
+        return f"node {moves[0].destination}, which is to receive partition {moves[0].partition}, is not responding"
     return f"partition {moves[0].partition} has no leader"

@@ -13,6 +13,7 @@ from local.folder import ClusterFolder
 from local.members import Members, RemoteNode
 from local.probe import NodeAnswer, NodeProbe
 from topology.placement import CATALOG_PARTITION
+from topology.progress import retired_nodes
 from topology.settings import ClusterSettings, NodeSettings
 from wire import catalog_pb2, data_pb2
 
@@ -42,9 +43,10 @@ class Survey:
         return CATALOG_PARTITION in self.leaders
 
     @property
-    def lost(self) -> set[str]:
-        """The nodes that the cluster has declared lost."""
-        return {node.id for node in self.layout.nodes if node.lost}
+    def written_off(self) -> set[str]:
+        """The silent nodes that the cluster does not wait for, because they are lost or have been drained."""
+        lost = {node.id for node in self.layout.nodes if node.lost}
+        return (lost | retired_nodes(self.layout)) - self.statuses.keys()
 
 
 class Surveyor:
@@ -83,7 +85,7 @@ def current_settings(folder: ClusterFolder) -> ClusterSettings:
 
 
 def operator_for(folder: ClusterFolder) -> Operator:
-    """An operator for the current nodes, except for those that are lost and silent."""
+    """An operator for the current nodes, except for those that the cluster has written off."""
     survey = Surveyor(folder).poll()
-    gone = survey.lost - survey.statuses.keys()
+    gone = survey.written_off
     return Operator([node for node in survey.nodes if node.id not in gone], folder.commands)

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
-from typing import Any
+from dataclasses import dataclass
 
 from rich.markup import escape
 
 from local.invocation import TRIZONE
-from local.node_changes import Move, copied_percent, replicas_on, running_moves
+from local.node_changes import replicas_on
 from local.survey import Survey
 from local.tables import FittedTable
 from runtime.plurals import counted
 from topology import balance, nodes
+from topology.progress import Move, moves_in_progress
 from topology.settings import NodeSettings
 
 
@@ -32,26 +32,16 @@ class NodeRow:
 @dataclass(frozen=True, slots=True)
 class NodeList:
     nodes: list[NodeRow]
-    # The moves in progress, with the percentage that has been copied.
-    moves: dict[Move, int]
+    moves: list[Move]
     planned_moves: int
     azs_in_need: list[str]
     removed: list[str]
-
-    def to_json(self) -> dict[str, Any]:
-        return {
-            "nodes": [asdict(row) for row in self.nodes],
-            "moves": [asdict(move) | {"percent": percent} for move, percent in self.moves.items()],
-            "planned_moves": self.planned_moves,
-            "azs_in_need": self.azs_in_need,
-            "removed": self.removed,
-        }
 
 
 def node_list(survey: Survey) -> NodeList:
     return NodeList(
         nodes=[_row(survey, node) for node in survey.nodes],
-        moves={move: copied_percent(survey, move) for move in running_moves(survey.layout)},
+        moves=moves_in_progress(survey.layout, survey.statuses.values()),
         planned_moves=len(balance.planned_moves(survey.layout)),
         azs_in_need=balance.zones_in_need(survey.layout),
         removed=list(survey.layout.former_nodes),
@@ -84,7 +74,7 @@ def node_table(listed: NodeList) -> FittedTable:
 
 def notes(listed: NodeList, option: str) -> list[str]:
     """The lines below the table. `option` is the `--data` option for hints."""
-    lines = [f"moving {move}: {percent}% copied" for move, percent in listed.moves.items()]
+    lines = [f"moving {move.route}: {move.progress}" for move in listed.moves]
     if listed.planned_moves:
         lines.append(f"{counted(listed.planned_moves, 'move')} not started yet")
     return lines + [f"{az} needs a node: {TRIZONE} node add --az {az}{option}" for az in listed.azs_in_need]

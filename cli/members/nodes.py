@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
@@ -210,7 +211,7 @@ def list_nodes(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -
         raise CommandError("no node is responding", hint=f"start the cluster: {folder.commands.up}")
     listed = node_list(survey)
     if as_json:
-        typer.echo(json.dumps(listed.to_json(), indent=2))
+        typer.echo(json.dumps(asdict(listed), indent=2))
         return
     show(out, node_table(listed))
     for line in notes(listed, folder.option):

@@ -33,8 +33,8 @@ def bars(title: str, state: Progress) -> RenderableType:
     grid = Table.grid(padding=(0, 1))
     overall = ProgressBar(total=max(1, state.total), completed=state.done, width=_BAR_COLUMNS)
     grid.add_row(title, overall, f"{state.done} of {state.total} moves")
-    for move, percent in state.running.items():
-        grid.add_row(f"  {move}", ProgressBar(completed=percent, width=_BAR_COLUMNS), f"{percent}%")
+    for move in state.running:
+        grid.add_row(f"  {move.route}", ProgressBar(completed=move.percent, width=_BAR_COLUMNS), move.progress)
     if state.obstacle:
         grid.add_row(f"  waiting: {state.obstacle}")
     return grid
@@ -42,7 +42,8 @@ def bars(title: str, state: Progress) -> RenderableType:
 
 def lines(title: str, before: Progress | None, state: Progress) -> list[str]:
     """What has changed since `before`."""
-    found = [f"moving {move}" for move in state.running if before is None or move not in before.running]
+    known = {move.route for move in before.running} if before is not None else set()
+    found = [f"moving {move.route}" for move in state.running if move.route not in known]
     if state.total and (before is None or before.done != state.done):
         found.insert(0, f"{title}: {state.done} of {state.total} moves done")
     return found

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
+from counting_writer import ITEMS, TABLE, Writer
 
 from chaos.targets.base import LAG_ENTRIES_MAX
 from local.harness.clients import make_table
@@ -20,51 +19,7 @@ from replication.retirement import retired_groups, stored_groups
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 
-TABLE = "things"
 MOVE_TIMEOUT_S = 60.0
-ITEMS = 400
-
-
-class Writer:
-    """Puts ascending numbers under many keys, and remembers what was acknowledged."""
-
-    def __init__(self, client: Any) -> None:
-        self.acknowledged: dict[str, int] = {}
-        self.failures: list[str] = []
-        self._client = client
-        self._stops = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="writer")
-
-    def __enter__(self) -> Writer:
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stops.set()
-        self._thread.join()
-
-    def _run(self) -> None:
-        number = 0
-        while not self._stops.is_set():
-            number += 1
-            key = str(number % ITEMS)
-            try:
-                self._client.put_item(TableName=TABLE, Item={"pk": {"S": key}, "n": {"N": str(number)}})
-            except Exception as error:
-                # Not acknowledged: it may be there or not, and a later number may not be lost for it.
-                self.failures.append(repr(error))
-                self.acknowledged.pop(key, None)
-            else:
-                self.acknowledged[key] = number
-
-    def check(self, client: Any) -> None:
-        """Every acknowledged number, or none before it, is what a strong read finds."""
-        lost = {}
-        for key, number in self.acknowledged.items():
-            item = client.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True).get("Item")
-            if item is None or int(item["n"]["N"]) < number:
-                lost[key] = (number, item)
-        assert not lost
 
 
 @pytest.fixture(scope="module")

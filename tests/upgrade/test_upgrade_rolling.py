@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -133,12 +134,17 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         assert answered - {None} == {200}
         items = [{"Put": {"TableName": TABLE, "Item": {"pk": {"S": name}}}} for name in ("one", "two", "three")]
         (expect_refusals_of_first if earlier.name == FIRST else expect_refusals_of_latest)(client, data, items)
+        with pytest.raises(AssertionError, match=r"next: trizone upgrade finish"):
+            trizone(data, "node", "add")
         assert "is at level" in trizone(data, "upgrade", "finish")
         trizone(data, "stop", "n3")
         with pytest.raises(AssertionError, match=f"storage format {storage_format(LEVEL)}"):
             earlier_trizone(earlier, data, "start", "n3")
         trizone(data, "start", "n3")
         client.transact_write_items(TransactItems=items)
+        if earlier.name == LATEST:
+            assert "node n4 has joined" in trizone(data, "node", "add")
+            assert json.loads(trizone(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
         load.stop()
         assert load.failures == []
         assert len(load.written) == 50

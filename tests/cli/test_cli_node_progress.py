@@ -1,0 +1,108 @@
+"""What `trizone node` shows while replicas move, and when it stops waiting."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+from layouts import layout_of, survey_of
+from rich.console import Console
+
+from cli.members.listing import node_list, notes
+from cli.members.waiting import bars, lines, until_complete
+from local.errors import CommandError
+from local.node_changes import Progress, is_settled, progress
+from wire import catalog_pb2 as pb
+
+pytestmark = pytest.mark.unit
+
+ALL = set(range(5))
+
+
+def draining() -> pb.Catalog:
+    """One replica of n1 has moved to n4, and a second one is moving."""
+    layout = layout_of(4)
+    layout.nodes[0].state = pb.NODE_DRAINING
+    layout.partitions[0].replicas[0] = "n4"
+    layout.partitions[1].target_replicas.extend(["n4", "n2", "n3"])
+    return layout
+
+
+def test_a_drain_shows_its_moves_and_the_copy_in_progress() -> None:
+    survey = survey_of(draining())
+    survey.leaders[1].copies.add(node_id="n4", percent=40, sent_bytes=1 << 20)
+    state = progress(survey, "n1", "drained", ALL)
+    assert (state.is_complete, state.obstacle) == (False, "")
+    assert lines("draining n1", None, state) == ["draining n1: 1 of 5 moves done", "moving partition 1 from n1 to n4"]
+    assert lines("draining n1", state, progress(survey_of(draining()), "n1", "drained", ALL)) == []
+    console = Console(width=120)
+    with console.capture() as shown:
+        console.print(bars("draining n1", state))
+    overall, copy = shown.get().splitlines()
+    assert "1 of 5 moves" in overall
+    assert "copying, 1.0 MiB (about 40 %)" in copy
+    assert notes(node_list(survey), "")[-1] == "3 moves not started yet"
+
+
+def test_a_drained_node_is_not_removed_yet() -> None:
+    layout = draining()
+    assert not is_settled(layout)
+    for partition in layout.partitions:
+        partition.replicas[0] = "n4"
+        del partition.target_replicas[:]
+    assert is_settled(layout)
+    assert progress(survey_of(layout), "n1", "drained", ALL).is_complete
+    assert not progress(survey_of(layout), "n1", "removed", ALL).is_complete
+
+
+@pytest.mark.parametrize(
+    ("silent", "leaderless", "obstacle"),
+    [
+        (["n1"], [], ""),
+        (["n1", "n2", "n3", "n4"], [], "no node is responding"),
+        ([], [0], "the catalog has no leader"),
+        (["n4"], [], "node n4, which is to receive partition 1, is not responding"),
+        ([], [1, 2, 3, 4], "partition 1 has no leader"),
+    ],
+)
+def test_what_blocks_a_drain_is_named(silent: list[str], leaderless: list[int], obstacle: str) -> None:
+    survey = survey_of(draining(), silent=silent, leaderless=leaderless)
+    assert progress(survey, "n1", "drained", ALL).obstacle == obstacle
+
+
+def test_a_dead_newcomer_a_cancelled_drain_and_an_empty_az_are_named() -> None:
+    layout = layout_of(4)
+    assert progress(survey_of(layout), "n1", "drained", ALL).obstacle == "node n1 is now active"
+    layout.nodes[3].state = pb.NODE_JOINING
+    assert progress(survey_of(layout, silent=["n4"]), "n4", "joined", set()).obstacle == "node n4 is not responding"
+    layout.nodes[0].state, layout.nodes[3].lost = pb.NODE_LEAVING, True
+    survey = survey_of(layout, silent=["n4"])
+    assert progress(survey, "n1", "removed", ALL).obstacle.startswith("az-a needs another node")
+    assert notes(node_list(survey), " --data x") == ["az-a needs a node: trizone node add --az az-a --data x"]
+    assert survey.written_off == {"n4"}
+
+
+def test_only_an_obstacle_that_lasts_ends_the_wait() -> None:
+    moving = Progress(is_complete=False, running=[], planned=[], done=0, obstacle="")
+    blocked = replace(moving, obstacle="the catalog has no leader")
+    states = [blocked, moving, blocked, moving, blocked, replace(moving, is_complete=True)]
+    assert list(until_complete(iter(states).__next__, itertools.count(step=10).__next__, "")) == states
+    with pytest.raises(CommandError, match="cannot make progress: the catalog has no leader"):
+        list(until_complete(lambda: blocked, itertools.count(step=10).__next__, ""))
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("add", "--port", "7104"), "--port can only be used with --join"),
+        (("add", "--join", "somewhere"), "expected HOST:PORT"),
+        (("remove",), "missing argument NAME"),
+    ],
+)
+def test_wrong_usage_is_explained(tmp_path: Path, words: tuple[str, ...], reason: str) -> None:
+    ended = run_trizone("node", *words, "--data", tmp_path)
+    assert ended.code == 2
+    assert reason in ended.err

@@ -1,0 +1,231 @@
+"""Real clusters that grow, shrink and heal through `trizone node` and `trizone router`."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from counting_writer import TABLE, Writer
+from in_process_cli import run_trizone
+
+from local.folder import ClusterFolder
+from local.harness.clients import client_of, make_table
+from local.harness.cluster import LocalCluster, processes_below
+from local.harness.regions import running_regions
+from local.harness.settings import free_http_port, settings_text
+from local.harness.waiting import wait_until
+from local.members import Members
+from local.region_layout import ports_of
+from topology.nodes import held_by
+from topology.settings import NodeSettings
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+PATIENCE_S = 90
+SMALL = {"partitions": {"count": 2}}
+TRIZONE = (sys.executable, "-P", "-m", "trizone_server")
+HANDLER = """
+def handler(event, context):
+    with open({path!r}, "a") as seen:
+        seen.writelines(record["dynamodb"]["Keys"]["pk"]["S"] + "\\n" for record in event["Records"])
+"""
+
+
+def trizone(data: Path, *words: str, status: int = 0) -> str:
+    """Run a command as a process of its own, and return all that it printed."""
+    command = [*TRIZONE, *words, "--data", str(data)]
+    done = subprocess.run(command, cwd=data.parent, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+    assert done.returncode == status, f"{' '.join(words)}: {done.stdout}{done.stderr}"
+    return done.stdout + done.stderr
+
+
+def refusal(data: Path, *words: str) -> str:
+    ended = run_trizone(*words, "--data", data)
+    assert ended.code in (1, 2), ended.out
+    return ended.err
+
+
+def nodes_of(data: Path) -> dict[str, dict[str, Any]]:
+    return {row["id"]: row for row in json.loads(run_trizone("node", "list", "--json", "--data", data).out)["nodes"]}
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+    with closing(LocalCluster(tmp_path, overrides=SMALL | {"membership": {"replace_after_ms": 2000}})) as made:
+        made.start()
+        make_table(made.dynamodb(), TABLE)
+        yield made
+
+
+@pytest.mark.fast
+def test_a_cluster_grows_and_shrinks_without_a_failed_request(cluster: LocalCluster) -> None:
+    data = cluster.data
+    assert "no other node in az-a can take over" in refusal(data, "node", "remove", "n1")
+    assert 'did you mean "az-a"' in refusal(data, "node", "add", "--az", "az-aa")
+    assert "not found in this cluster" in refusal(data, "node", "drain", "n9")
+    assert "only router" in refusal(data, "router", "remove", "r1")
+    with Writer(cluster.dynamodb()) as writer:
+        assert "node n4 has joined" in trizone(data, "node", "add")
+        assert nodes_of(data)["n4"]["replicas"] == 1
+        assert "moves done" in trizone(data, "node", "drain", "n1")
+        assert [nodes_of(data)[name]["replicas"] for name in ("n1", "n4")] == [0, 3]
+        assert "node n1 was removed" in trizone(data, "node", "remove", "n1")
+    assert writer.acknowledged
+    assert writer.failures == []
+    writer.check(cluster.dynamodb())
+    assert cluster.supervisor.running() == {"n2", "n3", "n4", "r1"}
+    assert "node n1 was removed" in refusal(data, "start", "n1")
+
+
+def test_a_killed_node_is_healed_once_its_az_has_another_node(cluster: LocalCluster) -> None:
+    data = cluster.data
+    cluster.dynamodb().put_item(TableName=TABLE, Item={"pk": {"S": "kept"}})
+    cluster.kill("n3")
+    wait_until(lambda: nodes_of(data)["n3"]["state"] == "lost", timeout_s=PATIENCE_S, what="n3 is lost")
+    assert "az-c needs a node" in run_trizone("node", "list", "--data", data).out
+    assert run_trizone("ttl", "sweep", "--data", data).code == 0
+    assert cluster.add_node() == "n4"
+    assert held_by(cluster.wait_settled(), "n4") == [0, 1, 2]
+    cluster.remove_node("n3")
+    assert cluster.wait_settled().former_nodes == ["n3"]
+
+    # As if it had been removed from elsewhere: the directory does not know, and n3 itself does not either.
+    cluster.stop()
+    folder = ClusterFolder(data)
+    folder.write_members(Members(added_nodes=folder.members().added_nodes))
+    cluster.start()
+    assert cluster.supervisor.node_names == ["n1", "n2", "n4"]
+    cluster.kill("n4")
+    cluster.rebuild("n4")
+    cluster.wait_whole()
+    assert cluster.dynamodb().scan(TableName=TABLE, ConsistentRead=True)["Count"] == 1
+
+
+def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> None:
+    data, said = tmp_path / "data", tmp_path / "said"
+    folder, first_port = ClusterFolder(data), free_http_port(data, 10)
+    text = settings_text(nodes=3, routers=1, overrides=SMALL, data_folders={}, first_port=first_port)
+    (tmp_path / "cluster.yaml").write_text(text)
+    with said.open("wb") as file:
+        up = subprocess.Popen([*TRIZONE, "up"], cwd=tmp_path, stdout=file, stderr=file)
+    try:
+        wait_until(lambda: "Ctrl-C" in said.read_text(), timeout_s=PATIENCE_S, what="the cluster serves")
+        trizone(data, "router", "add")
+        trizone(data, "router", "remove", "r1")
+        client = client_of(folder.settings().router("r2").endpoint, retries=True)
+        make_table(client, TABLE)
+        with Writer(client) as writer:
+            for name in ("n1", "n2", "n3"):
+                trizone(data, "node", "replace", name)
+        up.terminate()
+        assert up.wait(PATIENCE_S) == 0
+        assert processes_below(data) == []
+        assert "node n1 was removed from the cluster and has exited" in said.read_text()
+
+        # As if `node add` had been killed right after it recorded the node.
+        port = free_http_port(data, 2, ports_of([folder.settings(), folder.founding_settings()]))
+        unjoined = NodeSettings(id="n7", az="az-a", port=port, metrics_port=port + 1, data="nodes/n7/store")
+        folder.write_members(folder.members().with_node(unjoined))
+        trizone(data, "up", "--detach")
+        assert {name: row["up"] for name, row in nodes_of(data).items()} == dict.fromkeys(
+            ["n4", "n5", "n6", "n7"], True
+        )
+        writer.check(client)
+        trizone(data, "down")
+        assert processes_below(data) == []
+        assert run_trizone("inspect", "nodes", "--data", data).code == 0
+    finally:
+        up.kill()
+        up.wait()
+        run_trizone("down", "--data", data)
+
+
+def test_a_node_joins_from_another_address_and_removes_itself(cluster: LocalCluster, tmp_path: Path) -> None:
+    home, port = tmp_path / "elsewhere", free_http_port(tmp_path / "elsewhere", 2, ports_of([cluster.settings]))
+    join = ("node", "add", "--join", cluster.settings.node("n1").address, "--host", "127.0.0.2")
+    assert "--new-az" in trizone(home, *join, "--az", "az-x", status=2)
+    ports = ("--port", str(port), "--metrics-port", str(port + 1))
+    with Writer(cluster.dynamodb()) as writer, (tmp_path / "log").open("wb") as log:
+        node = subprocess.Popen([*TRIZONE, *join, *ports, "--az", "az-b", "--data", str(home)], stderr=log, stdout=log)
+        try:
+            wait_until(
+                lambda: nodes_of(cluster.data).get("n4", {}).get("state") == "active",
+                timeout_s=PATIENCE_S,
+                what="n4 has joined",
+            )
+            assert cluster.settings.node("n4").address == f"127.0.0.2:{port}"
+            assert "is not run from this directory" in refusal(cluster.data, "stop", "n4")
+            assert "node n4 was removed" in trizone(home, "node", "remove")
+            assert node.wait(PATIENCE_S) == 0
+        finally:
+            node.kill()
+            node.wait()
+    assert writer.failures == []
+    writer.check(cluster.dynamodb())
+    assert list(nodes_of(cluster.data)) == ["n1", "n2", "n3"]
+
+    cluster.pause(cluster.add_node("az-a"))
+    with subprocess.Popen(
+        [*TRIZONE, "node", "drain", "n1", "--data", str(cluster.data)], stderr=subprocess.PIPE, text=True
+    ) as drain:
+        assert drain.stderr is not None
+        assert "draining n1" in drain.stderr.readline()
+        drain.send_signal(signal.SIGINT)
+        assert "stopped waiting; the cluster continues draining n1" in drain.stderr.read()
+    assert drain.returncode == 130
+
+
+def test_transactions_functions_backups_and_global_tables_work_during_moves(tmp_path: Path) -> None:
+    seen = tmp_path / "seen"
+    seen.touch()
+    (tmp_path / "record.py").write_text(HANDLER.format(path=str(seen)))
+    functions = [{"name": "record", "target": f"{tmp_path}/record.py:handler"}]
+    with running_regions(tmp_path, ["us-east-1", "us-west-1"], overrides=SMALL | {"functions": functions}) as regions:
+        cluster = regions["us-east-1"]
+        east, west = regions.dynamodb("us-east-1", retries=True), regions.dynamodb("us-west-1", retries=True)
+        make_table(east, TABLE, stream_view="NEW_AND_OLD_IMAGES")
+        east.update_table(TableName=TABLE, ReplicaUpdates=[{"Create": {"RegionName": "us-west-1"}}])
+        west.get_waiter("table_exists").wait(TableName=TABLE, WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S})
+        client_of(cluster.endpoint(), service="lambda").create_event_source_mapping(
+            EventSourceArn=east.describe_table(TableName=TABLE)["Table"]["LatestStreamArn"],
+            FunctionName="record",
+            StartingPosition="TRIM_HORIZON",
+        )
+        keys: set[str] = set()
+
+        def write_pair() -> bool:
+            pair = [f"{len(keys)}-{half}" for half in "ab"]
+            east.transact_write_items(
+                TransactItems=[{"Put": {"TableName": TABLE, "Item": {"pk": {"S": key}}}} for key in pair]
+            )
+            keys.update(pair)
+            return "n1" in cluster.layout().former_nodes
+
+        def keys_in(client: Any, table: str) -> set[str]:
+            return {item["pk"]["S"] for item in client.scan(TableName=table, ConsistentRead=True)["Items"]}
+
+        write_pair()
+        cluster.add_node("az-a")
+        cluster.remove_node("n1")
+        before = set(keys)
+        backup = east.create_backup(TableName=TABLE, BackupName="moving")["BackupDetails"]["BackupArn"]
+        wait_until(write_pair, timeout_s=PATIENCE_S, what="n1 is removed")
+
+        assert keys_in(east, TABLE) == keys
+        wait_until(lambda: keys_in(west, TABLE) == keys, timeout_s=PATIENCE_S, what="the other region has all items")
+        wait_until(lambda: set(seen.read_text().split()) == keys, timeout_s=PATIENCE_S, what="the function saw all")
+        wait_until(
+            lambda: east.list_backups()["BackupSummaries"][0]["BackupStatus"] == "AVAILABLE",
+            timeout_s=PATIENCE_S,
+            what="the backup is available",
+        )
+        east.restore_table_from_backup(TargetTableName="restored", BackupArn=backup)
+        east.get_waiter("table_exists").wait(TableName="restored", WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S})
+        assert before <= keys_in(east, "restored") <= keys

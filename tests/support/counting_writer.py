@@ -1,0 +1,51 @@
+"""A client that keeps writing in the background while a test changes the cluster."""
+
+from __future__ import annotations
+
+import threading
+from typing import Any
+
+TABLE = "things"
+ITEMS = 400
+
+
+class Writer:
+    """Puts ascending numbers under many keys, and remembers what was acknowledged."""
+
+    def __init__(self, client: Any) -> None:
+        self.acknowledged: dict[str, int] = {}
+        self.failures: list[str] = []
+        self._client = client
+        self._stops = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="writer")
+
+    def __enter__(self) -> Writer:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stops.set()
+        self._thread.join()
+
+    def _run(self) -> None:
+        number = 0
+        while not self._stops.is_set():
+            number += 1
+            key = str(number % ITEMS)
+            try:
+                self._client.put_item(TableName=TABLE, Item={"pk": {"S": key}, "n": {"N": str(number)}})
+            except Exception as error:
+                # Not acknowledged: it may be there or not, and a later number may not be lost for it.
+                self.failures.append(repr(error))
+                self.acknowledged.pop(key, None)
+            else:
+                self.acknowledged[key] = number
+
+    def check(self, client: Any) -> None:
+        """Every acknowledged number, or none before it, is what a strong read finds."""
+        lost = {}
+        for key, number in self.acknowledged.items():
+            item = client.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True).get("Item")
+            if item is None or int(item["n"]["N"]) < number:
+                lost[key] = (number, item)
+        assert not lost

@@ -1,0 +1,34 @@
+"""Small cluster layouts, and surveys of them, for tests of the commands that change nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from local.members import Members
+from local.probe import NodeAnswer
+from local.survey import Survey
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+
+
+def layout_of(nodes: int = 3, version: int = 1) -> pb.Catalog:
+    """Active nodes n1, n2, ... in az-a, az-b and az-c in turn. The first three hold partitions 0 to 4."""
+    layout = pb.Catalog(version=version)
+    for index in range(nodes):
+        layout.nodes.add(id=f"n{index + 1}", az=f"az-{'abc'[index % 3]}", address=f"127.0.0.1:{7101 + index}")
+    for partition in range(5):
+        layout.partitions.add(id=partition, replicas=["n1", "n2", "n3"])
+    return layout
+
+
+def survey_of(layout: pb.Catalog, *, silent: Collection[str] = (), leaderless: Collection[int] = ()) -> Survey:
+    """n2 leads all partitions that have a leader."""
+    answers = []
+    for node in layout.nodes:
+        status = data_pb2.NodeStatus(node_id=node.id)
+        for one in layout.partitions:
+            if node.id in one.replicas:
+                leads = node.id == "n2" and one.id not in leaderless
+                status.replicas.add(partition=one.id, role="leader" if leads else "follower", term=1)
+        answers.append(NodeAnswer(node.id, None if node.id in silent else status))
+    return Survey(layout, Members().with_layout(layout, ()).nodes(()), tuple(answers))
