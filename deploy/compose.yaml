@@ -179,19 +179,19 @@ services:
     <<: *extra
     scale: ${TRIZONE_EXTRA_A:-0}
     environment: {<<: *environment, AZ: az-a}
-    networks: {az-a: {}, into-a: {}, into-b: {}, into-c: {}}
+    networks: {az-a: {}, into-b: {}, into-c: {}}
 
   extra-b:
     <<: *extra
     scale: ${TRIZONE_EXTRA_B:-0}
     environment: {<<: *environment, AZ: az-b}
-    networks: {az-b: {}, into-a: {}, into-b: {}, into-c: {}}
+    networks: {az-b: {}, into-a: {}, into-c: {}}
 
   extra-c:
     <<: *extra
     scale: ${TRIZONE_EXTRA_C:-0}
     environment: {<<: *environment, AZ: az-c}
-    networks: {az-c: {}, into-a: {}, into-b: {}, into-c: {}}
+    networks: {az-c: {}, into-a: {}, into-b: {}}
 
   r1:
     <<: *router
@@ -295,7 +295,7 @@ services:
 # `az-x` carries the traffic within an AZ and its published ports. `into-x` carries traffic from other AZs into AZ x:
 # the AZ's node has its alias there, and every process in another AZ is connected to it. To isolate an AZ, disconnect
 # its members from all `into-*` networks. To cut one direction, disconnect one node from one of these networks.
-# An extra node has the same name on all its networks, so other AZs may reach it through any `into-*` network.
+# An extra node has the same name on all its networks, so other AZs reach it through any `into-*` network they share.
 networks:
   az-a: {}
   az-b: {}

@@ -1,4 +1,5 @@
 # Machines must be drained one AZ at a time, because partitions lose their majority when two nodes are down.
+# The budget covers the pods of all AZs, however many there are. It does not apply to scaling down.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -6,6 +6,7 @@ kind: Kustomization
 namespace: trizone
 resources:
   - namespace.yaml
+  - access.yaml
   - services.yaml
   - disruption.yaml
   - network.yaml

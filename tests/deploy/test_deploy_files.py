@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import subprocess
 import tomllib
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +29,7 @@ SETTINGS = load_settings(SETTINGS_FILE.read_text(), "cluster.yaml")
 MEMBERS = sorted(SETTINGS.zones)
 BESIDE = list(PORTS_INSIDE)
 EXTRAS = list(EXTRA_SERVICES.values())
+ZONES = {**SETTINGS.zones, **{service: az for az, service in EXTRA_SERVICES.items()}}
 
 
 def test_there_is_a_service_for_every_process_and_for_what_stands_beside() -> None:
@@ -162,16 +165,57 @@ def ways(source: str, target: str) -> list[str]:
 
 
 @pytest.mark.parametrize("target", [node.id for node in SETTINGS.nodes])
-@pytest.mark.parametrize("source", MEMBERS)
+@pytest.mark.parametrize("source", [*MEMBERS, *EXTRAS])
 def test_there_is_one_way_from_each_process_to_each_node_and_a_cut_az_closes_it(source: str, target: str) -> None:
     if source == target:
         return
     found = ways(source, target)
     # Two ways would be two addresses: a stream could go by one that is to be cut, or survive on one that is not.
     assert len(found) == 1, found
-    crosses = SETTINGS.zones[source] != SETTINGS.zones[target]
+    crosses = ZONES[source] != SETTINGS.zones[target]
     assert found[0].startswith(WAY_IN) == crosses
     assert COMPOSE["networks"][found[0]].get("internal", False) == crosses
+
+
+@pytest.mark.parametrize(("az", "name"), EXTRA_SERVICES.items())
+def test_an_extra_node_joins_its_az_under_its_host_name_and_leaves_when_stopped(
+    az: str, name: str, tmp_path: Path
+) -> None:
+    service = SERVICES[name]
+    assert service["scale"].endswith(":-0}")
+    (tmp_path / "python").symlink_to("/bin/echo")
+    shell = [word.replace("$$", "$") for word in service["command"]]
+    environment = {**service["environment"], "HOSTNAME": "0123456789ab", "PATH": f"{tmp_path}:/bin"}
+    words = subprocess.run(shell, env=environment, capture_output=True, text=True, check=True).stdout.split()
+    options = set(pairwise(words))
+    assert {("--az", az), ("--host", "0123456789ab"), *(("--join", node.address) for node in SETTINGS.nodes)} <= options
+    assert "--leave-on-stop" in words
+    assert "--id" not in words
+    # Containers of one service must not share a name, a published port or a data volume.
+    assert "hostname" not in service
+    assert service["ports"] == ["127.0.0.1::7101"]
+    assert "/var/lib/trizone/nodes" in service["volumes"]
+
+
+@pytest.mark.parametrize("name", EXTRAS)
+def test_founders_stop_after_extra_nodes_and_need_not_be_healthy(name: str) -> None:
+    assert all(SERVICES[name]["depends_on"][node.id] == {"condition": "service_started"} for node in SETTINGS.nodes)
+
+
+@pytest.mark.parametrize(("az", "name"), EXTRA_SERVICES.items())
+def test_every_process_reaches_an_extra_node_and_only_its_own_az_does_during_a_cut(az: str, name: str) -> None:
+    own = SERVICES[name]["networks"].keys()
+    for other, zone in ZONES.items():
+        shared = own & SERVICES[other]["networks"].keys()
+        assert shared, other
+        assert any(not network.startswith(WAY_IN) for network in shared) == (zone == az), other
+    assert az in own & SERVICES["prometheus"]["networks"].keys()
+
+
+def test_prometheus_discovers_the_extra_nodes() -> None:
+    jobs = yaml.safe_load((FILE.parent / "monitoring" / "prometheus.yml").read_text())["scrape_configs"]
+    [discovery] = next(job for job in jobs if job["job_name"] == "nodes")["dns_sd_configs"]
+    assert (discovery["names"], discovery["port"]) == (EXTRAS, SETTINGS.nodes[0].metrics_port)
 
 
 def test_the_image_is_built_from_all_packages_and_ignores_the_rest() -> None:

@@ -13,6 +13,8 @@ import yaml
 
 from cli import main
 from deploy.image import ROOT
+from deploy.pod import command_for
+from deploy.project import FILE
 from local.folder import ClusterFolder
 from topology.settings import NodeSettings, RouterSettings, load_settings
 
@@ -86,7 +88,7 @@ def test_a_process_of_the_settings_is_a_pod_that_is_found_under_its_host(
 ) -> None:
     owner, _, number = process.id.rpartition("-")
     found = of_kind("StatefulSet")[owner]["spec"]
-    assert int(number) < found["replicas"]
+    assert int(number) < found.get("replicas", 1)
     assert host_of(process) == f"{process.id}.{found['serviceName']}"
     service = of_kind("Service")[found["serviceName"]]["spec"]
     assert service["clusterIP"] == "None"
@@ -103,8 +105,13 @@ def test_a_pod_starts_its_process_confined_and_with_time_to_drain(process: NodeS
     assert pod["terminationGracePeriodSeconds"] * 1000 > SETTINGS.timeouts.drain_ms + 5000
     assert pod["securityContext"]["runAsNonRoot"]
     [container] = pod["containers"]
-    module = "node" if isinstance(process, NodeSettings) else "router"
-    assert container["command"] == ["python", "-m", module, "--config", "data/cluster.yaml", "--id", "$(NAME)"]
+    if isinstance(process, NodeSettings):
+        assert container["command"][:3] == ["python", "-m", "deploy.pod"]
+        arguments = [word.replace("$(NAME)", process.id) for word in container["command"][3:]]
+        started = command_for([word.replace("data/", f"{FOLDER}/") for word in arguments])
+        assert started[1:] == ["-m", "node", "--config", str(FOLDER / "cluster.yaml"), "--id", process.id]
+    else:
+        assert container["command"] == ["python", "-m", "router", "--config", "data/cluster.yaml", "--id", "$(NAME)"]
     assert {"startupProbe", "readinessProbe", "livenessProbe", "resources"} <= container.keys()
     for one in (container, *pod["initContainers"]):
         assert one["securityContext"]["readOnlyRootFilesystem"]
@@ -120,8 +127,11 @@ def probes(file: str) -> dict[str, Any]:
 
 
 def test_no_process_is_restarted_because_others_are_lost() -> None:
-    for probe in probes("node.yaml").values():
-        assert 'trizone health "$NAME"' in probe["exec"]["command"][-1], "a node's own health is that it answers"
+    responds = yaml.safe_load(FILE.read_text())["services"]["n1"]["healthcheck"]["test"][1:]
+    node = probes("node.yaml")
+    assert [probe["exec"]["command"] for probe in node.values()] == [responds] * 3
+    # A node that hangs must not get the time that a pod has for moving its replicas.
+    assert all(node[name]["terminationGracePeriodSeconds"] <= 60 for name in ("startup", "liveness"))
     router = probes("router.yaml")
     assert router["startup"]["tcpSocket"] == router["liveness"]["tcpSocket"] == {"port": "http"}
     assert router["readiness"]["httpGet"]["path"] == "/", "eventual reads go on without a majority"
@@ -156,3 +166,21 @@ def test_one_node_at_a_time_may_be_evicted() -> None:
             if wanted.items() <= found["spec"]["template"]["metadata"]["labels"].items()
         ]
         assert covered == [f"{name}-{az}" for az in "abc"]
+
+
+def test_nodes_may_read_the_replica_counts_of_their_stateful_sets_and_nothing_else() -> None:
+    sets = {name: found["spec"] for name, found in of_kind("StatefulSet").items()}
+    nodes = [name for name, spec in sets.items() if spec["template"]["spec"].get("serviceAccountName") == "node"]
+    assert nodes == ["node-a", "node-b", "node-c"]
+    binding = of_kind("RoleBinding")["node"]
+    assert [(one["kind"], one["name"]) for one in binding["subjects"]] == [("ServiceAccount", "node")]
+    assert "node" in of_kind("ServiceAccount")
+    assert of_kind("Role")[binding["roleRef"]["name"]]["rules"] == [
+        {"apiGroups": ["apps"], "resources": ["statefulsets/scale"], "resourceNames": nodes, "verbs": ["get"]}
+    ]
+    for name, spec in sets.items():
+        assert spec["template"]["spec"].get("automountServiceAccountToken", True) == (name in nodes)
+
+
+def test_applying_the_files_again_does_not_scale_nodes_away() -> None:
+    assert all("replicas" not in of_kind("StatefulSet")[f"node-{az}"]["spec"] for az in "abc")

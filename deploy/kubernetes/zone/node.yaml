@@ -4,7 +4,7 @@ metadata:
   name: node
 spec:
   serviceName: node
-  replicas: 1
+  # `replicas` defaults to 1. It is not set here, so that `kubectl apply` does not undo `kubectl scale`.
   podManagementPolicy: Parallel
   # The three StatefulSets are independent, so a rolling update would restart all nodes at the same time.
   # docs/guides/containers.md shows how to restart them one at a time.
@@ -16,9 +16,9 @@ spec:
       labels: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: node}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7201"}
     spec:
-      # Longer than timeouts.drain_ms, because a stopping node first transfers leadership.
-      terminationGracePeriodSeconds: 30
-      automountServiceAccountToken: false
+      # Time for a pod that is scaled away to move its replicas. Other pods only transfer leadership, within seconds.
+      terminationGracePeriodSeconds: 3600
+      serviceAccountName: node
       enableServiceLinks: false
       affinity:
         nodeAffinity:
@@ -51,8 +51,8 @@ spec:
           env:
             - &name {name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            # Set this to the name of a node that lost its volume. Such a node must be rebuilt and must never start as a
-            # new node (docs/guides/containers.md).
+            # Set this to the name of a founding node that lost its volume. Such a node must be rebuilt and must never
+            # start as a new node (docs/guides/containers.md).
             - {name: REBUILD, value: ""}
           command: [sh, -c]
           # All pods need the same cluster id. `init` would generate one per pod, so the id is derived from the
@@ -76,16 +76,38 @@ spec:
         - name: node
           image: trizone
           env: [*name]
-          command: [python, -m, node, --config, data/cluster.yaml, --id, $(NAME)]
+          # Runs `python -m node`. A pod that is not in cluster.yaml joins the cluster.
+          command: [python, -m, deploy.pod, start, $(NAME), --config, data/cluster.yaml]
+          # If the pod was scaled away, this moves its replicas to other nodes and removes it from the cluster.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    account=/var/run/secrets/kubernetes.io/serviceaccount
+                    export SSL_CERT_FILE="$account/ca.crt"
+                    exec python -m deploy.pod stop "$NAME" --config data/cluster.yaml \
+                      --api https://kubernetes.default.svc --account "$account"
           ports:
             - {name: grpc, containerPort: 7101}
             - {name: metrics, containerPort: 7201}
           # The probes check that the node responds, not that its partitions have a majority. Killing the surviving
-          # nodes would delay the next majority. Each check starts Python, which is slow when all cores are busy.
-          startupProbe: {exec: &health {command: [sh, -c, 'exec trizone health "$NAME"']}, periodSeconds: 5, timeoutSeconds: 15, failureThreshold: 60}
+          # nodes would delay the next majority. A node's gauges are missing if its event loop hangs.
+          startupProbe:
+            exec: &health
+              command:
+                - bash
+                - -c
+                - "exec 3<>/dev/tcp/127.0.0.1/7201 && printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3 && grep '^trizone_node_peers ' <&3"
+            periodSeconds: 5
+            timeoutSeconds: 15
+            failureThreshold: 60
+            terminationGracePeriodSeconds: 30
           readinessProbe: {exec: *health, periodSeconds: 15, timeoutSeconds: 15, failureThreshold: 2}
           # Allow three minutes, because a slow node still counts towards its partitions' majorities.
-          livenessProbe: {exec: *health, periodSeconds: 30, timeoutSeconds: 15, failureThreshold: 6}
+          livenessProbe: {exec: *health, periodSeconds: 30, timeoutSeconds: 15, failureThreshold: 6, terminationGracePeriodSeconds: 30}
           resources:
             requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
