@@ -101,6 +101,8 @@ x-router: &router
   pids_limit: 512
   volumes:
     - cluster:/var/lib/trizone/data:ro
+    # The routers remember the cluster's nodes here, so that they can start without the founding nodes.
+    - routers:/var/lib/trizone/nodes
     # All routers share these volumes for backups, exports and imports. A host directory survives `down --volumes`.
     - &archive ${TRIZONE_ARCHIVE:-archive}:/var/lib/trizone/data/archive
     - &buckets ${TRIZONE_BUCKETS:-buckets}:/var/lib/trizone/data/buckets
@@ -195,7 +197,7 @@ services:
 
   r1:
     <<: *router
-    command: [python, -m, router, --config, data/cluster.yaml, --id, r1]
+    command: [python, -m, router, --config, data/cluster.yaml, --id, r1, --state, nodes]
     healthcheck: *router-health
     # The second port serves the console.
     ports:
@@ -209,7 +211,7 @@ services:
 
   r2:
     <<: *router
-    command: [python, -m, router, --config, data/cluster.yaml, --id, r2]
+    command: [python, -m, router, --config, data/cluster.yaml, --id, r2, --state, nodes]
     healthcheck: *router-health
     ports:
       - ${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_R2_PORT:-8002}:8000
@@ -311,5 +313,6 @@ volumes:
   n1: {}
   n2: {}
   n3: {}
+  routers: {}
   prometheus: {}
   grafana: {}

@@ -45,6 +45,31 @@ x-node: &node
       - -c
       - "exec 3<>/dev/tcp/127.0.0.1/7201 && printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3 && grep '^trizone_node_peers ' <&3"
 
+# Nodes that join a region when their service is scaled up, and leave it when they stop.
+x-extra: &extra
+  <<: *node
+  command:
+    - sh
+    - -c
+    - >-
+      exec python -m node --config data/cluster.yaml --data nodes/extra --az "$$AZ" --leave-on-stop
+      --host "$$HOSTNAME" --listen-host 0.0.0.0
+      --join "$$SIDE-n1:7101" --join "$$SIDE-n2:7101" --join "$$SIDE-n3:7101"
+  scale: 0
+  stop_grace_period: 1h
+
+x-east-extra: &east-extra
+  <<: *extra
+  depends_on: [east-n1, east-n2, east-n3]
+  networks: [east]
+  volumes: ["east:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
+
+x-west-extra: &west-extra
+  <<: *extra
+  depends_on: [west-n1, west-n2, west-n3]
+  networks: [west]
+  volumes: ["west:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
+
 x-router: &router
   <<: *process
   stop_grace_period: 10s
@@ -90,12 +115,16 @@ services:
     networks: [east]
     volumes: ["east:/var/lib/trizone/data:ro", "east-n3:/var/lib/trizone/nodes"]
 
+  east-extra-a: {<<: *east-extra, environment: {SIDE: east, AZ: az-a}}
+  east-extra-b: {<<: *east-extra, environment: {SIDE: east, AZ: az-b}}
+  east-extra-c: {<<: *east-extra, environment: {SIDE: east, AZ: az-c}}
+
   east-r1:
     <<: *router
-    command: [python, -m, router, --config, data/cluster.yaml, --id, r1]
+    command: [python, -m, router, --config, data/cluster.yaml, --id, r1, --state, nodes]
     ports: ["127.0.0.1:8000:8000", "127.0.0.1:8100:8100", "127.0.0.1:7211:7201"]
     networks: [east, between]
-    volumes: ["east:/var/lib/trizone/data:ro", *east-archive, *buckets]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-routers:/var/lib/trizone/nodes", *east-archive, *buckets]
 
   west-init:
     <<: *init
@@ -123,12 +152,16 @@ services:
     networks: [west]
     volumes: ["west:/var/lib/trizone/data:ro", "west-n3:/var/lib/trizone/nodes"]
 
+  west-extra-a: {<<: *west-extra, environment: {SIDE: west, AZ: az-a}}
+  west-extra-b: {<<: *west-extra, environment: {SIDE: west, AZ: az-b}}
+  west-extra-c: {<<: *west-extra, environment: {SIDE: west, AZ: az-c}}
+
   west-r1:
     <<: *router
-    command: [python, -m, router, --config, data/cluster.yaml, --id, r1]
+    command: [python, -m, router, --config, data/cluster.yaml, --id, r1, --state, nodes]
     ports: ["127.0.0.1:8001:8000", "127.0.0.1:8101:8100", "127.0.0.1:7212:7201"]
     networks: [west, between]
-    volumes: ["west:/var/lib/trizone/data:ro", *west-archive, *buckets]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-routers:/var/lib/trizone/nodes", *west-archive, *buckets]
 
 # Only the routers are on the network `between`. If you disconnect one, both regions continue independently.
 networks:
@@ -143,8 +176,10 @@ volumes:
   east-n1: {}
   east-n2: {}
   east-n3: {}
+  east-routers: {}
   west: {}
   west-archive: {}
   west-n1: {}
   west-n2: {}
   west-n3: {}
+  west-routers: {}

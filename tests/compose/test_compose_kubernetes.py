@@ -5,11 +5,12 @@ What a kubelet would do is done by hand, from the same files; scheduling is not 
 
 from __future__ import annotations
 
+import json
 import secrets
 import shutil
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -156,3 +157,50 @@ def test_pods_find_each_other_serve_and_hand_over(pods: dict[str, Pod]) -> None:
         timeout_s=60,
         what="every replica of it is rebuilt",
     )
+
+
+# Serves a Scale object inside the pod, and runs the preStop hook's program against it.
+STOP_HOOK = """
+set -eu
+mkdir -p /tmp/api/apis/apps/v1/namespaces/trizone/statefulsets/node-b
+cd /tmp/api
+echo trizone > namespace
+echo test-token > token
+echo "$SCALE" > apis/apps/v1/namespaces/trizone/statefulsets/node-b/scale
+python -m http.server --bind 127.0.0.1 8080 > /dev/null 2>&1 &
+trap "kill $!" EXIT
+cd /var/lib/trizone
+until (exec 3<>/dev/tcp/127.0.0.1/8080) 2> /dev/null; do sleep 0.1; done
+python -m deploy.pod stop "$NAME" --config data/cluster.yaml --api http://127.0.0.1:8080 --account /tmp/api
+"""
+
+
+def delete(pod: Pod, replicas: int) -> str:
+    """Delete a pod while its StatefulSet wants `replicas` pods, and return its log. Its volume stays."""
+    scale = json.dumps({"spec": {"replicas": replicas}})
+    try:
+        docker("exec", "--env", f"SCALE={scale}", pod.container, "bash", "-c", STOP_HOOK, timeout_s=180)
+    except EngineError as error:
+        # A removed node exits, which kills a hook that is still running.
+        if "status 137" not in str(error):
+            raise
+    docker("stop", "--time", "30", pod.container)
+    log = docker("logs", pod.container, merged=True)
+    docker("rm", pod.container)
+    return log
+
+
+def test_a_pod_joins_survives_a_restart_leaves_when_scaled_away_and_joins_again(pods: dict[str, Pod]) -> None:
+    pod = pods["node-b-1"] = replace(pods["node-b-0"], name="node-b-1")
+
+    def start() -> Any:
+        pod.start(ensure_image(print))
+        wait_until(pod.probe, timeout_s=90, what=f"{pod.name} passes its probe")
+        return json.loads(docker("exec", pod.container, "cat", f"nodes/{pod.name}/node.json"))["id"]
+
+    wait_until(pods["node-b-0"].probe, timeout_s=90, what="the cluster has started")
+    assert start() == "n4"
+    assert '"event":"node_removed"' not in delete(pod, replicas=2)
+    assert start() == "n4"
+    assert '"event":"node_removed"' in delete(pod, replicas=1)
+    assert start() == "n5"

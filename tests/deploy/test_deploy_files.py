@@ -40,7 +40,9 @@ def test_there_is_a_service_for_every_process_and_for_what_stands_beside() -> No
 def test_a_service_starts_and_asks_the_process_of_its_name(name: str) -> None:
     service = SERVICES[name]
     module = "router" if name.startswith("r") else "node"
-    assert service["command"] == ["python", "-m", module, "--config", "data/cluster.yaml", "--id", name]
+    state = ["--state", "nodes"] if module == "router" else []
+    assert service["command"] == ["python", "-m", module, "--config", "data/cluster.yaml", "--id", name, *state]
+    assert any(volume.endswith(":/var/lib/trizone/nodes") for volume in service["volumes"])
     port = SETTINGS.router(name).http_port if module == "router" else SETTINGS.node(name).metrics_port
     assert f"/dev/tcp/127.0.0.1/{port} " in service["healthcheck"]["test"][-1]
 
@@ -131,6 +133,7 @@ def test_a_node_keeps_its_data_on_its_own_volume(name: str) -> None:
         "cluster",
         "archive",
         "buckets",
+        "routers",
         "prometheus",
         "grafana",
         *(node.id for node in SETTINGS.nodes),

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from string import Template
 from urllib.parse import urlsplit
 
 import pytest
 import yaml
 
 from cli.init import init
-from deploy.project import FILE
+from deploy.project import EXTRA_SERVICES, FILE
 from local.folder import ClusterFolder, read_settings
 
 pytestmark = pytest.mark.unit
@@ -28,6 +29,19 @@ def test_processes_run_as_those_of_one_cluster_on_their_own_regions_volume(side:
         assert {key: SERVICES[host][key] for key in alike} == {key: single[name][key] for key in alike}
         assert f"{side}:/var/lib/trizone/data:ro" in SERVICES[host]["volumes"]
         assert SERVICES[host]["networks"] == ([side, "between"] if name == "r1" else [side])
+
+
+@pytest.mark.parametrize("side", ["east", "west"])
+def test_extra_nodes_join_their_own_region_and_stop_before_its_founders(side: str) -> None:
+    founders = read_settings(FOLDER / f"{side}.yaml").nodes
+    for az, name in EXTRA_SERVICES.items():
+        service = SERVICES[f"{side}-{name}"]
+        command = Template(service["command"][-1].replace("$$", "$")).safe_substitute(service["environment"])
+        assert f'--az "{az}" --leave-on-stop' in command
+        assert all(f'--join "{node.address}"' in command for node in founders)
+        assert service["depends_on"] == [node.host for node in founders]
+        assert (service["scale"], service["networks"]) == (0, [side])
+        assert service["volumes"] == [f"{side}:/var/lib/trizone/data:ro", "/var/lib/trizone/nodes"]
 
 
 @pytest.mark.parametrize(("side", "other_side"), [("east", "west"), ("west", "east")])
