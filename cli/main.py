@@ -292,6 +292,11 @@ def _set_data_aside(cluster: Supervisor, folder: ClusterFolder, settings: Cluste
             f"cannot rebuild {title} while it is running",
             hint=f"stop it first: {TRIZONE} stop {name}{folder.option}",
         )
+    if name in folder.unjoined_nodes():
+        raise CommandError(
+            f"cannot rebuild {title}: {folder.node_home(name)} has no node.json that identifies it as a member",
+            hint=f"{TRIZONE} node replace {name}{folder.option}",
+        )
     aside = folder.set_data_aside(settings.node(name).data_folder, SystemClock().wall_ms())
     if aside is not None:
         say(f"{title}: moved its remaining data to {aside}")

@@ -128,6 +128,12 @@ class ClusterFolder:
     def create(self) -> None:
         """Make the folder and its subfolders. Raises CommandError when that is not possible."""
         self.require_one_cluster()
+        if node := self.joined_node():
+            raise CommandError(
+                f"{self.path} is the directory of node {node.id}, not of a cluster",
+                hint=f"start that node with `{TRIZONE} node add --join HOST:PORT{option('--data', self._given_path)}`",
+                exit_code=EXIT_USAGE,
+            )
         try:
             # For its owner only: it holds every item in the clear.
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -29,9 +29,7 @@ from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
 
 def require_running(surveyor: Surveyor) -> Survey:
     """Poll the nodes. Raises CommandError unless the cluster runs at a level that lets its nodes change."""
-    survey, commands = surveyor.poll(), surveyor.folder.commands
-    if not survey.statuses:
-        raise CommandError("no node is responding", hint=f"start the cluster: {commands.up}")
+    survey, commands = surveyor.poll_running(), surveyor.folder.commands
     statuses = survey.statuses.values()
     if not any(status.catalog_version for status in statuses):
         raise CommandError("the catalog has no leader yet", hint=commands.status)
@@ -161,8 +159,7 @@ def remove_node(surveyor: Surveyor, node_id: str, cluster: Supervisor | None = N
 
 def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, taken: Collection[int] = ()) -> str:
     """Start another router on this machine, and return its id once it serves."""
-    if not Surveyor(folder).poll().statuses:
-        raise CommandError("no node is responding", hint=f"start the cluster: {folder.commands.up}")
+    Surveyor(folder).poll_running()
     with folder.changing_members() as members:
         settings = folder.settings()
         az = az or zone_for_router(settings)

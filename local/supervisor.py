@@ -334,11 +334,12 @@ class Supervisor:
 
     def _report_end(self, record: ProcessRecord) -> None:
         status = self._exit_status(record)
-        if self._notice_removal(record.name):
+        if status in ("exited", "terminated with exit status 0") and self._notice_removal(record.name):
             return
-        # `router remove` holds the lock from before the router stops until it is recorded as removed.
-        with self._folder.changing_members():
-            self._reload()
+        if record.name in self.router_names:
+            # `router remove` holds the lock from before the router stops until it is recorded as removed.
+            with contextlib.suppress(OSError), self._folder.changing_members():
+                self._reload()
         if record.name not in (*self.node_names, *self.router_names):
             self._say(f"{record.name} was removed from the cluster and has exited")
             return

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from local.admin import Operator
+from local.errors import CommandError
 from local.folder import ClusterFolder
 from local.members import Members, RemoteNode
 from local.probe import NodeAnswer, NodeProbe
@@ -56,7 +57,8 @@ class Surveyor:
         self.folder = folder
         self._layout = catalog_pb2.Catalog()
         self._own = folder.joined_node()
-        self._founders = () if self._own else folder.founding_settings().nodes
+        # A node's own directory has the cluster's settings too, unless the node is started with --config.
+        self._founders = () if self._own and not folder.exists else folder.founding_settings().nodes
         self._cluster_id = self._own.cluster_id if self._own else folder.cluster_id()
         self._members = Members()
         if own := self._own:
@@ -77,6 +79,14 @@ class Surveyor:
             self.folder.record_layout(self._layout)
         nodes = self._members.nodes(self._founders)
         return Survey(self._layout, nodes, tuple(answers[node.id] for node in nodes))
+
+    def poll_running(self) -> Survey:
+        """Like `poll`, but raises CommandError if no node responds."""
+        survey = self.poll()
+        if not survey.statuses:
+            hint = "start the node first" if self._own else f"start the cluster: {self.folder.commands.up}"
+            raise CommandError("no node is responding", hint=hint)
+        return survey
 
 
 def current_settings(folder: ClusterFolder) -> ClusterSettings:

@@ -206,10 +206,7 @@ def list_nodes(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -
     Example: trizone node list
     """
     folder = ClusterFolder(data)
-    survey = Surveyor(folder).poll()
-    if not survey.statuses:
-        raise CommandError("no node is responding", hint=f"start the cluster: {folder.commands.up}")
-    listed = node_list(survey)
+    listed = node_list(Surveyor(folder).poll_running())
     if as_json:
         typer.echo(json.dumps(asdict(listed), indent=2))
         return

@@ -57,8 +57,8 @@ def nodes_of(data: Path) -> dict[str, dict[str, Any]]:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with closing(LocalCluster(tmp_path, overrides=SMALL | {"membership": {"replace_after_ms": 2000}})) as made:
+def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    with closing(LocalCluster(tmp_path, overrides=SMALL | getattr(request, "param", {}))) as made:
         made.start()
         make_table(made.dynamodb(), TABLE)
         yield made
@@ -84,6 +84,7 @@ def test_a_cluster_grows_and_shrinks_without_a_failed_request(cluster: LocalClus
     assert "node n1 was removed" in refusal(data, "start", "n1")
 
 
+@pytest.mark.parametrize("cluster", [{"membership": {"replace_after_ms": 2000}}], indirect=True, ids=["impatient"])
 def test_a_killed_node_is_healed_once_its_az_has_another_node(cluster: LocalCluster) -> None:
     data = cluster.data
     cluster.dynamodb().put_item(TableName=TABLE, Item={"pk": {"S": "kept"}})
@@ -170,6 +171,7 @@ def test_a_node_joins_from_another_address_and_removes_itself(cluster: LocalClus
     assert writer.failures == []
     writer.check(cluster.dynamodb())
     assert list(nodes_of(cluster.data)) == ["n1", "n2", "n3"]
+    assert "is the directory of node n4" in refusal(home, "up")
 
     cluster.pause(cluster.add_node("az-a"))
     with subprocess.Popen(
