@@ -1,0 +1,103 @@
+"""`trizone node`, run from a joined node's own directory against scripted nodes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import grpc
+import pytest
+from in_process_cli import run_trizone
+from layouts import layout_of, survey_of
+
+from node.membership.home import Home, Record
+from topology import balance, nodes
+from topology.settings import split_address
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+
+pytestmark = pytest.mark.integration
+
+
+class ScriptedNodes:
+    """Four nodes that apply the catalog's rules. One replica moves each time that n1 is asked for its status."""
+
+    def __init__(self) -> None:
+        self.layout = layout_of(4)
+        self.level = LEVEL
+
+    def status(self, node_id: str, _request: bytes, _context: object) -> data_pb2.NodeStatus:
+        layout = self.layout
+        if node_id == "n1":
+            layout.version += 1
+            for partition, source, destination in balance.planned_moves(layout)[:1]:
+                replicas = layout.partitions[partition].replicas
+                replicas[list(replicas).index(source)] = destination
+            for node in [one for one in layout.nodes if one.state == pb.NODE_LEAVING]:
+                if not nodes.held_by(layout, node.id):
+                    self.set_node(pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE), None)
+        status = survey_of(layout).statuses.get(node_id, data_pb2.NodeStatus(node_id=node_id))
+        status.MergeFrom(
+            data_pb2.NodeStatus(
+                cluster_id="c", catalog_version=1, cluster_level=self.level, program_level=LEVEL, layout=layout
+            )
+        )
+        return status
+
+    def set_node(self, request: pb.ChangeNode, _context: object) -> data_pb2.NodeReply:
+        try:
+            nodes.apply(self.layout, pb.CatalogCommand(change_node=request))
+        except nodes.Refused as refusal:
+            return data_pb2.NodeReply(reason=str(refusal))
+        return data_pb2.NodeReply(accepted=True)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[ScriptedNodes]:
+    """`tmp_path` is the directory of n4."""
+    scripted, servers = ScriptedNodes(), []
+    handler = grpc.unary_unary_rpc_method_handler
+    with ThreadPoolExecutor(1) as pool:
+        for node in scripted.layout.nodes:
+            methods = {
+                "Status": handler(partial(scripted.status, node.id), None, data_pb2.NodeStatus.SerializeToString),
+                "SetNode": handler(scripted.set_node, pb.ChangeNode.FromString, data_pb2.NodeReply.SerializeToString),
+            }
+            servers.append(grpc.server(pool, [grpc.method_handlers_generic_handler("trizone.v1.Admin", methods)]))
+            node.address = f"127.0.0.1:{servers[-1].add_insecure_port('127.0.0.1:0')}"
+            servers[-1].start()
+        host, port = split_address(scripted.layout.nodes[3].address)
+        place = {"az": "az-a", "host": host, "port": port, "metrics_port": 1, "listen_host": ""}
+        Home(tmp_path).write(Record(stage="member", cluster_id="c", disk_id="d", id="n4", **place))
+        yield scripted
+        for server in servers:
+            server.stop(None).wait()
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_drain_reports_its_progress_in_plain_lines(tmp_path: Path) -> None:
+    ended = run_trizone("node", "drain", "n1", "--data", tmp_path)
+    assert (ended.code, ended.out) == (0, "node n1 is drained and holds no replicas\n")
+    assert ended.err.splitlines() == [f"draining n1: {done} of 4 moves done" for done in (1, 2, 3, 4)]
+    assert "│ n1   │ az-a │ drained │ up" in run_trizone("node", "list", "--data", tmp_path).out
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_node_is_removed_from_its_own_directory(tmp_path: Path) -> None:
+    assert run_trizone("node", "remove", "--data", tmp_path).out == "node n4 was removed from the cluster\n"
+    listed = json.loads(run_trizone("node", "list", "--json", "--data", tmp_path).out)
+    assert ([node["id"] for node in listed["nodes"]], listed["removed"]) == (["n1", "n2", "n3"], ["n4"])
+    assert [path.name for path in tmp_path.iterdir()] == ["node.json"]
+
+
+def test_refusals_give_the_reason_and_the_next_step(cluster: ScriptedNodes, tmp_path: Path) -> None:
+    ended = run_trizone("node", "remove", "n2", "--data", tmp_path)
+    assert ended.code == 1
+    assert "cannot remove node n2: no other node in az-b" in ended.err
+    assert "next: trizone node add --az az-b" in ended.err
+    cluster.level = MEMBERSHIP_LEVEL - 1
+    assert "next: trizone upgrade finish" in run_trizone("node", "drain", "n1", "--data", tmp_path).err
