@@ -78,7 +78,9 @@ async def enroll(options: argparse.Namespace, cluster_id: str) -> Enrollment:
         _check_ports(record)
         home.write(record)
         layout = await _join(record, options.join)
-        record = dataclasses.replace(record, id=next(one.id for one in layout.nodes if one.disk_id == record.disk_id))
+        # An earlier attempt may have succeeded with other options.
+        admitted = next(one for one in layout.nodes if one.disk_id == record.disk_id)
+        record = dataclasses.replace(record, id=admitted.id, az=admitted.az)
     if status is not None and options.config is None:
         write_whole(home.settings, status.settings_json.decode())
     return Enrollment(home, record, layout)
@@ -131,8 +133,8 @@ def _updated(record: Record | None, options: argparse.Namespace, cluster_id: str
         if options.config is not None and cluster_id != record.cluster_id:
             raise JoinFailed(f"{options.data} belongs to cluster {record.cluster_id}, not to {cluster_id}")
     else:
-        # It has no data yet, so it may still join any cluster.
-        record = dataclasses.replace(record, cluster_id=cluster_id)
+        # It has no data yet, so it may still join any cluster, and the id that it asked for may have been refused.
+        record = dataclasses.replace(record, cluster_id=cluster_id, id="")
     names = ("id", "az", "host", "port", "metrics_port", "listen_host")
     record = dataclasses.replace(record, **{name: value for name in names if (value := getattr(options, name))})
     if not options.host and not (record.host and _is_local(record.host)):

@@ -256,3 +256,17 @@ def test_lost_leadership_drops_all(senders: SnapshotSenders) -> None:
     senders.drop_all()
     assert senders.start_wanted(50, 4, MEMBERS, 0.0) == []
     assert senders.next_messages("n2", 6) == []
+
+
+def test_a_speed_limit_spaces_the_chunks_and_is_no_stall(senders: SnapshotSenders) -> None:
+    senders.want("n2", 0.0)
+    senders.start_wanted(50, 4, MEMBERS, 0.0)
+    (first,) = senders.next_messages("n2", 6, 0.0, bytes_per_s=1)
+    assert senders.due_at == len(first.chunk) > 60
+    assert senders.progress()["n2"][0] == len(first.chunk)
+    assert senders.take_due(60.0) == []
+    assert not senders.want("n2", 60.0)
+    now = senders.due_at
+    assert senders.take_due(now) == ["n2"]
+    assert [message.sequence for message in senders.next_messages("n2", 6, now, bytes_per_s=1)] == [1]
+    assert senders.take_due(1000.0) == [], "the window is full, so only an acknowledgement can release a chunk"

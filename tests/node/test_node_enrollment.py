@@ -1,0 +1,165 @@
+"""The start of a node that is not in cluster.yaml, against a real server that stands in for the catalog's leader."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+import pytest
+from changing_catalog import ChangingCatalog
+
+from node import startup
+from node.configuration import StartOptions, read_options
+from node.membership.enrollment import shared_settings
+from topology.nodes import layout_of
+from topology.settings import load_settings
+from wire import catalog_pb2, data_pb2
+from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+
+pytestmark = pytest.mark.integration
+
+SETTINGS = load_settings("s3: {secret_access_key: hidden}\ndurability: os", "cluster.yaml")
+
+
+class Seed:
+    def __init__(self) -> None:
+        self.cluster = ChangingCatalog()
+        self.status = data_pb2.NodeStatus(
+            node_id="n1",
+            cluster_id="cluster",
+            catalog_version=1,
+            cluster_level=LEVEL,
+            settings_json=shared_settings(SETTINGS),
+        )
+        self.address = ""
+
+    def describe(self, _request: bytes, _context: object) -> bytes:
+        return self.status.SerializeToString()
+
+    def join(self, request: bytes, _context: object) -> bytes:
+        command = catalog_pb2.CatalogCommand(add_node={"node": data_pb2.JoinRequest.FromString(request).node})
+        reason = self.cluster.state.apply(command).reason
+        layout = layout_of(self.cluster.catalog)
+        return data_pb2.NodeReply(accepted=not reason, reason=reason, layout=layout).SerializeToString()
+
+
+@pytest.fixture
+def seed() -> Iterator[Seed]:
+    made = Seed()
+    handlers = [
+        grpc.method_handlers_generic_handler(service, {method: grpc.unary_unary_rpc_method_handler(handler)})
+        for service, method, handler in (
+            ("trizone.v1.Admin", "Status", made.describe),
+            ("trizone.v1.Control", "Join", made.join),
+        )
+    ]
+    with ThreadPoolExecutor(1) as threads:
+        server = grpc.server(threads, handlers)
+        made.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        yield made
+        server.stop(None).wait()
+
+
+def start(seed: Seed, folder: Path, *more: str) -> StartOptions:
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        ports = ["--port", str(first.getsockname()[1]), "--metrics-port", str(second.getsockname()[1])]
+    return read_options(["--data", str(folder), "--join", seed.address, "--az", "az-a", *ports, *more])
+
+
+def refusal(capsys: pytest.CaptureFixture[str], seed: Seed, folder: Path, *more: str) -> str:
+    with pytest.raises(SystemExit) as stopped:
+        start(seed, folder, *more)
+    assert stopped.value.code == 2
+    return capsys.readouterr().err
+
+
+def test_a_new_node_gets_an_id_and_the_settings_but_no_secrets(seed: Seed, tmp_path: Path) -> None:
+    options = start(seed, tmp_path)
+    assert (options.node.id, options.node.host, options.cluster_id) == ("n4", "127.0.0.1", "cluster")
+    assert (options.settings.durability, options.settings.nodes) == ("os", SETTINGS.nodes)
+    assert "hidden" not in (tmp_path / "cluster.yaml").read_text()
+
+
+def test_a_crash_during_the_join_leaves_no_second_node(seed: Seed, tmp_path: Path) -> None:
+    assert [start(seed, tmp_path).node.id for _ in range(2)] == ["n4", "n4"]
+    assert len(seed.cluster.node_ids) == 4
+
+
+def test_a_member_restarts_from_its_directory_alone(seed: Seed, tmp_path: Path) -> None:
+    first = start(seed, tmp_path)
+    first.enrollment.reach("member")
+    again = read_options(["--data", str(tmp_path)])
+    assert (again.node, again.settings, again.folder) == (first.node, first.settings, tmp_path / "store")
+
+
+def test_a_member_with_an_empty_store_does_not_start(seed: Seed, tmp_path: Path) -> None:
+    start(seed, tmp_path).enrollment.reach("member")
+    with pytest.raises(SystemExit) as stopped:
+        startup.run(start(seed, tmp_path))
+    assert "start it with --rebuild" in str(stopped.value.__cause__)
+
+
+def test_a_member_does_not_join_another_cluster(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    start(seed, tmp_path).enrollment.reach("member")
+    seed.status.cluster_id = "other"
+    assert "is in cluster other, but this node belongs to cluster cluster" in refusal(capsys, seed, tmp_path)
+    assert len(seed.cluster.node_ids) == 4
+
+
+def test_a_removed_node_returns_only_under_a_new_id(
+    seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    start(seed, tmp_path).enrollment.reach("removed")
+    (tmp_path / "store").mkdir()
+    assert "node n4 was removed" in refusal(capsys, seed, tmp_path, "--id", "n4")
+    assert (tmp_path / "store").exists()
+    assert start(seed, tmp_path).node.id == "n5"
+    assert not (tmp_path / "store").exists()
+
+
+@pytest.mark.parametrize(
+    ("more", "reason"),
+    [
+        (["--id", "n2"], "already has a node n2 with another data directory"),
+        (["--id", "N!"], "'N!' must be 1 to 32 characters"),
+        (["--join", "nowhere"], "invalid address 'nowhere'; expected HOST:PORT"),
+        (["--port", "0"], "'0' is not a port"),
+        (["--port", "9", "--metrics-port", "9"], "are both 9"),
+        (["--host", "a b"], "'a b' is not a host name"),
+    ],
+)
+def test_bad_options_are_refused_and_the_directory_stays_usable(
+    seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str], more: list[str], reason: str
+) -> None:
+    assert reason in refusal(capsys, seed, tmp_path, *more)
+    assert len(seed.cluster.node_ids) == 3
+    assert start(seed, tmp_path).node.id == "n4"
+
+
+def test_a_port_in_use_is_noticed_before_joining(
+    seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert f"cannot listen on {seed.address}" in refusal(capsys, seed, tmp_path, "--port", seed.address.split(":")[1])
+    assert len(seed.cluster.node_ids) == 3
+
+
+def test_an_unfinished_upgrade_is_named(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    seed.status.cluster_level = MEMBERSHIP_LEVEL - 1
+    assert "trizone upgrade finish" in refusal(capsys, seed, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "reason"),
+    [("notes.txt", "", "is not empty"), ("node.json", "{", "is damaged"), ("node.json", json.dumps([]), "is damaged")],
+)
+def test_a_directory_with_other_contents_is_left_alone(
+    seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str, text: str, reason: str
+) -> None:
+    (tmp_path / name).write_text(text)
+    assert reason in refusal(capsys, seed, tmp_path)
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(name, text)]

@@ -1,0 +1,147 @@
+"""When the catalog's leader declares a node lost or forgets it, and what a node remembers of its peers."""
+
+from __future__ import annotations
+
+import random
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from changing_catalog import ChangingCatalog
+
+from node.machine.generation import STATE_FAMILIES
+from node.membership.directory import STRANGERS_MAX, NodeDirectory
+from node.membership.planner import LEAVING_PATIENCE_S, Planner
+from node.membership.sizes import estimate
+from node.storage import keyspace
+from node.storage.memory import MemoryStore
+from node.storage.rocks import RocksStore
+from replication.ports import Family
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+from wire.levels import MEMBERSHIP_LEVEL
+
+REPLACE_AFTER_S = 60
+
+
+class Leader:
+    def __init__(self, cluster: ChangingCatalog) -> None:
+        self.cluster = cluster
+        self.planner = Planner(REPLACE_AFTER_S, "")
+        self.now = 0.0
+
+    def run(self, seconds: float, silent: set[str] = frozenset(), **reported: dict) -> None:
+        """Plan once a second. `reported` holds further fields of the reports, by node."""
+        for _ in range(int(seconds)):
+            self.now += 1.0
+            alive = self.cluster.node_ids - silent
+            reports = [data_pb2.NodeReport(node_id=one, **reported.get(one, {})) for one in sorted(alive)]
+            for command in self.planner.commands(self.cluster.catalog, reports, alive, self.now):
+                assert self.cluster.state.apply(command).outcome == pb.CATALOG_OK
+            for partition in self.cluster.moving():
+                self.cluster.complete(partition)
+
+
+@pytest.mark.unit
+class TestPlanner:
+    def test_a_node_is_lost_after_the_whole_time_without_a_report(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca"))
+        leader.run(REPLACE_AFTER_S - 1, {"n4"})
+        leader.run(1)
+        leader.run(REPLACE_AFTER_S - 1, {"n4"})
+        assert cluster.state_of("n4") == "active"
+        leader.run(10, {"n4"})
+        assert (cluster.state_of("n4"), cluster.loads()["n4"]) == ("lost", 0)
+        leader.run(10)
+        assert (cluster.state_of("n4"), cluster.loads()["n4"]) == ("active", 3)
+
+    def test_a_leader_that_was_paused_does_not_blame_the_others(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca"))
+        leader.run(1)
+        leader.now += 10 * REPLACE_AFTER_S
+        leader.run(1, {"n4"})
+        assert cluster.state_of("n4") == "active"
+
+    def test_nothing_is_lost_while_over_a_third_is_silent_unless_it_is_removed(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abcaa"))
+        leader.run(2 * REPLACE_AFTER_S, {"n4", "n5"})
+        assert (cluster.state_of("n4"), cluster.state_of("n5")) == ("active", "active")
+        cluster.change("n4", pb.REMOVE_NODE)
+        leader.run(LEAVING_PATIENCE_S + 10, {"n4", "n5"})
+        assert list(cluster.catalog.former_nodes) == ["n4"]
+
+    def test_nothing_is_proposed_before_the_upgrade_is_finished(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca", level=MEMBERSHIP_LEVEL - 1))
+        leader.run(2 * REPLACE_AFTER_S, {"n4"})
+        assert cluster.state.version == 1
+
+    def test_a_running_node_is_forgotten_only_when_it_has_deleted_its_replicas(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca"))
+        leader.run(20, n1={"wants_to_leave": True})
+        assert (cluster.state_of("n1"), cluster.loads()["n1"]) == ("leaving", 0)
+        leader.run(1, n1={"holds_nothing": True})
+        assert cluster.node_ids == {"n2", "n3", "n4"}
+
+    def test_a_refused_wish_does_not_block_other_work(self) -> None:
+        leader = Leader(cluster := ChangingCatalog())
+        cluster.add("a")
+        leader.run(10, n2={"wants_to_leave": True}, n4={"address": "127.0.0.2:1"})
+        assert (cluster.state_of("n2"), cluster.state_of("n4")) == ("active", "active")
+        assert cluster.catalog.nodes[3].address == "127.0.0.2:1"
+
+
+FOUNDERS = {"n1": "a:1", "n2": "a:2", "n3": "a:3"}
+
+
+def listing(version: int, *former: str, **addresses: str) -> pb.Catalog:
+    nodes = [pb.Node(id=node_id, address=address) for node_id, address in addresses.items()]
+    return pb.Catalog(version=version, nodes=nodes, former_nodes=former)
+
+
+@pytest.mark.unit
+class TestDirectory:
+    def test_nothing_is_stored_while_the_nodes_are_the_founders(self) -> None:
+        directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
+        assert not directory.take(listing(9, **FOUNDERS | {"n2": "old:2"}))
+        assert directory.peers == {"n2": "a:2", "n3": "a:3"}
+
+    def test_the_peers_survive_a_restart_and_an_older_catalog(self) -> None:
+        store = MemoryStore()
+        assert NodeDirectory("n1", "a:1", FOUNDERS, store).take(listing(9, "n2", "n3", n1="a:1", n4="a:4", n5="b:1"))
+        store.write_batch()
+        restarted = NodeDirectory("n1", "a:1", FOUNDERS, store)
+        assert not restarted.take(listing(8, **FOUNDERS))
+        assert (restarted.peers, restarted.other_clocks) == ({"n4": "a:4", "n5": "b:1"}, {"n5"})
+        assert not restarted.is_removed
+        assert NodeDirectory("n2", "a:2", FOUNDERS, store).is_removed
+
+    def test_an_announced_address_holds_until_the_catalog_changes_it(self) -> None:
+        directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
+        directory.take(listing(2, **FOUNDERS, n4="a:4"))
+        directory.heard("n4", "b:4")
+        directory.take(listing(3, **FOUNDERS, n4="a:4", n5="a:5"))
+        assert (directory.peers["n4"], directory.other_clocks) == ("b:4", {"n4"})
+        directory.take(listing(4, **FOUNDERS, n4="c:4", n5="a:5"))
+        assert directory.peers["n4"] == "c:4"
+
+    def test_only_the_latest_strangers_are_remembered_and_they_are_no_peers(self) -> None:
+        directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
+        for number in range(100):
+            directory.heard(f"x{number}", "b:1")
+        assert list(directory.strangers) == [f"x{number}" for number in range(100 - STRANGERS_MAX, 100)]
+        assert directory.peers.keys() == {"n2", "n3"}
+
+
+@pytest.mark.integration
+def test_sizes_are_estimated_from_table_files_without_the_log(tmp_path: Path) -> None:
+    rng = random.Random(1)
+    for group_id, count in ((1, 100), (2, 900)):
+        with closing(RocksStore(tmp_path)) as store:
+            for _ in range(count):
+                for family in (Family.DATA, Family.LOG):
+                    store.put(family, keyspace.group_range(group_id)[0] + rng.randbytes(8), rng.randbytes(1000))
+            store.write_batch()
+    with closing(RocksStore(tmp_path)) as store:
+        sizes = estimate(store.files(STATE_FAMILIES), [1, 2, 3])
+    assert [size.keys for size in sizes.values()] == [100, 900, 0]
+    assert sizes[2].stored_bytes == pytest.approx(900_000, rel=0.1)
