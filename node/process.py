@@ -11,7 +11,7 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import grpc
@@ -35,11 +35,10 @@ from node.faults.service import FaultService
 from node.host import NodeHost
 from node.host_metrics import Families, HostCollector, read_host
 from node.identity import DataMismatch, claim, identity_in
-from node.machine.generation import STATE_FAMILIES
 from node.membership.directory import store_nodes, stored_nodes
 from node.membership.enrollment import shared_settings
 from node.membership.leaving import leave
-from node.membership.sizes import Size, estimate
+from node.membership.sizes import estimate
 from node.memory import MemoryPlan
 from node.metrics import NodeMetrics
 from node.ports import HostSettings
@@ -142,10 +141,11 @@ class NodeProcess:
         self._tasks = TaskOwner(on_failure=self.stop)
         self._link_tasks: dict[str, asyncio.Task[None]] = {}
         self.leaders = LeaderDaemon(self.host, clock, catalog, self.host.manager.connected_peers.__contains__)
+        sizes = functools.partial(estimate, store)
         self.tables = (
-            TableDaemon(self.host, clock, sizes=self._sizes)
+            TableDaemon(self.host, clock, sizes=sizes)
             if self.faults is None
-            else TableDaemon(self.host, clock, shape_call=self.faults.links.dial_report, sizes=self._sizes)
+            else TableDaemon(self.host, clock, shape_call=self.faults.links.dial_report, sizes=sizes)
         )
         self.replicas = ReplicaDaemon(self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed)
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
@@ -226,9 +226,6 @@ class NodeProcess:
             cluster_level=lambda: self.host.manager.level,
             own_address=self.start.node.address,
         )
-
-    def _sizes(self, groups: Sequence[int]) -> dict[int, Size]:
-        return estimate(self.store.files(STATE_FAMILIES), groups)
 
     def _handlers(self) -> tuple[grpc.GenericRpcHandler, ...]:
         pipe: services.StreamHandler = self.peers.pipe

@@ -65,7 +65,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "streams.delay_ms": "Delay before a record becomes visible to readers. `trizone stream delay` overrides it.",
         "streams.shard_ms": "Time after which a shard is closed and a child shard takes over.",
         "streams.node_bytes_max": "Maximum uncompressed size of the stream records on one node, divided equally among "
-        "its replicas.",
+        "the replicas that a founding node starts with.",
         "streams.when_full": "Action when `node_bytes_max` is reached. `throttle` rejects writes to tables that have "
         "a stream. `trim` deletes the oldest records.",
         "replication.replica_delay_ms": "Delay before a write becomes visible to eventually consistent reads, for "

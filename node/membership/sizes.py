@@ -1,14 +1,17 @@
-"""Estimates the size of each replica from the store's list of table files, without reading any data. Pure.
+"""Estimates the size of each replica from the store's list of table files, without reading any data.
 
 Used to limit how much data a joining node receives, and for the progress of moves.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple, Protocol
 
+from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
+from replication.ports import Family
 
 
 class Size(NamedTuple):
@@ -21,13 +24,33 @@ class Size(NamedTuple):
 Sizes = Callable[[Sequence[int]], dict[int, Size]]
 
 
-def estimate(files: Iterable[tuple[bytes, bytes, int, int]], groups: Sequence[int]) -> dict[int, Size]:
-    """Divide each file (first key, last key, keys, bytes) equally among the groups whose keys it may contain."""
+class FileStore(Protocol):
+    """The part of node.storage.rocks.RocksStore that describes its files."""
+
+    def table_files(self) -> list[dict[str, Any]]: ...
+
+    def property_text(self, family: Family, name: str) -> str: ...
+
+
+def _files(store: FileStore) -> Iterator[tuple[bytes, bytes, Size]]:
+    """The first key, last key and size of each table file and memtable that holds the state of replicas."""
+    numbers: set[int] = set()
+    for family in STATE_FAMILIES:
+        numbers.update(map(int, re.findall(r"^ (\d+):", store.property_text(family, "sstables"), re.MULTILINE)))
+        yield b"", b"\xff", Size(keys=int(store.property_text(family, "num-entries-active-mem-table") or 0))
+    names = {f"/{number:06d}.sst" for number in numbers}
+    for file in store.table_files():
+        if file["name"] in names and file["start_key"] and file["end_key"]:
+            yield file["start_key"], file["end_key"], Size(file["num_entries"] - file["num_deletions"], file["size"])
+
+
+def estimate(store: FileStore, groups: Sequence[int]) -> dict[int, Size]:
+    """Divide each file equally among the groups whose keys it may contain."""
     sizes = dict.fromkeys(groups, Size())
     ranges = {group_id: keyspace.group_range(group_id) for group_id in groups}
-    for first, last, keys, size_bytes in files:
+    for first, last, size in _files(store):
         sharing = [group_id for group_id, (start, end) in ranges.items() if first < end and last >= start]
         for group_id in sharing:
-            size = sizes[group_id]
-            sizes[group_id] = Size(size.keys + keys // len(sharing), size.stored_bytes + size_bytes // len(sharing))
+            keys, stored_bytes = sizes[group_id]
+            sizes[group_id] = Size(keys + size.keys // len(sharing), stored_bytes + size.stored_bytes // len(sharing))
     return sizes

@@ -17,9 +17,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
@@ -310,18 +309,9 @@ class RocksStore(_Reading):
         """
         return self._families[family].property_value(f"rocksdb.{name}") or ""
 
-    def files(self, families: Sequence[Family]) -> list[tuple[bytes, bytes, int, int]]:
-        """The first key, last key, number of keys and size of each table file, and of the memtables, of `families`."""
-        # rocksdict lists the files of all families together.
-        listed = "".join([self.property_text(family, "sstables") for family in families])
-        names = {f"/{int(number):06d}.sst" for number in re.findall(r"^ (\d+):", listed, re.MULTILINE)}
-        found = [
-            (file["start_key"], file["end_key"], file["num_entries"] - file["num_deletions"], file["size"])
-            for file in self._db.live_files()
-            if file["name"] in names and file["start_key"] and file["end_key"]
-        ]
-        unflushed = sum([int(self.property_text(family, "num-entries-active-mem-table") or 0) for family in families])
-        return [*found, (b"", b"\xff", unflushed, 0)]
+    def table_files(self) -> list[dict[str, Any]]:
+        """RocksDB's descriptions of the table files of all families."""
+        return self._db.live_files()
 
     def log_bytes(self) -> int:
         """The size of the files of the write-ahead log, those kept for reuse included."""

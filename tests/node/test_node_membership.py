@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from changing_catalog import ChangingCatalog
 
-from node.machine.generation import STATE_FAMILIES
 from node.membership.directory import STRANGERS_MAX, NodeDirectory
 from node.membership.planner import LEAVING_PATIENCE_S, Planner
 from node.membership.sizes import estimate
@@ -142,6 +141,6 @@ def test_sizes_are_estimated_from_table_files_without_the_log(tmp_path: Path) ->
                     store.put(family, keyspace.group_range(group_id)[0] + rng.randbytes(8), rng.randbytes(1000))
             store.write_batch()
     with closing(RocksStore(tmp_path)) as store:
-        sizes = estimate(store.files(STATE_FAMILIES), [1, 2, 3])
+        sizes = estimate(store, [1, 2, 3])
     assert [size.keys for size in sizes.values()] == [100, 900, 0]
     assert sizes[2].stored_bytes == pytest.approx(900_000, rel=0.1)

@@ -103,6 +103,15 @@ def test_the_next_step(
     assert next_step(membership, partition, leader, lambda node: node not in nodes(behind)) == expected
 
 
+def test_a_lost_voter_goes_before_its_successor_comes_unless_it_is_back_or_one_has_gone_already() -> None:
+    def step(voters: str, target: str, behind: str) -> Step | None:
+        return next_step(members(voters), placed(target=target), "n1", lambda node: node not in behind, ("n2", "n3"))
+
+    assert step("123", "124", "n3") == remove("n3")
+    assert step("123", "124", "") == add("n4")
+    assert step("12", "145", "n2") == add("n4")
+
+
 def three() -> st.SearchStrategy[tuple[str, ...]]:
     return st.sets(st.sampled_from(ALL), min_size=3, max_size=3).map(lambda chosen: tuple(sorted(chosen)))
 
@@ -173,11 +182,11 @@ def test_a_preferred_leader_that_is_to_go_or_does_not_vote_yet_is_not_preferred(
     assert preferred_leader(placed("124", preferred="n4"), members("123", "4")) == ""
 
 
-def test_the_catalog_group_and_unknown_partitions_do_not_move() -> None:
+def test_every_partition_with_replicas_can_move() -> None:
     catalog = catalog_pb2.Catalog(partitions=[placed(number=0), placed(number=1)])
     catalog.partitions.add(id=2)
     found = [partition_of(catalog, group_id) for group_id in (0, 1, 2, 3)]
-    assert found == [None, catalog.partitions[1], None, None]
+    assert found == [catalog.partitions[0], catalog.partitions[1], None, None]
     assert partition_of(None, 1) is None
 
 

@@ -28,7 +28,7 @@ Sent = list[tuple[str, int, Message]]
 class Rounds:
     """The shared rounds of node n1, whose groups are `lones`: each in isolation, with a log and a term of its own."""
 
-    def __init__(self, lones: Mapping[int, Lone]) -> None:
+    def __init__(self, lones: Mapping[int, Lone], other_clocks: frozenset[str] = frozenset()) -> None:
         self.lones = lones
         self.reads: dict[int, list[int | None]] = {group_id: [] for group_id in lones}
         self.sent: Sent = []
@@ -37,6 +37,7 @@ class Rounds:
             groups,
             lambda target, group_id, message: self.sent.append((target, group_id, message)),
             asks_for_leases=all(lone.settings.short_lease for lone in lones.values()),
+            other_clocks=other_clocks,
         )
 
     def read(self, *group_ids: int) -> None:
@@ -252,10 +253,12 @@ def test_with_leases_no_round_is_needed() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- short leases
-def leased(*, answer_takes_s: float = 0.0, is_granted: bool = True) -> Rounds:
+def leased(
+    *, answer_takes_s: float = 0.0, is_granted: bool = True, other_clocks: frozenset[str] = frozenset()
+) -> Rounds:
     """A leader whose first read was confirmed, by a follower that grants leases or by one that knows none."""
     lone = Lone(settings=dataclasses.replace(SETTINGS, short_lease=True))
-    leading, following = Rounds({1: lone}), followers_of("n1", {1: lone.elect()})
+    leading, following = Rounds({1: lone}, other_clocks), followers_of("n1", {1: lone.elect()})
     leading.read(1)
     ((target, question),) = leading.take().items()
     following.shared.asked("n1", question)
@@ -288,6 +291,11 @@ def test_a_short_lease_counts_from_the_question_so_that_a_pause_does_not_lengthe
 
 def test_an_older_program_confirms_reads_and_grants_no_lease() -> None:
     assert not reads_at_once(leased(is_granted=False))
+
+
+def test_only_a_follower_on_the_same_host_is_asked_for_a_lease() -> None:
+    assert not reads_at_once(leased(other_clocks=frozenset({"n2", "n3"})))
+    assert reads_at_once(leased(other_clocks=frozenset({"n4"})))
 
 
 def test_a_short_lease_ends_with_a_transfer() -> None:

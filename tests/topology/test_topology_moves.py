@@ -66,7 +66,6 @@ def test_a_move_sets_a_target_and_changes_nothing_else(state: CatalogState) -> N
     ("target", "fields", "outcome", "reason"),
     [
         pytest.param(("n1", "n2", "n4"), {"partition": 9}, pb.CATALOG_PARTITION_NOT_FOUND, "no partition 9", id="gone"),
-        pytest.param(("n1", "n2", "n4"), {"partition": 0}, REFUSED, "cannot be moved", id="the catalog group"),
         pytest.param(("n1", "n2", "n9"), {}, REFUSED, "no node n9", id="an unknown node"),
         pytest.param(("n1", "n2"), {}, REFUSED, "3 different nodes", id="too few"),
         pytest.param((), {}, REFUSED, "not none", id="none"),
