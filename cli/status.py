@@ -22,6 +22,7 @@ from local.processes import ProcessTable
 from local.starting import running_in
 from local.status import (
     ClusterStatus,
+    advice_lines,
     collect,
     damage_lines,
     fault_lines,
@@ -70,7 +71,8 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
         found = look(folder, settings)
         by_report = _warnings(folder, settings, found)
         warnings = [line for lines in by_report.values() for line in lines]
-        documents[region] = found.to_json() | {"warnings": warnings}
+        advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
+        documents[region] = found.to_json() | {"warnings": warnings, "advice": advice}
         if by_report.get("backups"):
             documents[region]["backup_warnings"] = by_report["backups"]
         if as_json:
@@ -97,9 +99,11 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
         say(f"warning: {line}")
     for line in (*history_lines(found, settings.streams.when_full), summary(found), *trouble_lines(found)):
         say(line)
+    for line in advice_lines(found, settings.membership.replace_after_ms, folder.option):
+        say(line)
     # Elsewhere something else starts the processes.
     if all(is_loopback(node.host) for node in settings.nodes):
-        for line in next_lines(found, folder.option, folder.up_option):
+        for line in next_lines(found, settings.zones, folder.option, folder.up_option):
             say(line)
 
 
@@ -115,20 +119,38 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     folder, name = process_in(ClusterFolder(data), name)
     settings = folder.settings()
     router = next((one for one in settings.routers if one.id == name), None)
-    node = next((one for one in settings.nodes if one.id == name), None)
     # Dialled where it is bound, not by its name: it serves although its network may be cut off.
     if router is not None:
         own = router.model_copy(update={"http_host": router.bind_host})
         _, (answer,) = ask_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
-        reason = answer.reason
-    elif node is not None:
-        with NodeProbe([node.model_copy(update={"host": node.bind_host})], folder.cluster_id()) as probe:
-            reason = probe.ask()[0].reason
+        if answer.reason:
+            raise CommandError(f"{name} is unhealthy: {answer.reason}", hint=f"{TRIZONE} status{folder.option}")
     else:
-        raise unknown_name("process", name, settings.zones)
-    if reason:
-        raise CommandError(f"{name} is unhealthy: {reason}", hint=f"{TRIZONE} status{folder.option}")
+        _check_node(folder, settings, name)
     say(f"{name} is healthy")
+
+
+def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
+    """Raises CommandError unless the node responds. The other nodes are asked only to find it or to explain why not."""
+    cluster_id = folder.cluster_id()
+    own = [node.model_copy(update={"host": node.bind_host}) for node in settings.nodes if node.id == name]
+    with NodeProbe(own, cluster_id) as probe:
+        answers = probe.ask()
+    if answers and answers[0].status is not None:
+        return
+    with NodeProbe([node for node in settings.nodes if node.id != name], cluster_id) as probe:
+        answers = [*probe.ask_members(), *answers]
+    found = collect(settings, cluster_id, answers, (), {})
+    if found.layout is not None and name in found.layout.former_nodes:
+        raise CommandError(f"{name} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
+    node = next((node for node in found.nodes if node.id == name), None)
+    if node is None:
+        raise unknown_name("process", name, [one.id for one in (*found.nodes, *found.routers)])
+    if not node.up:
+        reason = {answer.node_id: answer.reason for answer in answers}[name]
+        note = f"; it is {node.state} and holds no replicas" if node.retired else ""
+        command = f"node remove {name}" if node.retired else "status"
+        raise CommandError(f"{name} is unhealthy: {reason}{note}", hint=f"{TRIZONE} {command}{folder.option}")
 
 
 def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
@@ -140,7 +162,7 @@ def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) ->
     settings = folder.settings()
     # Leaders know it; routers have no part in it.
     with NodeProbe(settings.nodes, folder.cluster_id()) as probe:
-        found = collect(settings, folder.cluster_id(), probe.ask(), (), {})
+        found = collect(settings, folder.cluster_id(), probe.ask_members(), (), {})
     if as_json:
         lags = [
             {"partition": row.id, "backlog_records": row.index_backlog_records, "lag_ms": row.index_lag_ms}

@@ -7,11 +7,12 @@ always within the given time; one dead process never delays what is said of the 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from runtime.listening import reachable_host
 from topology.condition import full_disks
+from topology.progress import newest_layout
 from topology.settings import ClusterSettings, NodeSettings, RouterSettings, join_address
 from wire import data_pb2 as pb
 from wire.channels import Channels, node_reply
@@ -58,6 +59,8 @@ class NodeProbe:
     def __init__(self, nodes: Sequence[NodeSettings], cluster_id: str) -> None:
         self._cluster_id = cluster_id
         self._channels = node_channels(nodes)
+        # These take precedence over the addresses in the catalog.
+        self._configured = {node_id: channel.address for node_id, channel in self._channels.items()}
 
     def __enter__(self) -> NodeProbe:
         return self
@@ -66,8 +69,32 @@ class NodeProbe:
         self._channels.close()
 
     def ask(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeAnswer]:
-        """One answer for each node, in the order of the settings."""
-        waiting = self._channels.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, timeout_s)
+        """One answer for each node that the probe knows, in the order of the settings."""
+        return self._ask(self._channels, timeout_s)
+
+    def ask_members(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeAnswer]:
+        """One answer for each current node of the cluster, according to the newest layout in the answers.
+
+        The probe remembers the nodes that it discovers and forgets removed ones. Discovering a node takes another
+        round of calls.
+        """
+        answers = {answer.node_id: answer for answer in self.ask(timeout_s)}
+        while layout := newest_layout(one.status for one in answers.values() if one.status is not None):
+            known = {node_id: channel.address for node_id, channel in self._channels.items()}
+            listed = known | {node.id: node.address for node in layout.nodes} | self._configured
+            current = {node_id: address for node_id, address in listed.items() if node_id not in layout.former_nodes}
+            self._channels.set_addresses(current)
+            unasked = [node_id for node_id in current if node_id not in answers]
+            if not unasked:
+                break
+            answers |= {answer.node_id: answer for answer in self._ask(unasked, timeout_s)}
+        return [answers[node_id] for node_id in self._channels]
+
+    def _ask(self, node_ids: Iterable[str], timeout_s: float) -> list[NodeAnswer]:
+        waiting = {
+            node_id: self._channels[node_id].start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, timeout_s)
+            for node_id in node_ids
+        }
         replies = {node_id: node_reply(call, node_id, self._cluster_id) for node_id, call in waiting.items()}
         return [
             NodeAnswer(node_id, None, reply) if isinstance(reply, str) else NodeAnswer(node_id, reply)
@@ -113,9 +140,9 @@ def ask_routers(
 
 
 def ask_cluster(settings: ClusterSettings, cluster_id: str) -> tuple[list[NodeAnswer], list[RouterAnswer]]:
-    """How every process is. All are asked at once: it takes as long as the slowest, at most ROUTER_TIMEOUT_S."""
+    """The state of every router and every current node. Routers and nodes are queried at the same time."""
     routers = begin_routers(settings.routers, cluster_id)
     with NodeProbe(settings.nodes, cluster_id) as probe:
-        nodes = probe.ask()
+        nodes = probe.ask_members()
     full = full_disks(answer.status for answer in nodes if answer.status is not None)
     return nodes, [replace(answer, reason=answer.reason or full) for answer in routers()]

@@ -6,8 +6,8 @@ shown as unknown, and a leader is only who says so itself, in the highest term.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -17,9 +17,11 @@ from local.invocation import TRIZONE
 from local.probe import NodeAnswer, RouterAnswer
 from local.tables import FittedTable
 from runtime.compiled import COMPILED, INTERPRETED
+from topology import balance, progress
 from topology.catalog import bootstrap_catalog
 from topology.condition import Figures, best_informed, leader_of, named, role_of
 from topology.settings import ClusterSettings
+from wire import catalog_pb2
 from wire import data_pb2 as pb
 
 HISTORY_WARNING_PERCENT = 80
@@ -78,6 +80,10 @@ class NodeRow:
     # Why its store was set aside when it started; empty: it was whole.
     damage: str = ""
     compiled: bool = False
+    # active, joining, draining, drained, leaving or lost; empty if no node reported a layout.
+    state: str = ""
+    # It is lost, drained or leaving and holds no replicas, so the cluster is whole without it.
+    retired: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,12 +114,18 @@ class ClusterStatus:
     partitions: tuple[PartitionRow, ...]
     # The AZ in which leaders are preferred; empty: they are spread.
     leaders_az: str = ""
+    moves: tuple[progress.Move, ...] = ()
+    # The number of moves that have not started yet.
+    planned_moves: int = 0
+    zones_in_need: tuple[str, ...] = ()
+    # The newest that a node reported. It is not part of the JSON.
+    layout: catalog_pb2.Catalog | None = None
 
     @property
     def figures(self) -> Figures:
         """What is counted of it, as the console does."""
         return Figures(
-            nodes=len(self.nodes),
+            nodes=sum(node.up or not node.retired for node in self.nodes),
             nodes_up=sum(node.up for node in self.nodes),
             routers=len(self.routers),
             routers_serving=sum(router.takes_writes for router in self.routers),
@@ -142,7 +154,9 @@ class ClusterStatus:
 
     def to_json(self) -> dict[str, Any]:
         """The whole status as JSON values."""
-        return {"healthy": self.healthy, **asdict(self)}
+        values = asdict(replace(self, layout=None))
+        del values["layout"]
+        return {"healthy": self.healthy, **values}
 
 
 def collect(
@@ -153,13 +167,15 @@ def collect(
     pids: Mapping[str, int],
 ) -> ClusterStatus:
     """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
-    answers = {answer.node_id: answer for answer in nodes}
+    statuses = [answer.status for answer in nodes if answer.status is not None]
+    layout = progress.newest_layout(statuses)
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
     for answer in nodes:
         for replica in answer.status.replicas if answer.status is not None else ():
             by_partition.setdefault(replica.partition, {})[answer.node_id] = replica
-    # Where no replica can be asked, the placement of a new cluster says where the replicas are.
-    first = {part.id: part for part in bootstrap_catalog(settings, cluster_id).partitions}
+    # If no replica responds, the layout says where the replicas are, or else the placement of a new cluster.
+    catalog = layout or bootstrap_catalog(settings, cluster_id)
+    first = {part.id: part for part in catalog.partitions}
     partitions = tuple(
         _partition_row(
             number,
@@ -173,9 +189,7 @@ def collect(
     return ClusterStatus(
         cluster=settings.cluster.name,
         cluster_id=cluster_id,
-        nodes=tuple(
-            _node_row(node.id, node.az, node.address, answers.get(node.id), partitions, pids) for node in settings.nodes
-        ),
+        nodes=_node_rows(settings, layout or catalog_pb2.Catalog(), nodes, partitions, pids),
         routers=tuple(
             RouterRow(
                 id=router.id,
@@ -192,6 +206,10 @@ def collect(
         ),
         partitions=partitions,
         leaders_az=settings.leaders_az,
+        moves=tuple(progress.moves_in_progress(catalog, statuses)),
+        planned_moves=len(balance.planned_moves(catalog)),
+        zones_in_need=tuple(balance.zones_in_need(catalog)),
+        layout=layout,
     )
 
 
@@ -234,24 +252,38 @@ def _replica_row(
     return ReplicaRow(node, role, *indexes, lag, replica.history_bytes, replica.history_bytes_max)
 
 
-def _node_row(
-    name: str,
-    az: str,
-    address: str,
-    answer: NodeAnswer | None,
+def _node_rows(
+    settings: ClusterSettings,
+    layout: catalog_pb2.Catalog,
+    answers: Sequence[NodeAnswer],
     partitions: Sequence[PartitionRow],
     pids: Mapping[str, int],
+) -> tuple[NodeRow, ...]:
+    configured = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
+    places = configured | {node.id: (node.az, node.address) for node in layout.nodes if node.id not in configured}
+    by_node = {answer.node_id: answer for answer in answers}
+    states, retired = progress.node_states(layout), progress.retired_nodes(layout)
+    rows = []
+    for name, (az, address) in places.items():
+        answer = by_node.get(name, NodeAnswer(name, None, "not queried"))
+        # A node that joined from elsewhere has no pid file here, even while it runs.
+        if answer.status is None and name in configured and name not in pids:
+            answer = replace(answer, reason=f"not running ({answer.reason})")
+        row = _node_row(answer, az, address, partitions, pids)
+        rows.append(replace(row, state=states.get(name, ""), retired=name in retired))
+    return tuple(rows)
+
+
+def _node_row(
+    answer: NodeAnswer, az: str, address: str, partitions: Sequence[PartitionRow], pids: Mapping[str, int]
 ) -> NodeRow:
-    status = answer.status if answer is not None else None
-    reason = answer.reason if answer is not None else "not queried"
-    if status is None and name not in pids:
-        reason = f"not running ({reason})"
+    name, status = answer.node_id, answer.status
     return NodeRow(
         id=name,
         az=az,
         address=address,
         up=status is not None,
-        reason=reason,
+        reason=answer.reason,
         pid=status.pid if status is not None and status.pid else pids.get(name),
         leads=sum(1 for partition in partitions if partition.leader == name),
         peers=tuple(sorted(status.connected_peers)) if status is not None else (),
@@ -274,7 +306,7 @@ def process_table(status: ClusterStatus) -> FittedTable:
         drops=("peers", "pid", "leads", "AZ"),
     )
     for node in status.nodes:
-        state = "[green]up[/]" if node.up else f"[red]down[/]: {escape(node.reason)}"
+        state = _node_state(node)
         leads = str(node.leads) if node.up else ""
         table.add_row(f"node {node.id}", node.az, node.address, _text(node.pid), state, leads, " ".join(node.peers))
     for router in status.routers:
@@ -283,6 +315,13 @@ def process_table(status: ClusterStatus) -> FittedTable:
         if router.grpc_address:
             table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
     return table
+
+
+def _node_state(node: NodeRow) -> str:
+    change = "" if node.state in ("", "active") else f"[yellow]{node.state}[/], "
+    if node.up:
+        return f"{change}[green]up[/]"
+    return f"{change}down" if node.retired else f"{change}[red]down[/]: {escape(node.reason)}"
 
 
 def _state(router: RouterRow) -> str:
@@ -369,12 +408,26 @@ def _moment(wall_ms: int) -> str:
 
 
 def move_lines(status: ClusterStatus) -> list[str]:
-    """A line for every partition whose replicas are being moved."""
-    return [
+    """A line for every move in progress, and one for those that have not started."""
+    lines = [
+        f"partition {move.partition} is being moved to {move.destination} from {move.source}: {move.progress}"
+        for move in status.moves
+    ]
+    # Older programs report no layout, only the target.
+    lines += [
         f"partition {partition.id} is being moved to {', '.join(partition.target_replicas)}"
         for partition in status.partitions
-        if partition.target_replicas
+        if partition.target_replicas and status.layout is None
     ]
+    return [*lines, f"moves still planned: {status.planned_moves}"] if status.planned_moves else lines
+
+
+def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> list[str]:
+    """What will happen to nodes that are down or do not serve. `option` tells a command where the cluster is."""
+    if status.layout is None:
+        return []
+    responding = {node.id for node in status.nodes if node.up}
+    return progress.advice(status.layout, responding, replace_after_ms, lambda words: f"{TRIZONE} {words}{option}")
 
 
 def fault_lines(status: ClusterStatus) -> list[str]:
@@ -410,14 +463,15 @@ def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
     return lines
 
 
-def next_lines(status: ClusterStatus, option: str, up_option: str) -> list[str]:
-    """What brings back what is down. `option`: what a command needs to find the cluster's folder, `up_option`: `up`."""
+def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_option: str) -> list[str]:
+    """The commands that start the `local` processes that are down. The options tell them where the cluster is."""
     # Who has a pid and does not answer is paused or busy: starting it again does nothing.
     down = [node.id for node in status.nodes if not node.up and node.pid is None]
     down += [router.id for router in status.routers if not router.ready and router.pid is None]
     if len(down) == len(status.nodes) + len(status.routers):
         return [f"next: {TRIZONE} up{up_option}"]
-    return [f"next: {TRIZONE} start {name}{option}" for name in down]
+    retired = {node.id for node in status.nodes if node.retired}
+    return [f"next: {TRIZONE} start {name}{option}" for name in down if name in local and name not in retired]
 
 
 def trouble_lines(status: ClusterStatus) -> list[str]:

@@ -183,6 +183,8 @@ class NodeHost:
                 return
             log.info("replica_opened", partition=group_id, leader=sender, term=message.term)
             group = self.manager.open(group_id, ())
+        if kind is Kind.SNAPSHOT_CHUNK:
+            self.metrics.snapshot_bytes.inc(len(message.chunk))
         group.receive(sender, message)
         if group.wants_tick_after(kind):
             self._turns.dirty.add(group_id)

@@ -50,6 +50,9 @@ class NodeMetrics:
         self.leader_changes = Counter(
             "trizone_node_leader_changes", "Leader changes observed", ["partition"], registry=registry
         )
+        self.snapshot_bytes = Counter(
+            "trizone_node_snapshot_received_bytes", "Bytes of snapshots received from leaders", registry=registry
+        )
         self.store_damaged = Gauge(
             "trizone_node_store_damaged", "1 if the store was found damaged at startup", registry=registry
         )

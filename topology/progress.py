@@ -75,18 +75,17 @@ def moves_in_progress(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.N
     return [
         _move(partition.id, source, destination, by_partition.get(partition.id, {}))
         for partition in layout.partitions
-        for source, destination in _routes(partition, zones)
+        for source, destination in routes(partition.replicas, partition.target_replicas, zones)
     ]
 
 
-def _routes(partition: catalog_pb2.Partition, zones: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Pair each replica that goes with the node that replaces it, which is in the same AZ if possible."""
-    target = list(partition.target_replicas)
-    sources = [node_id for node_id in partition.replicas if target and node_id not in target]
+def routes(old: Sequence[str], new: Sequence[str], zones: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Pair each node that is only in `old` with the node of `new` that replaces it, in the same AZ if possible."""
+    target = list(new)
+    sources = [node_id for node_id in old if node_id not in new]
     kept_zones = {zones[node_id] for node_id in target}
     for source in sorted(sources, key=lambda node_id: zones[node_id] not in kept_zones):
-        # Late in a move, the catalog may already list the destination as a replica.
-        ranked = [(zones[one] != zones[source], one in partition.replicas, one) for one in target]
+        ranked = [(one in old, zones[one] != zones[source], one) for one in target]
         if ranked:
             destination = min(ranked)[2]
             target.remove(destination)

@@ -62,6 +62,14 @@ dashboards:
         queries: {"{{process}}": "rate(process_cpu_seconds_total[$__rate_interval])"}
       - {title: Memory, unit: bytes, queries: {"{{process}}": process_resident_memory_bytes}}
       - {title: Open files and connections, queries: {"{{process}}": process_open_fds}}
+      - title: Nodes by state
+        about: A node is active, joining, draining, drained, leaving or lost. The catalog's leader reports this.
+        queries: {"{{state}}": "count by (state) (max by (node, state) (trizone_cluster_node_state))"}
+      - {title: Moves in progress, queries: {partitions: max(trizone_cluster_moves)}}
+      - title: Data copied to each node
+        about: Snapshots for replicas that are being moved or rebuilt, or that are too far behind to use the log.
+        unit: Bps
+        queries: {"{{process}}": "rate(trizone_node_snapshot_received_bytes_total[$__rate_interval])"}
 
   partitions:
     title: partitions

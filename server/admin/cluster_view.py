@@ -122,18 +122,28 @@ def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], 
 
 
 def is_degraded(nodes: Sequence[Mapping[str, Any]]) -> bool:
-    """Whether a node is not up, does not reach another one, or has an injected fault. `nodes`: results of `node_of`."""
-    names = {node["id"] for node in nodes}
-    return any(node["state"] != UP or node["faults"] or names - {node["id"], *node["peers"]} for node in nodes)
+    """Whether a node is not up, does not reach another one, or has an injected fault. `nodes`: results of `node_of`.
+
+    Retired nodes hold no replicas, so only their faults count.
+    """
+    needed = [node for node in nodes if not node["retired"]]
+    names = {node["id"] for node in needed}
+    return any(node["faults"] for node in nodes) or any(
+        node["state"] != UP or names - {node["id"], *node["peers"]} for node in needed
+    )
 
 
-def node_of(node: str, az: str, snapshot: NodeSnapshot, *, leads: int) -> dict[str, Any]:
+def node_of(
+    node: str, az: str, snapshot: NodeSnapshot, *, leads: int, membership: str, retired: bool
+) -> dict[str, Any]:
     status = snapshot.status
     return {
         "id": node,
         "az": az,
         "state": snapshot.state,
         "reason": snapshot.reason,
+        "membership": membership,
+        "retired": retired,
         "leads": leads,
         "uptime_s": round(status.uptime_s) if status is not None else None,
         "peers": sorted(status.connected_peers) if status is not None else [],

@@ -41,6 +41,7 @@ from server.core import RouterCore
 from services.global_tables.status import SET_TIMEOUT_S
 from services.triggers.mappings import Mappings
 from services.triggers.names import Names
+from topology.progress import retired_nodes
 from topology.settings import ClusterSettings, is_loopback
 
 log = get_logger()
@@ -148,6 +149,9 @@ class RouterConsole:
             raise Refusal(HTTPStatus.BAD_REQUEST, str(error)) from error
         if WRONG_TOKEN in done.values():
             raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
+        retired = retired_nodes(self._surroundings.layout)
+        # A retired node is expected to be down.
+        done = {node: why for node, why in done.items() if not (why and node in retired)}
         log.warning("console_fault", request=request, refused={node: why for node, why in done.items() if why})
         self._feed.hurry()
         return Reply(orjson.dumps({"nodes": done}))

@@ -11,9 +11,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from router.routing.partition_map import PartitionMap
 from server.admin import limits
 from server.admin.nodes import tell_faults
+from topology.settings import ClusterSettings
 from wire import faults_pb2 as pb
+from wire.catalog_pb2 import Catalog
 from wire.fault_rules import Rules, az_rules, machine_rule
 
 
@@ -28,6 +31,17 @@ class Places:
     nodes: Mapping[str, str]
     routers: Mapping[str, str]
     addresses: Mapping[str, str]
+
+
+def places_of(settings: ClusterSettings, routing: PartitionMap | None, layout: Catalog) -> Places:
+    """The routers of the settings, and the nodes of the router's own map or of `layout`, whichever is newer."""
+    zones = {node.id: node.az for node in layout.nodes or settings.nodes}
+    addresses = {node.id: node.address for node in layout.nodes}
+    if routing is not None and routing.version > layout.version:
+        zones, addresses = dict(routing.azs), dict(routing.addresses)
+    # A founding node's address in the settings takes precedence over the catalog's.
+    addresses |= {node.id: node.address for node in settings.nodes if node.id in zones}
+    return Places(zones, {router.id: router.az for router in settings.routers}, addresses)
 
 
 def rules_for(request: Mapping[str, Any], places: Places) -> Rules:

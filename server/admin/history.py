@@ -13,11 +13,21 @@ from typing import Any, NamedTuple
 
 from server.admin import limits
 from server.admin.cluster_view import UP
+from topology import progress
 from topology.condition import named
 from topology.problems import Problem
+from wire.catalog_pb2 import Catalog
 
 Json = dict[str, Any]
 GOOD, BAD, LEADER = "good", "bad", "leader"
+_STATE_TEXTS = {
+    "active": "is active and has its share of the replicas",
+    "joining": "is rejoining",
+    "draining": "is draining",
+    "drained": "is drained",
+    "leaving": "is leaving the cluster",
+    "lost": "is lost",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +41,8 @@ class Observation:
     # The other routers whose admin port does not respond.
     silent_routers: frozenset[str] = frozenset()
     problems: Mapping[str, Problem] = field(default_factory=dict)
+    # The newest so far. It is empty until a node reports one.
+    layout: Catalog = field(default_factory=Catalog)
 
 
 class Change(NamedTuple):
@@ -97,6 +109,9 @@ def _changes(before: Observation | None, now: Observation) -> Iterator[Change]:
         healthy = [node | {"state": UP, "faults": []} for node in now.nodes]
         before = Observation(now.at_ms, healthy, now.partitions, now.traffic)
     yield from _node_changes(before, now)
+    if now.layout.version != before.layout.version:
+        yield from _membership_changes(before.layout, now.layout)
+        yield from _moves(before.layout, now.layout)
     yield from (Change(BAD, f"router {name} is not responding") for name in now.silent_routers - before.silent_routers)
     yield from (Change(GOOD, f"router {name} is responding") for name in before.silent_routers - now.silent_routers)
     yield from _fault_changes(before, now)
@@ -109,10 +124,38 @@ def _node_changes(before: Observation, now: Observation) -> Iterator[Change]:
     states = {node["id"]: node["state"] for node in before.nodes}
     for node in now.nodes:
         name, state = node["id"], node["state"]
-        if name not in states:
-            yield Change(GOOD, f"{name} joined in {node['az']}")
-        elif states[name] != state:
+        if states.get(name, UP) != state:
             yield Change(GOOD, f"{name} is up") if state == UP else Change(BAD, f"{name} is {state}: {node['reason']}")
+
+
+def _membership_changes(before: Catalog, now: Catalog) -> Iterator[Change]:
+    old, new = progress.node_states(before), progress.node_states(now)
+    for node in now.nodes:
+        state = new[node.id]
+        # In the first layout, only a node that is still joining is new.
+        is_new = node.id not in old and (bool(old) or state == "joining")
+        if is_new:
+            yield Change(GOOD, f"{node.id} joined in {node.az}")
+        if state != old.get(node.id, "joining" if is_new else "active"):
+            yield Change(BAD if state == "lost" else GOOD, f"{node.id} {_STATE_TEXTS[state]}")
+    yield from (Change(GOOD, f"{name} was removed from the cluster") for name in old if name not in new)
+
+
+def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
+    """Completed moves are found by comparing replicas, because a small one starts and ends between two samples."""
+    zones = {node.id: node.az for node in (*before.nodes, *now.nodes)}
+    earlier = {partition.id: partition for partition in before.partitions}
+    for partition in now.partitions:
+        old = earlier.get(partition.id, partition)
+        moved = list(progress.routes(old.replicas, partition.replicas, zones))
+        was_moving = list(progress.routes(old.replicas, old.target_replicas, zones))
+        moving = list(progress.routes(partition.replicas, partition.target_replicas, zones))
+        for verb, found in (
+            ("moved", moved),
+            ("stopped moving", [route for route in was_moving if route not in (*moved, *moving)]),
+            ("started moving", [route for route in moving if route not in was_moving]),
+        ):
+            yield from (Change(GOOD, f"{named([partition.id])} {verb} from {one} to {other}") for one, other in found)
 
 
 def _faults(nodes: Sequence[Json]) -> set[str]:

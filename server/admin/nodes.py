@@ -73,6 +73,8 @@ class StateReader:
 
     def ask(self, addresses: Mapping[str, str], wait_s: float) -> None:
         """Begin to ask the nodes at these addresses by id, and wait for answers at most `wait_s`."""
+        for removed in self._nodes.keys() - addresses.keys():
+            self._nodes.pop(removed).channel.close()
         awaited = []
         for node_id, address in addresses.items():
             known = self._nodes.get(node_id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ from router.operations.tables import SYSTEM_REGION
 from runtime.clock import Clock
 from server.admin import limits
 from server.admin.cluster_view import UP, LagMemory, NodeSnapshot, is_degraded, node_of, partitions_of, storage_problems
-from server.admin.faults import Places
+from server.admin.faults import Places, places_of
 from server.admin.history import History, Observation
 from server.admin.nodes import StateReader
 from server.admin.problems import ProblemReader, utc_text
@@ -27,10 +27,12 @@ from server.admin.routers import CounterReader, HealthReader
 from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
 from server.core import RouterCore
+from topology import balance, progress
 from topology.condition import Figures, full_disks
 from topology.problems import Problem, by_kind
 from topology.settings import ClusterSettings
 from wire import data_pb2 as pb
+from wire.catalog_pb2 import Catalog
 from wire.router_health import RouterHealth
 
 
@@ -42,24 +44,28 @@ class Surroundings:
         self.router_id = router_id
         self.core = core
         self._folder = folder
+        # The newest that a node has reported, or empty. The thread that takes snapshots replaces it as a whole.
+        self.layout = Catalog()
 
     def places(self) -> Places:
-        """Nodes and routers of the settings, and nodes that the catalog has beside them."""
-        nodes = {node.id: node.az for node in self.settings.nodes}
-        addresses = {node.id: node.address for node in self.settings.nodes}
-        known = self.core.copy.partition_map
-        if known is not None:
-            nodes |= known.azs
-            addresses |= known.addresses
-        return Places(nodes, {router.id: router.az for router in self.settings.routers}, addresses)
+        """The routers of the settings, and the nodes of the newest catalog, or of the settings until there is one."""
+        return places_of(self.settings, self.core.copy.partition_map, self.layout)
+
+    def command(self, *words: str) -> str:
+        """The command line to show for these arguments of `trizone`."""
+        if not self._is_started_by_up():
+            return shlex.join(["trizone", *words])
+        command = Path(sys.executable).with_name("trizone")
+        return shlex.join([str(command) if command.exists() else "trizone", *words, "--data", str(self._folder)])
+
+    def _is_started_by_up(self) -> bool:
+        return (self._folder / "run" / f"{self.router_id}.pid").exists()
 
     def start_command(self, name: str) -> str:
         """What a person types to start a process that has ended; empty when it was not `trizone up` that started it."""
-        if not (self._folder / "run" / f"{self.router_id}.pid").exists():
-            return ""
-        command = Path(sys.executable).with_name("trizone")
-        typed = str(command) if command.exists() else "trizone"
-        return shlex.join([typed, "start", name, "--data", str(self._folder)])
+        # A node that joined from elsewhere has no log in this folder.
+        is_local = self._is_started_by_up() and (self._folder / "logs" / f"{name}.log").exists()
+        return self.command("start", name) if is_local else ""
 
 
 def _shortened(problem: Problem) -> Problem:
@@ -91,6 +97,8 @@ class ClusterSnapshots:
         self._traffic = Traffic()
         self._memory = LagMemory()
         self._history = History(own.id)
+        # A layout's version and the number of its planned moves, which takes a while to compute.
+        self._planned = (0, 0)
 
     def record(self) -> None:
         """Only add to the history. Routers are not asked whether they take writes, which reads every partition."""
@@ -106,6 +114,9 @@ class ClusterSnapshots:
         self._states.ask(places.addresses, wait_s)
         snapshots = self._states.read()
         heard = [one.status for one in snapshots.values() if one.status is not None]
+        layout = progress.newest_layout(heard)
+        if layout is not None and layout.version > self._surroundings.layout.version:
+            self._surroundings.layout = layout
         counters = self._counters.read()
         now_s = self._clock.monotonic()
         self._traffic.add(now_s, {self._surroundings.router_id: read_counters(core.counts), **counters})
@@ -120,6 +131,7 @@ class ClusterSnapshots:
             traffic=self._traffic.report(),
             silent_routers=self._counters.silent,
             problems={one.subject: one for some in problems.values() for one in some},
+            layout=self._surroundings.layout,
         )
         self._history.add(seen)
         return seen, heard, problems
@@ -132,7 +144,7 @@ class ClusterSnapshots:
         full = full_disks(heard)
         health = {name: replace(said, reason=said.reason or full) for name, said in self._health.read().items()}
         figures = Figures(
-            nodes=len(seen.nodes),
+            nodes=sum(node["state"] == UP or not node["retired"] for node in seen.nodes),
             nodes_up=sum(node["state"] == UP for node in seen.nodes),
             routers=len(health),
             routers_serving=sum(one.takes_writes for one in health.values()),
@@ -157,6 +169,7 @@ class ClusterSnapshots:
                 "nodes": seen.nodes,
                 "routers": self._routers(health),
                 "partitions": seen.partitions,
+                **self._changes(seen.layout, heard),
                 "traffic": seen.traffic,
                 "history": self._history.to_json(),
                 "regions": sorted({region for region, _ in copy.tables.by_name} - {SYSTEM_REGION}),
@@ -164,13 +177,41 @@ class ClusterSnapshots:
             }
         )
 
+    def _changes(self, layout: Catalog, heard: list[pb.NodeStatus]) -> dict[str, Any]:
+        """The moves of replicas, and advice on nodes that are down or do not serve."""
+        surroundings = self._surroundings
+        if self._planned[0] != layout.version:
+            self._planned = (layout.version, len(balance.planned_moves(layout)))
+        return {
+            "moves": [asdict(move) for move in progress.moves_in_progress(layout, heard)],
+            "planned_moves": self._planned[1],
+            "advice": progress.advice(
+                layout,
+                {status.node_id for status in heard},
+                surroundings.settings.membership.replace_after_ms,
+                lambda words: surroundings.command(*words.split()),
+            ),
+        }
+
     def _nodes(
         self, places: Places, snapshots: Mapping[str, NodeSnapshot], partitions: list[dict[str, Any]]
     ) -> list[dict[str, Any]]:
         leaders = [partition["leader"] for partition in partitions]
+        layout = self._surroundings.layout
+        states, retired = progress.node_states(layout), progress.retired_nodes(layout)
         drawn = []
-        for node, az in sorted(places.nodes.items(), key=lambda one: (one[1], one[0])):
-            view = node_of(node, az, snapshots[node], leads=leaders.count(node))
+        # By length first, so that n10 follows n9.
+        for node, az in sorted(places.nodes.items(), key=lambda one: (one[1], len(one[0]), one[0])):
+            if node in layout.former_nodes:
+                continue
+            view = node_of(
+                node,
+                az,
+                snapshots[node],
+                leads=leaders.count(node),
+                membership=states.get(node, ""),
+                retired=node in retired,
+            )
             if not view["uptime_s"]:
                 view["start_command"] = self._surroundings.start_command(node)
             drawn.append(view)

@@ -192,6 +192,21 @@ def test_links_between_regions_are_seen_and_changed(
         play(session, browser, cluster, tmp_path)
 
 
+def test_added_and_drained_nodes_are_shown(
+    browser: str, npm_packages: Callable[[Path], Path], make_cluster: Callable[..., LocalCluster], tmp_path: Path
+) -> None:
+    session = beside(npm_packages(SOURCE), "nodes.mjs")
+    cluster = make_cluster(overrides={"fault_injection": {"enabled": True}, "partitions": {"count": 2}})
+    play(session, browser, cluster, tmp_path, "3")
+    cluster.add_node("az-a")
+    cluster.drain_node("n1")
+    cluster.wait_settled()
+    cluster.kill("n1")
+    play(session, browser, cluster, tmp_path, "4", "n4 joined in az-a", "moved from n1 to n4", "n1 is drained")
+    health = run_trizone("health", "n1", "--data", cluster.data)
+    assert (health.code, "node remove n1" in health.err) == (1, True)
+
+
 def cause_trouble(cluster: LocalCluster, folder: Path) -> None:
     """A failing trigger, a failed import and a consumer that skips a shard, beside work that succeeds."""
     client, streams = cluster.dynamodb(retries=True), client_of(cluster.endpoint(), service="dynamodbstreams")

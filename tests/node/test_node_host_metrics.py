@@ -26,6 +26,16 @@ def test_the_gauges_show_every_partition_as_it_is() -> None:
     assert found["trizone_node_turns"][0].value > 0
 
 
+def test_only_the_leader_of_the_catalog_reports_node_states_and_moves() -> None:
+    cluster = QuietCluster()
+    leader = cluster.leader(0)
+    for process in cluster.processes.values():
+        found = {family.name: family.samples for family in read_host(process.host, PeerLinks())}
+        states = {sample.labels["node"]: sample.labels["state"] for sample in found["trizone_cluster_node_state"]}
+        moves = [sample.value for sample in found["trizone_cluster_moves"]]
+        assert (states, moves) == ((dict.fromkeys(cluster.processes, "active"), [0]) if process is leader else ({}, []))
+
+
 def test_faults_in_force_are_told_by_what_they_do() -> None:
     host = QuietCluster().leader(1).host
     found = {family.name: family.samples for family in read_host(host, PeerLinks(), ["slow", "cut", "slow"])}

@@ -29,6 +29,7 @@ def seen(
         {"id": "n1", "az": "az-a", "state": n1, "reason": "no connection", "faults": [], "peers": ["n2"]},
         {"id": "n2", "az": "az-b", "state": "up", "reason": "", "faults": faults, "peers": ["n1"]},
     ]
+    nodes = [node | {"retired": False} for node in nodes]
     partitions = [{"id": number, "leader": leader, "term": term, "replicas": []} for number in (0, 1)]
     return Observation(at_ms, nodes, partitions, TRAFFIC, **more)
 

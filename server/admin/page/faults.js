@@ -91,7 +91,7 @@ export class Restarts {
   }
 
   update(snapshot) {
-    const down = snapshot.nodes.filter((node) => node.state === "down");
+    const down = snapshot.nodes.filter((node) => node.state === "down" && !node.retired);
     const shown = JSON.stringify(down.map((node) => [node.id, node.start_command]));
     if (shown === this.shown) return;
     this.shown = shown;

@@ -53,8 +53,9 @@ export class ClusterMap {
     const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${node.id}` },
       h("button", { type: "button", title: "Kill the process, as with kill -9", onclick: () => this.press("kill", node.id) }, "Kill"),
       h("button", { type: "button", title: "Suspend the process temporarily. Its connections stay open, but it does not respond.", onclick: () => this.press("pause", node.id) }, "Pause"));
-    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, more, buttons);
-    return { card, state, more, buttons };
+    const membership = h("span", { class: "membership" });
+    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, buttons, more);
+    return { card, state, membership, more, buttons };
   }
 
   buildZone(az, nodes) {
@@ -80,15 +81,18 @@ export class ClusterMap {
   }
 
   updateNode(node) {
-    const { card, state, more, buttons } = this.nodes.get(node.id);
+    const { card, state, membership, more, buttons } = this.nodes.get(node.id);
     card.dataset.state = node.state;
+    card.dataset.membership = node.membership;
+    card.classList.toggle("retired", node.retired);
+    setText(membership, node.membership === "active" ? "" : node.membership);
     setText(state, node.state === "up" ? `leads ${node.leads}` : node.state);
-    const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up").map((one) => one.id);
+    const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up" && !one.retired).map((one) => one.id);
     const unheard = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
     let text = outage && `${node.state} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
     if (node.state === "up") text = unheard.length ? `cannot reach ${listed(unheard)}` : `up for ${duration(node.uptime_s)}`;
-    more.classList.toggle("bad", node.state !== "up" || unheard.length > 0);
+    more.classList.toggle("bad", !node.retired && (node.state !== "up" || unheard.length > 0));
     setText(more, text);
     for (const button of buttons ? buttons.children : []) button.disabled = node.state !== "up";
   }
@@ -154,7 +158,8 @@ export class ClusterMap {
       if (!at.has(replica.node)) continue;
       const key = `${partition.id}/${replica.node}`;
       seen.add(key);
-      this.drawReplica(this.replicas.get(key) ?? this.addReplica(key, row), replica, at.get(replica.node), y);
+      const move = this.snapshot.moves.find((one) => one.partition === partition.id && one.destination === replica.node);
+      this.drawReplica(this.replicas.get(key) ?? this.addReplica(key, row), replica, move, at.get(replica.node), y);
     }
   }
 
@@ -168,15 +173,20 @@ export class ClusterMap {
     return cell;
   }
 
-  drawReplica(cell, replica, x, y) {
+  // `move`: the one that brings this replica here, if any.
+  drawReplica(cell, replica, move, x, y) {
     cell.group.setAttribute("transform", `translate(${x} ${y})`);
-    const isLost = replica.role === "unknown";
-    const isBehind = isReplicaBehind(replica);
+    // A node that is up may not have opened an arriving replica yet.
+    const isArriving = move && this.nodes.get(replica.node).card.dataset.state === "up";
+    const isLost = replica.role === "unknown" && !isArriving;
+    const isBehind = !move && isReplicaBehind(replica);
     cell.circle.style.display = isLost ? "none" : "";
     cell.cross.style.display = isLost ? "" : "none";
     cell.circle.classList.toggle("behind", isBehind);
+    cell.circle.classList.toggle("arriving", Boolean(move));
     const unusual = !["leader", "follower", "unknown"].includes(replica.role) ? replica.role : "";
-    setText(cell.text, isBehind ? `${count(replica.lag)} · ${milliseconds(replica.behind_ms)}` : unusual);
+    const lag = isBehind && `${count(replica.lag)} · ${milliseconds(replica.behind_ms)}`;
+    setText(cell.text, move ? `${move.percent} %` : lag || unusual);
   }
 }
 

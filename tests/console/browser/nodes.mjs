@@ -1,0 +1,29 @@
+// A user watches a cluster with a given number of nodes, on a desktop and on a phone.
+// Called by test_console_browser.py: node nodes.mjs CHROMIUM URL FOLDER NODES EVENT...
+
+import assert from "node:assert/strict";
+import { audit, page, session, url } from "./person.mjs";
+
+const [folder, nodes, ...events] = process.argv.slice(4);
+page.setDefaultTimeout(60_000);
+
+async function seeTheNodes() {
+  await page.goto(url);
+  await page.waitForFunction((wanted) => document.querySelectorAll(".node").length === wanted, Number(nodes));
+  for (const text of events) await page.locator("#events").getByText(text).first().waitFor();
+  await page.locator('#top[data-state="up"]').waitFor();
+  assert.equal(await page.getByRole("button", { name: "Kill" }).count(), Number(nodes));
+}
+
+async function checkTheLayout() {
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ width, height: 840 });
+    await page.screenshot({ path: `${folder}/console_${nodes}_nodes_${width}.png`, fullPage: true });
+    const tooWide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll(".zone, .node")]
+      .filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.textContent.slice(0, 40)));
+    assert.deepEqual(tooWide, [], `overflow at ${width} px`);
+  }
+  await audit(`${nodes} nodes`);
+}
+
+await session(seeTheNodes, checkTheLayout);

@@ -1,0 +1,261 @@
+"""What the status and the console show while nodes join, drain and are lost."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import grpc
+import pytest
+
+from local.invocation import TRIZONE
+from local.probe import NodeAnswer, NodeProbe
+from local.status import ClusterStatus, advice_lines, collect, move_lines, next_lines, process_table, summary
+from router.routing.partition_map import PartitionMap
+from server.admin.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of
+from server.admin.faults import places_of, rules_for
+from server.admin.history import History, Observation
+from topology import nodes
+from topology.catalog import bootstrap_catalog
+from topology.progress import moves_in_progress, routes
+from topology.settings import load_settings
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+from wire.levels import MEMBERSHIP_LEVEL
+from wire.services import ADMIN_STATUS
+
+pytestmark = pytest.mark.unit
+
+SETTINGS = load_settings(
+    """\
+nodes:
+  - {id: n1, az: az-a, port: 7101, metrics_port: 7201}
+  - {id: n2, az: az-b, port: 7102, metrics_port: 7202}
+  - {id: n3, az: az-c, port: 7103, metrics_port: 7203}
+routers:
+  - {id: r1, az: az-a, http_port: 8000, metrics_port: 7211}
+partitions: {count: 4}
+""",
+    "cluster.yaml",
+)
+MOVED = ("n4", "n2", "n3")
+
+
+def layout(version: int, *, on: tuple[str, ...] = (), moving: bool = False, **states: str) -> pb.Catalog:
+    """The founders, and n4 in az-a if it has a state. All replicas are `on` these nodes; partition 1 may be moving."""
+    made = nodes.layout_of(bootstrap_catalog(SETTINGS, "c-1"))
+    made.version, made.level = version, MEMBERSHIP_LEVEL
+    if "n4" in states:
+        made.nodes.add(id="n4", az="az-a", address="127.0.0.1:7104")
+    for node in list(made.nodes):
+        state = states.get(node.id, "active")
+        if state == "removed":
+            made.nodes.remove(node)
+            made.former_nodes.append(node.id)
+        elif state == "lost":
+            node.lost = True
+        else:
+            node.state = getattr(pb, f"NODE_{state.upper()}")
+    for partition in made.partitions if on else ():
+        partition.replicas[:] = on
+    if moving:
+        made.partitions[1].target_replicas[:] = MOVED
+    return made
+
+
+def status_of(known: pb.Catalog, *down: str) -> ClusterStatus:
+    answers = [
+        NodeAnswer(node.id, None, "no connection")
+        if node.id in down
+        else NodeAnswer(node.id, data_pb2.NodeStatus(node_id=node.id, layout=known))
+        for node in known.nodes
+    ]
+    return collect(SETTINGS, "c-1", answers, (), {})
+
+
+def advice(status: ClusterStatus) -> list[str]:
+    return [line.replace(TRIZONE, "trizone") for line in advice_lines(status, 300_000, " --data d")]
+
+
+def test_the_nodes_come_from_the_newest_layout() -> None:
+    answers = [
+        NodeAnswer("n2", data_pb2.NodeStatus(node_id="n2", layout=layout(1))),
+        NodeAnswer("n3", data_pb2.NodeStatus(node_id="n3", layout=layout(9, on=MOVED, n1="removed", n4="active"))),
+        NodeAnswer("n4", None, "timed out"),
+    ]
+    status = collect(SETTINGS, "c-1", answers, (), {})
+    assert [(node.id, node.reason) for node in status.nodes] == [("n2", ""), ("n3", ""), ("n4", "timed out")]
+    assert [replica.node for replica in status.partitions[1].replicas] == ["n2", "n3", "n4"]
+
+
+def test_a_join_shows_its_move_and_the_number_still_planned() -> None:
+    status = status_of(layout(2, moving=True, n4="joining"))
+    assert move_lines(status) == ["partition 1 is being moved to n4 from n1: waiting", "moves still planned: 1"]
+    assert advice(status) == []
+    document = json.loads(json.dumps(status.to_json()))
+    assert [node["state"] for node in document["nodes"]] == ["active", "active", "active", "joining"]
+    assert (document["moves"][0]["destination"], document["planned_moves"]) == ("n4", 1)
+
+
+@pytest.mark.parametrize(
+    ("leader", "applied", "expected"),
+    [
+        (data_pb2.ReplicaStatus(), 0, "waiting"),
+        (data_pb2.ReplicaStatus(learners=["n4"]), 0, "waiting"),
+        (
+            data_pb2.ReplicaStatus(copies=[data_pb2.CopyProgress(node_id="n4", sent_bytes=3 << 19, percent=40)]),
+            0,
+            "copying, 1.5 MiB (about 40 %)",
+        ),
+        (data_pb2.ReplicaStatus(learners=["n4"]), 7, "catching up"),
+        (data_pb2.ReplicaStatus(voters=["n4"]), 7, "switching over"),
+    ],
+)
+def test_the_phase_of_a_move(leader: data_pb2.ReplicaStatus, applied: int, expected: str) -> None:
+    leader.partition, leader.role = 1, "leader"
+    statuses = [
+        data_pb2.NodeStatus(node_id="n2", replicas=[leader]),
+        data_pb2.NodeStatus(node_id="n4", replicas=[data_pb2.ReplicaStatus(partition=1, applied_index=applied)]),
+    ]
+    moves = moves_in_progress(layout(2, moving=True, n4="joining"), statuses)
+    assert [(move.route, move.progress) for move in moves] == [("partition 1 from n1 to n4", expected)]
+
+
+def test_replicas_that_move_together_are_paired_by_az() -> None:
+    zones = {"a1": "a", "b1": "b", "c1": "c", "b2": "b", "a0": "d"}
+    assert sorted(routes(["a1", "b1", "c1"], ["a0", "b2", "c1"], zones)) == [("a1", "a0"), ("b1", "b2")]
+
+
+@pytest.mark.parametrize(
+    ("known", "down", "expected"),
+    [
+        (
+            layout(2, n2="lost"),
+            ["n2"],
+            "az-b needs a node: the replicas of n2 have nowhere to go; "
+            "add one with: trizone node add --az az-b --data d",
+        ),
+        (
+            layout(2, n4="active"),
+            ["n1"],
+            "the replicas of n1 will be rebuilt on other nodes once it has been down for 5 min",
+        ),
+        (
+            layout(2),
+            ["n1"],
+            "n1 will be marked as lost once it has been down for 5 min; "
+            "its replicas can be rebuilt only if az-a gets another node",
+        ),
+        (
+            layout(2, n4="active"),
+            ["n1", "n2"],
+            "more than a third of the nodes are down (n1, n2); none is replaced automatically",
+        ),
+    ],
+    ids=["nowhere to go", "will be rebuilt", "only node of its AZ", "outage"],
+)
+def test_advice_on_nodes_that_are_down(known: pb.Catalog, down: list[str], expected: str) -> None:
+    assert advice(status_of(known, *down)) == [expected]
+
+
+def test_no_rebuild_is_promised_before_the_upgrade_is_finished() -> None:
+    known = layout(2)
+    known.level = MEMBERSHIP_LEVEL - 1
+    assert advice(status_of(known, "n1")) == []
+
+
+@pytest.mark.parametrize(("state", "shown"), [("lost", "lost"), ("draining", "drained")])
+def test_a_stopped_node_without_replicas_is_not_missed(state: str, shown: str) -> None:
+    status = status_of(layout(5, on=MOVED, n1=state, n4="active"), "n1")
+    assert summary(status).startswith("3 of 3 nodes up")
+    assert advice(status) == [f"n1 is {shown} and holds no replicas; remove it with: trizone node remove n1 --data d"]
+    assert next_lines(status, ["n1"], "", "") == []
+    assert f"[yellow]{shown}[/], down" in process_table(status).columns[4].cells
+    still_holding = status_of(layout(5, n1=state, n4="active"), "n1")
+    assert summary(still_holding).startswith("3 of 4 nodes up")
+    assert next_lines(still_holding, ["n1"], "", "") == [f"next: {TRIZONE} start n1"]
+
+
+@pytest.mark.parametrize("retired", [True, False])
+def test_the_console_does_not_miss_a_retired_node(retired: bool) -> None:
+    up = node_of(
+        "n2", "az-b", NodeSnapshot(UP, status=data_pb2.NodeStatus()), leads=1, membership="active", retired=False
+    )
+    down = node_of("n1", "az-a", NodeSnapshot(DOWN), leads=0, membership="lost", retired=retired)
+    assert is_degraded([up, down]) is not retired
+
+
+def test_faults_reach_added_nodes_and_not_removed_ones() -> None:
+    older, newer = layout(1), layout(9, on=MOVED, n1="removed", n4="active")
+    for routing, reported in ((older, newer), (newer, older)):
+        places = places_of(SETTINGS, PartitionMap(routing), reported)
+        assert places.addresses == {"n2": "127.0.0.1:7102", "n3": "127.0.0.1:7103", "n4": "127.0.0.1:7104"}
+        assert sorted(rules_for({"action": "cut", "target": "az-a", "seconds": 5}, places)) == ["n2", "n3", "n4"]
+    assert list(places_of(SETTINGS, None, pb.Catalog()).addresses) == ["n1", "n2", "n3"]
+
+
+def events(*layouts: pb.Catalog) -> list[str]:
+    history = History("r1")
+    traffic = dict.fromkeys(("per_s", "errors_per_s", "p50_ms", "p99_ms"), 0.0)
+    for known in layouts:
+        history.add(Observation(known.version, [], [], traffic, layout=known))
+    return [event["text"] for event in history.to_json()["events"][1:]]
+
+
+def test_the_history_records_a_replacement() -> None:
+    found = events(
+        layout(1),
+        layout(2, moving=True, n4="joining"),
+        layout(3, moving=True, n1="draining", n4="active"),
+        layout(4, on=MOVED, n1="draining", n4="active"),
+        layout(5, on=MOVED, n1="removed", n4="active"),
+    )
+    assert found == [
+        "n4 joined in az-a",
+        "partition 1 started moving from n1 to n4",
+        "n1 is draining",
+        "n4 is active and has its share of the replicas",
+        "n1 is drained",
+        "the catalog moved from n1 to n4",
+        *(f"partition {number} moved from n1 to n4" for number in range(1, 5)),
+        "n1 was removed from the cluster",
+    ]
+
+
+def test_the_history_records_a_loss_and_a_cancelled_move() -> None:
+    found = events(layout(2, moving=True, n4="active"), layout(3, n4="lost"))
+    assert found == ["n4 is lost", "partition 1 stopped moving from n1 to n4"]
+    assert events(layout(3, n4="lost")) == ["n4 is lost"]
+
+
+@contextmanager
+def serving(node_id: str, layouts: Mapping[str, pb.Catalog]) -> Iterator[int]:
+    """A server that responds to Admin.Status with the node's entry of `layouts`. Yields its port."""
+
+    def respond(_request: bytes, _context: object) -> bytes:
+        return data_pb2.NodeStatus(node_id=node_id, cluster_id="c-1", layout=layouts[node_id]).SerializeToString()
+
+    _, service, method = ADMIN_STATUS.split("/")
+    handler = grpc.method_handlers_generic_handler(service, {method: grpc.unary_unary_rpc_method_handler(respond)})
+    with ThreadPoolExecutor(1) as pool:
+        server = grpc.server(pool, [handler])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        try:
+            yield port
+        finally:
+            server.stop(None).wait()
+
+
+def test_the_probe_discovers_nodes_and_forgets_removed_ones() -> None:
+    layouts: dict[str, pb.Catalog] = {}
+    with serving("n1", layouts) as first, serving("n4", layouts) as second, serving("n5", layouts) as third:
+        n4, n5 = pb.Node(id="n4", address=f"127.0.0.1:{second}"), pb.Node(id="n5", address=f"127.0.0.1:{third}")
+        layouts["n1"] = pb.Catalog(version=2, nodes=[pb.Node(id="n1", address=n5.address), n4])
+        layouts["n4"] = layouts["n5"] = pb.Catalog(version=3, nodes=[n4, n5], former_nodes=["n1"])
+        with NodeProbe([SETTINGS.node("n1").model_copy(update={"port": first})], "c-1") as probe:
+            assert [answer.node_id for answer in probe.ask(10)] == ["n1"]
+            for _ in range(2):
+                assert [(one.node_id, one.reason) for one in probe.ask_members(10)] == [("n4", ""), ("n5", "")]
