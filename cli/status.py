@@ -17,6 +17,7 @@ from cli.regions.lifecycle import process_in
 from local.errors import EXIT_FAILED, CommandError, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
+from local.members import local_nodes
 from local.probe import NodeProbe, ask_cluster
 from local.processes import ProcessTable
 from local.starting import running_in
@@ -42,10 +43,13 @@ from topology.settings import ClusterSettings, is_loopback
 
 
 def look(folder: ClusterFolder, settings: ClusterSettings) -> ClusterStatus:
-    """Ask every process of the cluster now."""
+    """Ask every process of the cluster now, and note its current nodes in the data directory."""
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
     cluster_id = folder.cluster_id()
-    return collect(settings, cluster_id, *ask_cluster(settings, cluster_id), pids)
+    found = collect(settings, cluster_id, *ask_cluster(settings, cluster_id), pids)
+    if found.layout is not None:
+        folder.record_layout(found.layout)
+    return found
 
 
 def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:
@@ -102,8 +106,14 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     for line in advice_lines(found, settings.membership.replace_after_ms, folder.option):
         say(line)
     # Elsewhere something else starts the processes.
-    if all(is_loopback(node.host) for node in settings.nodes):
-        for line in next_lines(found, settings.zones, folder.option, folder.up_option):
+    nodes = local_nodes(settings)
+    if all(is_loopback(node.host) for node in nodes):
+        for line in next_lines(
+            found,
+            [*(node.id for node in nodes), *(one.id for one in settings.routers)],
+            folder.option,
+            folder.up_option,
+        ):
             say(line)
 
 
@@ -133,19 +143,19 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
 def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
     """Raises CommandError unless the node responds. The other nodes are asked only to find it or to explain why not."""
     cluster_id = folder.cluster_id()
-    own = [node.model_copy(update={"host": node.bind_host}) for node in settings.nodes if node.id == name]
+    own = [node.model_copy(update={"host": node.bind_host}) for node in local_nodes(settings) if node.id == name]
     with NodeProbe(own, cluster_id) as probe:
         answers = probe.ask()
     if answers and answers[0].status is not None:
         return
-    with NodeProbe([node for node in settings.nodes if node.id != name], cluster_id) as probe:
+    with NodeProbe(settings.nodes, cluster_id) as probe:
         answers = [*probe.ask_members(), *answers]
     found = collect(settings, cluster_id, answers, (), {})
     if found.layout is not None and name in found.layout.former_nodes:
         raise CommandError(f"{name} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
     node = next((node for node in found.nodes if node.id == name), None)
     if node is None:
-        raise unknown_name("process", name, [one.id for one in (*found.nodes, *found.routers)])
+        raise unknown_name("process", name, [*(one.id for one in found.nodes), *(one.id for one in found.routers)])
     if not node.up:
         reason = {answer.node_id: answer.reason for answer in answers}[name]
         note = f"; it is {node.state} and holds no replicas" if node.retired else ""

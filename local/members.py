@@ -108,6 +108,11 @@ def _remote(node: pb.Node) -> RemoteNode:
     return RemoteNode(id=node.id, az=node.az, host=host, port=port)
 
 
+def local_nodes(settings: ClusterSettings) -> list[NodeSettings]:
+    """The nodes that are not a RemoteNode, which has no pid file here even while it runs."""
+    return [node for node in settings.nodes if node.metrics_port]
+
+
 def zone_for_node(layout: pb.Catalog) -> str:
     """The AZ that needs a node, or else the one with the fewest serving nodes."""
     if in_need := balance.zones_in_need(layout):

@@ -59,8 +59,6 @@ class NodeProbe:
     def __init__(self, nodes: Sequence[NodeSettings], cluster_id: str) -> None:
         self._cluster_id = cluster_id
         self._channels = node_channels(nodes)
-        # These take precedence over the addresses in the catalog.
-        self._configured = {node_id: channel.address for node_id, channel in self._channels.items()}
 
     def __enter__(self) -> NodeProbe:
         return self
@@ -81,10 +79,15 @@ class NodeProbe:
         answers = {answer.node_id: answer for answer in self.ask(timeout_s)}
         while layout := newest_layout(one.status for one in answers.values() if one.status is not None):
             known = {node_id: channel.address for node_id, channel in self._channels.items()}
-            listed = known | {node.id: node.address for node in layout.nodes} | self._configured
-            current = {node_id: address for node_id, address in listed.items() if node_id not in layout.former_nodes}
-            self._channels.set_addresses(current)
-            unasked = [node_id for node_id in current if node_id not in answers]
+            current = {node_id: address for node_id, address in known.items() if node_id not in layout.former_nodes}
+            # A founding node stays where the settings say. One that joined may have restarted at another address.
+            unasked = {
+                node.id: node.address
+                for node in layout.nodes
+                if node.id not in known
+                or (node.disk_id and answers[node.id].status is None and node.address != known[node.id])
+            }
+            self._channels.set_addresses(current | unasked)
             if not unasked:
                 break
             answers |= {answer.node_id: answer for answer in self._ask(unasked, timeout_s)}

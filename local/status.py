@@ -14,6 +14,7 @@ from typing import Any
 from rich.markup import escape
 
 from local.invocation import TRIZONE
+from local.members import local_nodes
 from local.probe import NodeAnswer, RouterAnswer
 from local.tables import FittedTable
 from runtime.compiled import COMPILED, INTERPRETED
@@ -259,15 +260,15 @@ def _node_rows(
     partitions: Sequence[PartitionRow],
     pids: Mapping[str, int],
 ) -> tuple[NodeRow, ...]:
-    configured = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
-    places = configured | {node.id: (node.az, node.address) for node in layout.nodes if node.id not in configured}
+    local = {node.id for node in local_nodes(settings)}
+    places = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
+    places |= {node.id: (node.az, node.address) for node in layout.nodes if node.id not in local}
     by_node = {answer.node_id: answer for answer in answers}
     states, retired = progress.node_states(layout), progress.retired_nodes(layout)
     rows = []
     for name, (az, address) in places.items():
         answer = by_node.get(name, NodeAnswer(name, None, "not queried"))
-        # A node that joined from elsewhere has no pid file here, even while it runs.
-        if answer.status is None and name in configured and name not in pids:
+        if answer.status is None and name in local and name not in pids:
             answer = replace(answer, reason=f"not running ({answer.reason})")
         row = _node_row(answer, az, address, partitions, pids)
         rows.append(replace(row, state=states.get(name, ""), retired=name in retired))

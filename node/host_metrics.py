@@ -18,7 +18,7 @@ from node.transaction_report import open_votes
 from replication.transport.grpc import PeerLinks
 from topology.placement import CATALOG_PARTITION
 from topology.progress import node_states
-from wire import data_pb2
+from wire import catalog_pb2, data_pb2
 
 # A loop that is busy for longer must not keep the thread of a scrape.
 READ_TIMEOUT_S = 2.0
@@ -100,26 +100,32 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
         GaugeMetricFamily("trizone_node_peers", "Connected peer nodes", value=peers),
         _faults_in_force(faults),
         *_transactions(host),
-        *_layout(host),
+        *(read_layout(host.catalog) if host.catalog is not None and _leads_catalog(host) else ()),
         *by_partition.values(),
         follower_lag,
     ]
 
 
-def _layout(host: NodeHost) -> Families:
-    """Only the catalog's leader reports these, because another node's copy of the catalog may be out of date."""
+def _leads_catalog(host: NodeHost) -> bool:
+    """Only the catalog's leader reports the layout, because another node's copy may be out of date."""
+    replica = host.replicas.get(CATALOG_PARTITION)
+    return replica is not None and replica.group.is_ready_leader
+
+
+def read_layout(catalog: catalog_pb2.Catalog) -> Families:
+    """The state of each node, and the number of moves in progress."""
     states = GaugeMetricFamily(
         "trizone_cluster_node_state",
         "1 for the current state of each node (catalog leader only)",
         labels=("node", "state"),
     )
-    moves = GaugeMetricFamily("trizone_cluster_moves", "Partitions that are being moved (catalog leader only)")
-    replica, catalog = host.replicas.get(CATALOG_PARTITION), host.catalog
-    if replica is not None and replica.group.is_ready_leader and catalog is not None:
-        for labels in node_states(catalog).items():
-            states.add_metric(labels, 1)
-        moves.add_metric((), sum(bool(partition.target_replicas) for partition in catalog.partitions))
-    return [states, moves]
+    for labels in node_states(catalog).items():
+        states.add_metric(labels, 1)
+    moves = sum(bool(partition.target_replicas) for partition in catalog.partitions)
+    return [
+        states,
+        GaugeMetricFamily("trizone_cluster_moves", "Partitions being moved (catalog leader only)", value=moves),
+    ]
 
 
 _VOTES = {data_pb2.VOTE_YES: "yes", data_pb2.VOTE_NO: "no", data_pb2.VOTE_APPLIED: "applied"}

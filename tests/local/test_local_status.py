@@ -275,6 +275,8 @@ def test_json_has_every_value_and_survives_a_round_trip() -> None:
         "faults": [],
         "damage": "",
         "compiled": False,
+        "state": "",
+        "retired": False,
     }
     assert document["partitions"][1]["replicas"][0] == {
         "history_bytes": 0,

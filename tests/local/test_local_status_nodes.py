@@ -252,10 +252,14 @@ def serving(node_id: str, layouts: Mapping[str, pb.Catalog]) -> Iterator[int]:
 def test_the_probe_discovers_nodes_and_forgets_removed_ones() -> None:
     layouts: dict[str, pb.Catalog] = {}
     with serving("n1", layouts) as first, serving("n4", layouts) as second, serving("n5", layouts) as third:
-        n4, n5 = pb.Node(id="n4", address=f"127.0.0.1:{second}"), pb.Node(id="n5", address=f"127.0.0.1:{third}")
+        n4 = pb.Node(id="n4", address=f"127.0.0.1:{second}")
+        n5 = pb.Node(id="n5", address=f"127.0.0.1:{third}", disk_id="d5")
         layouts["n1"] = pb.Catalog(version=2, nodes=[pb.Node(id="n1", address=n5.address), n4])
         layouts["n4"] = layouts["n5"] = pb.Catalog(version=3, nodes=[n4, n5], former_nodes=["n1"])
         with NodeProbe([SETTINGS.node("n1").model_copy(update={"port": first})], "c-1") as probe:
             assert [answer.node_id for answer in probe.ask(10)] == ["n1"]
             for _ in range(2):
                 assert [(one.node_id, one.reason) for one in probe.ask_members(10)] == [("n4", ""), ("n5", "")]
+        stale = [SETTINGS.node("n1").model_copy(update={"id": name, "port": second}) for name in ("n4", "n5")]
+        with NodeProbe(stale, "c-1") as probe:
+            assert [one.reason for one in probe.ask_members(10)] == ["", ""], "n5 is found at its new address"

@@ -8,10 +8,11 @@ from collections.abc import Callable
 import pytest
 
 from node import host_metrics
-from node.host_metrics import HostCollector, read_host
+from node.host_metrics import HostCollector, read_host, read_layout
 from replication.transport.grpc import PeerLinks
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS
+from wire import catalog_pb2
 
 pytestmark = pytest.mark.unit
 
@@ -24,16 +25,17 @@ def test_the_gauges_show_every_partition_as_it_is() -> None:
     leads = {sample.labels["partition"]: sample.value for sample in found["trizone_node_is_leader"]}
     assert leads["1"] == 1
     assert found["trizone_node_turns"][0].value > 0
+    assert "trizone_cluster_moves" not in found, "it does not lead the catalog"
 
 
-def test_only_the_leader_of_the_catalog_reports_node_states_and_moves() -> None:
-    cluster = QuietCluster()
-    leader = cluster.leader(0)
-    for process in cluster.processes.values():
-        found = {family.name: family.samples for family in read_host(process.host, PeerLinks())}
-        states = {sample.labels["node"]: sample.labels["state"] for sample in found["trizone_cluster_node_state"]}
-        moves = [sample.value for sample in found["trizone_cluster_moves"]]
-        assert (states, moves) == ((dict.fromkeys(cluster.processes, "active"), [0]) if process is leader else ({}, []))
+def test_the_layout_gauges_show_node_states_and_moves() -> None:
+    catalog = catalog_pb2.Catalog(
+        nodes=[catalog_pb2.Node(id="n1", lost=True), catalog_pb2.Node(id="n2")],
+        partitions=[catalog_pb2.Partition(replicas=["n1"], target_replicas=["n2"]), catalog_pb2.Partition(id=1)],
+    )
+    states, moves = (family.samples for family in read_layout(catalog))
+    assert [(one.labels["node"], one.labels["state"]) for one in states] == [("n1", "lost"), ("n2", "active")]
+    assert [one.value for one in moves] == [1]
 
 
 def test_faults_in_force_are_told_by_what_they_do() -> None:
