@@ -47,7 +47,9 @@ class RunArena:
     def view(self) -> View:
         """The cluster as it is now."""
         leaders = {partition.id: partition.leader for partition in self.target.status().partitions}
-        return View(self.target.members, leaders, self.hit)
+        roster = self.target.roster
+        replicas = {partition.id: partition.replicas for partition in roster.layout.partitions}
+        return View(roster.members, leaders, self.hit, former=roster.former, replicas=replicas)
 
     def pick(self, text: str) -> list[str]:
         """The victims named by `text`, now."""
@@ -82,8 +84,9 @@ class RunArena:
             self.injection.clear_rules(node, ids)
 
     def bring_back(self, names: Sequence[str]) -> None:
-        """Start those of `names` that do not run."""
-        missing = [name for name in names if not self.target.is_running(name)]
+        """Start those of `names` that do not run, except for nodes that were removed or lost in the meantime."""
+        members = {member.name for member in self.target.members}
+        missing = [name for name in names if name in members and not self.target.is_running(name)]
         if missing:
             self.target.start_processes(missing)
 

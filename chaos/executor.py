@@ -177,7 +177,8 @@ class Executor:
         if running in self.unhealed:
             self.unhealed.remove(running)
         running.ended_s = self._arena.now_s()
-        self._arena.say("heal", f"{running.word} {running.state.words} healed")
+        outcome = "ended" if running.planned.fault.is_permanent else "healed"
+        self._arena.say("heal", f"{running.word} {running.state.words} {outcome}")
 
     def heal_all(self) -> None:
         """Heal whatever is active or could not be healed before, the last first."""

@@ -19,7 +19,8 @@ class Injection:
 
     def __init__(self, target: Target) -> None:
         self._target = target
-        self._clients: dict[str, FaultClient] = {}
+        # By node and address, because the published port of a container can change when it restarts.
+        self._clients: dict[tuple[str, str], FaultClient] = {}
 
     def set_rules(self, node: str, rules: Sequence[faults_pb2.FaultRule]) -> None:
         """Add rules on a node. Raises TargetError."""
@@ -38,9 +39,9 @@ class Injection:
     def left(self) -> list[str]:
         """Rules still in force, on any node that was told some, in words."""
         found = []
-        for node, client in self._clients.items():
+        for node in dict.fromkeys(node for node, _ in self._clients):
             if self._target.is_running(node):
-                found += [f"{node}: {fault.text}" for fault in client.describe().faults]
+                found += [f"{node}: {fault.text}" for fault in self._client(node).describe().faults]
         return found
 
     def close(self) -> None:
@@ -49,11 +50,12 @@ class Injection:
         self._clients.clear()
 
     def _client(self, node: str) -> FaultClient:
-        client = self._clients.get(node)
+        address = join_address(*self._target.grpc_address(node))
+        client = self._clients.get((node, address))
         if client is None:
             try:
                 token = self._target.fault_token_path().read_text(encoding="utf-8").strip()
             except OSError as error:
                 raise TargetError(f"cannot read the fault injection token: {error}") from error
-            client = self._clients[node] = FaultClient(join_address(*self._target.grpc_address(node)), token)
+            client = self._clients[node, address] = FaultClient(address, token)
         return client

@@ -126,8 +126,7 @@ class Load:
         for region, target in self._regions.items():
             pools = [Pool(one.name, one.az, *target.http_address(one.name)) for one in target.members if one.is_router]
             self._sessions.append(Session(pools, self._log, target.partitions, region))
-        zones = {member.name: member.az for member in self._target.members}
-        self._workloads = make_workloads(self._spec, self._sessions[0], zones, self._seed)
+        self._workloads = make_workloads(self._spec, self._sessions[0], self._target.roster.zones, self._seed)
         if self._spec.regions is not None:
             self._workloads.append(Regions(self._sessions, regions_of(self._target), self._spec.regions, self._seed))
         if self._spec.everything is not None:
@@ -153,7 +152,10 @@ class Load:
             found += await workload.check()
         # The one router of a region reads from one replica: regions are compared instead.
         if self._spec.regions is None:
-            nodes = {member.name: member.az for member in self._target.members if not member.is_router}
+            roster = self._target.roster
+            # A node that holds no data partition cannot serve a read.
+            holders = {node for partition in roster.layout.partitions if partition.id for node in partition.replicas}
+            nodes = {node: roster.zones[node] for node in holders}
             found.append(await replicas_agree(self._sessions[0], nodes))
         for session in self._sessions:
             for pool in session.pools:

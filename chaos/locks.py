@@ -45,8 +45,8 @@ class LockWatch:
     """All that was seen in one run."""
 
     def __init__(self, target: Target) -> None:
-        nodes = [member.name for member in target.members if not member.is_router]
-        self._channels = Channels({node: join_address(*target.grpc_address(node)) for node in nodes})
+        self._target = target
+        self._channels = Channels({})
         self._cluster_id = target.status().cluster_id
         self._ending = threading.Event()
         self._thread = threading.Thread(target=self._run, name="locks", daemon=True)
@@ -81,6 +81,8 @@ class LockWatch:
             self._look()
 
     def _look(self) -> None:
+        nodes = [member.name for member in self._target.members if not member.is_router]
+        self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in nodes})
         answers = ask_transactions(self._channels, self._cluster_id, ANSWER_TIMEOUT_S)
         self.note([answer for answer in answers.values() if not isinstance(answer, str)], time.time_ns() // 1_000_000)
 

@@ -9,11 +9,12 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from itertools import pairwise
 from typing import TypedDict
 
 from chaos.clients.log import Operation, Told
-from chaos.result import FaultSpan, Gap, Sample, Total
+from chaos.result import FaultSpan, Gap, Move, Sample, Total
 from histories.percentiles import percentile
 
 SAMPLE_S = 0.25
@@ -38,6 +39,13 @@ def totals(operations: Sequence[Operation]) -> list[Total]:
     kinds = (*KINDS, *sorted({operation.kind for operation in operations} - set(KINDS)))
     by_kind = {kind: [operation for operation in operations if operation.kind == kind] for kind in kinds}
     return [Total(kind=kind, **_figures(own)) for kind, own in by_kind.items() if own]
+
+
+def with_requests(move: Move, operations: Iterable[Operation]) -> Move:
+    """The move with the figures of the requests that were in flight during it."""
+    during = [one for one in operations if one.began_s <= move.ended_s and one.ended_s >= move.began_s]
+    figures = _figures(during)
+    return replace(move, requests=len(during), failed_requests=len(during) - figures["ok"], p99_ms=figures["p99_ms"])
 
 
 class _Figures(TypedDict):

@@ -1,4 +1,4 @@
-"""Watches who leads while a run goes on, on a thread of its own.
+"""Watches leaders and the moves of replicas while a run goes on, on a thread of its own.
 
 Made by chaos.runner. Invariant: nothing is invented: a node that is silent says nothing, so a change is only what
 somebody said, in the newest term.
@@ -9,8 +9,10 @@ from __future__ import annotations
 import threading
 import time
 from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import replace
 
+from chaos.moves import MoveLog
 from chaos.result import LeaderChange
 from chaos.targets.base import Target
 from local.status import ClusterStatus
@@ -22,9 +24,10 @@ END_TIMEOUT_S = 10.0
 
 
 class Monitor:
-    """Leaders over time."""
+    """Leaders and moves over time."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Target, say_move: Callable[[str], None]) -> None:
+        """`say_move` is called on the monitor's thread when a move starts or ends."""
         self._target = target
         self._ending = threading.Event()
         # The zero of time moves while the other thread looks.
@@ -35,6 +38,7 @@ class Monitor:
         self._terms: dict[int, int] = {}
         self.leaders: dict[int, str] = {}
         self.changes: list[LeaderChange] = []
+        self.move_log = MoveLog(say_move)
 
     def start(self) -> None:
         """Look once now, then again and again."""
@@ -87,6 +91,7 @@ class Monitor:
 
     def _note(self, status: ClusterStatus) -> None:
         at_s = round(time.monotonic() - self._zero_s, 3)
+        self.move_log.note(self._target.roster.layout, at_s)
         for row in status.partitions:
             known = self._terms.get(row.id, -1)
             # A paused leader that is back may say for a moment that it still leads: an older term is no news.

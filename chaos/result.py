@@ -8,7 +8,7 @@ Times `_s` are seconds since the load began; faults and samples before it have n
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
@@ -71,6 +71,22 @@ class LeaderChange:
     partition: int
     leader: str
     term: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Move:
+    """The move of one replica to another node. Partition 0 is the catalog."""
+
+    partition: int
+    source: str
+    destination: str
+    began_s: float
+    ended_s: float
+    outcome: Literal["completed", "cancelled", "unfinished"] = "unfinished"
+    # Of the requests to any partition that were in flight during the move. The p99 is that of the successful ones.
+    requests: int = 0
+    failed_requests: int = 0
+    p99_ms: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -174,7 +190,7 @@ class Event:
     """Something worth a line beside the charts."""
 
     at_s: float
-    kind: str  # fault, heal, process, leader, note, error
+    kind: str  # fault, heal, process, leader, move, note, error
     text: str
 
 
@@ -239,6 +255,9 @@ class RunResult:
     region_lags: tuple[RegionLag, ...] = ()
     # None: the load never started.
     machine_load: MachineLoad | None = None
+    moves: tuple[Move, ...] = ()
+    # The nodes that the scenario added, with their AZs. `cluster.nodes` has those that the run started with.
+    added_nodes: dict[str, str] = field(default_factory=dict)
 
     @computed_field  # type: ignore[prop-decorator]
     @property
@@ -258,6 +277,11 @@ class RunResult:
         if self.broke:
             return "undecided"
         return "missed" if self.missed("timing") else "passed"
+
+    @property
+    def node_zones(self) -> dict[str, str]:
+        """The AZ of every node that was in the cluster at any time."""
+        return self.cluster.nodes | self.added_nodes
 
     def missed(self, category: str) -> list[str]:
         """The names of the expectations of one category that did not hold."""

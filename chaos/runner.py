@@ -37,6 +37,7 @@ from local.errors import CommandError
 from local.harness.machine_watch import MachineWatch
 from reports.machine_load import MachineLoad
 from runtime.plurals import counted
+from topology.nodes import state_name
 
 WHOLE_TIMEOUT_S = 60.0
 # Load before the first fault's time begins to count: caches and connections are warm.
@@ -138,7 +139,7 @@ class Run:
         self._load.setup()
         for fault in self._scenario.faults:
             fault.prepare(self._arena)
-        self._monitor = self.live.monitor = Monitor(target)
+        self._monitor = self.live.monitor = Monitor(target, lambda text: self._arena.say("move", text))
         self._monitor.start()
         if self._scenario.workload.transfers is not None:
             self._locks = LockWatch(target)
@@ -266,7 +267,7 @@ class Run:
             raise TargetError(f"fault rules are still active: {', '.join(left)}")
 
     def _read_logs(self) -> None:
-        nodes = [member.name for member in self._target.members if not member.is_router]
+        nodes = [member.name for member in (*self._target.members, *self._target.roster.former) if not member.is_router]
         self._rebuilt = [name for name in nodes if REBUILT_EVENT in self._target.log_text(name)]
 
     # --- the result -------------------------------------------------------------------------------------------------
@@ -292,6 +293,7 @@ class Run:
             rebuilt=self._rebuilt,
             troubles=self._executor.troubles,
         )
+        moves = self._monitor.move_log.moves if self._monitor is not None else []
         judged = expect.judge(self._scenario.expect, seen)
         held = all(line.held for line in judged) and all(one.held for one in self._verdicts) and bool(self._verdicts)
         return RunResult(
@@ -321,7 +323,15 @@ class Run:
             locks=locks,
             region_lags=tuple(self._log.region_lags),
             machine_load=self._machine_load(),
+            moves=tuple(metrics.with_requests(move, operations) for move in moves),
+            added_nodes=self._added_nodes(),
         )
+
+    def _added_nodes(self) -> dict[str, str]:
+        if self._cluster is None:
+            return {}
+        roster = self._target.roster
+        return {node: roster.zones[node] for node in roster.added}
 
     def _led_by_victims(self, spans: list[FaultSpan]) -> dict[int, frozenset[int]]:
         if self._monitor is None:
@@ -339,6 +349,9 @@ def lacking(target: Target) -> str:
     status = target.status()
     if not status.is_led:
         return "a partition has no leader"
+    layout = target.roster.layout
+    if changing := [f"{one.id} is {state}" for one in layout.nodes if (state := state_name(layout, one)) != "active"]:
+        return ", ".join(changing)
     routers = sum(member.is_router for member in target.members)
     apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
     if apart:

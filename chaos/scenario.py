@@ -15,6 +15,7 @@ from pydantic_core import ErrorDetails
 
 from chaos import victims
 from chaos.faults.base import Fault
+from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
 from local.harness.settings import settings_text
@@ -22,7 +23,7 @@ from local.region_layout import REGIONS_MAX
 from topology.function_settings import must_be
 from topology.region_settings import REGION_NAME, REGION_NAME_RULE
 from topology.sections import Section
-from topology.settings import ClusterSettings, SettingsError, load_settings, reason_of
+from topology.settings import ClusterSettings, MembershipSettings, SettingsError, load_settings, reason_of
 from topology.yaml_lines import Document, InvalidFile, Problem, parse
 from topology.yaml_lines import Path as KeyPath
 
@@ -241,6 +242,8 @@ def load(text: str | bytes, source: str) -> Scenario:
     if scenario is not None:
         scenario = scenario.model_copy(update={"faults": tuple(faults)})
         problems += _relations(document, scenario) + _regions(document, scenario)
+        if not problems:
+            problems = _membership(document, scenario)
     if scenario is None or problems:
         raise ScenarioError(source, problems)
     return scenario
@@ -282,6 +285,9 @@ def _faults(document: Document, given: Any) -> tuple[list[Fault], list[Problem]]
         made.append(fault)
         if fault.needs_length and fault.for_ is None:
             problems.append(Problem(line, path, "`for:` is required; set it to the fault's duration in seconds"))
+        if fault.is_permanent and fault.for_ is not None:
+            reason = f"{word} is never undone and ends when the replicas have moved; remove `for:`"
+            problems.append(Problem(document.line_of((*path, "for")), (*path, "for"), reason))
         if fault.times > 1 and fault.every is None:
             problems.append(Problem(line, path, "`times:` requires `every:`, the interval in seconds"))
     return made, problems
@@ -338,6 +344,26 @@ def _regions(document: Document, scenario: Scenario) -> list[Problem]:
         wrong.append((("workload", "regions", "names"), f"expected 2 to {REGIONS_MAX} distinct regions"))
     if spec and scenario.workload.streams:
         wrong.append((("workload", "streams"), "disables the stream that `regions:` needs; remove one of the two"))
+    return [Problem(document.line_of(path), path, reason) for path, reason in wrong]
+
+
+def _membership(document: Document, scenario: Scenario) -> list[Problem]:
+    """The steps of an otherwise valid scenario that remove or lose a node and could never finish."""
+    replace_after_ms = MembershipSettings.model_validate(scenario.settings.get("membership") or {}).replace_after_ms
+    spare = sum(fault.times for fault in scenario.faults if isinstance(fault, AddNode))
+    wrong: list[tuple[KeyPath, str]] = []
+    for number, fault in enumerate(scenario.faults):
+        if fault.is_permanent and not isinstance(fault, AddNode):
+            spare -= fault.times
+            if spare < 0:
+                reason = "this would leave fewer than three nodes, but each AZ needs one; add an `add_node` step"
+                wrong.append((("faults", number), reason))
+        if isinstance(fault, LoseNode) and replace_after_ms > REPLACE_AFTER_MS_MAX:
+            reason = (
+                f"the cluster would wait {replace_after_ms / 1000:g} s before it rebuilds the node's replicas; "
+                f"set `settings.membership.replace_after_ms` to at most {REPLACE_AFTER_MS_MAX}"
+            )
+            wrong.append((("faults", number), reason))
     return [Problem(document.line_of(path), path, reason) for path, reason in wrong]
 
 

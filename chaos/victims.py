@@ -5,7 +5,7 @@ state select the same victims.
 
     n2, r1                       the process with that name
     leader of partition 3        its current leader; also `leader of the catalog`
-    follower of partition 3      a node other than its leader
+    follower of partition 3      a node that holds one of its replicas and is not its leader
     any node, any router         a random node or router, based on the seed
     any leader                   a node that leads at least one data partition
     az-b, any az                 every process in an AZ
@@ -22,7 +22,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from chaos.targets.base import Member
+from chaos.targets.roster import Member
 from topology.placement import CATALOG_PARTITION
 
 GRAMMAR = (
@@ -50,10 +50,14 @@ class View:
     hit: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # Processes that do not run: no choice falls on them while there is another.
     down: frozenset[str] = frozenset()
+    # Nodes that were removed or lost.
+    former: Sequence[Member] = ()
+    # The nodes that hold each partition. A partition that is missing here is on all nodes.
+    replicas: Mapping[int, Sequence[str]] = field(default_factory=dict)
 
     def az_of(self, name: str) -> str:
-        """The AZ of a process. Raises NoVictim."""
-        for member in self.members:
+        """The AZ of a current or former process. Raises NoVictim."""
+        for member in (*self.members, *self.former):
             if member.name == name:
                 return member.az
         raise NoVictim(f"unknown process {name!r}")
@@ -83,9 +87,13 @@ class View:
 _Rule = tuple[re.Pattern[str], Callable[[View, re.Match[str], random.Random], list[str]]]
 
 
+def _partition(match: re.Match[str]) -> int:
+    return CATALOG_PARTITION if match["catalog"] else int(match["partition"])
+
+
 def _leader(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
     del rng
-    partition = CATALOG_PARTITION if match["catalog"] else int(match["partition"])
+    partition = _partition(match)
     leader = view.leaders.get(partition, "")
     if not leader:
         raise NoLeader(f"partition {partition} currently has no leader")
@@ -94,7 +102,8 @@ def _leader(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
 
 def _follower(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
     leader = _leader(view, match, rng)[0]
-    return [_choose(view.up([name for name in view.nodes if name != leader]), rng)]
+    holders = view.replicas.get(_partition(match), view.nodes)
+    return [_choose(view.up([name for name in view.nodes if name != leader and name in holders]), rng)]
 
 
 def _any(view: View, match: re.Match[str], rng: random.Random) -> list[str]:

@@ -116,7 +116,7 @@ def picture(result: RunResult) -> str:
 
 def _words(result: RunResult, fault: FaultSpan) -> str:
     """`az-c is down (n3, r3)`."""
-    zones = result.cluster.nodes | result.cluster.routers
+    zones = result.node_zones | result.cluster.routers
     hit = sorted({zones[victim] for victim in fault.victims if victim in zones})
     return f"{' and '.join(hit)} is down ({', '.join(fault.victims)})"
 

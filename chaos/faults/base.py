@@ -94,6 +94,8 @@ class Fault(Section):
     needs_containers: ClassVar[bool] = False
     # Hits nodes only: a victim that can be nothing but a router is refused.
     hits_nodes: ClassVar[bool] = False
+    # Changes the cluster's nodes, and is never healed.
+    is_permanent: ClassVar[bool] = False
 
     at: SpanField = Field(description="Seconds from the start of the workload until the fault is injected.")
     for_: SpanField | None = Field(default=None, alias="for", description="Seconds until the fault is healed.")
@@ -191,5 +193,7 @@ def nodes_only(arena: Arena, names: Sequence[str]) -> list[str]:
     nodes = set(arena.view().nodes)
     found = [name for name in names if name in nodes]
     if not found:
+        if gone := [member.name for member in arena.view().former if member.name in names]:
+            raise TargetError(f"the victim is no longer in the cluster: {', '.join(gone)}")
         raise TargetError(f"this fault applies only to nodes, not to {', '.join(names)}")
     return found

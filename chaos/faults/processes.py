@@ -122,8 +122,8 @@ class RestartAll(Fault):
 
 
 def _caught_up(arena: Arena, name: str) -> bool:
-    """Is the node as good as before? A router needs nothing more than to be there."""
+    """Is the node as good as before? A router needs nothing more than to be there, and a former node nothing."""
     view: View = arena.view()
-    if name in view.routers:
+    if name not in view.nodes:
         return True
     return has_caught_up(arena.target, name)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import get_args
 
-from chaos.faults import background, containers, damage, machine, mix, network, processes, regions
+from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions
 from chaos.faults.base import Fault
 
 CLASSES: tuple[type[Fault], ...] = (
@@ -27,6 +27,9 @@ CLASSES: tuple[type[Fault], ...] = (
     machine.ClockSkew,
     machine.Stall,
     damage.Damage,
+    membership.AddNode,
+    membership.RemoveNode,
+    membership.LoseNode,
     background.KillWorkers,
     background.ArchiveAway,
     regions.KillRegion,

@@ -27,6 +27,8 @@ _LABEL_LINE_PX = 15
 # The share of the chart's width that a letter takes: on a screen of 640 pixels, and on a phone.
 LABEL_LETTER_SHARE, NARROW_LABEL_LETTER_SHARE = 0.013, 0.026
 _THROUGHPUT_PX, _LATENCY_PX, _ERRORS_PX, _LANE_PX = 150, 190, 90, 26
+# The bar of a shorter move is drawn this long, so that it stays visible.
+_MOVE_S_MIN = 0.1
 
 
 def kind_color(kind: str, kinds: Sequence[str]) -> str:
@@ -36,12 +38,12 @@ def kind_color(kind: str, kinds: Sequence[str]) -> str:
 
 def node_colors(result: RunResult) -> dict[str, str]:
     """A colour for every node; nodes of one AZ are neighbours in order, not in colour."""
-    names = sorted({*result.cluster.nodes, *(change.leader for change in result.leaders if change.leader)})
+    names = sorted({*result.node_zones, *(change.leader for change in result.leaders if change.leader)})
     return {name: COLORS[number % len(COLORS)] for number, name in enumerate(names)}
 
 
 def timeline(result: RunResult) -> Figure:
-    """Throughput, latency, errors and leaders over one axis of time."""
+    """Throughput, latency, errors, leaders and moves over one axis of time."""
     partitions = sorted({change.partition for change in result.leaders})
     traces = [*_throughput(result.samples), *_latency(result.samples), *_errors(result.samples), *_lanes(result)]
     rows = {
@@ -50,11 +52,17 @@ def timeline(result: RunResult) -> Figure:
         "unsuccessful requests per second": _ERRORS_PX,
         "leader of each partition": max(2, len(partitions)) * _LANE_PX,
     }
+    moved = sorted({move.partition for move in result.moves})
+    if moved:
+        rows["replica moves, in the colour of the destination"] = max(2, len(moved)) * _LANE_PX
     layout = stacked(rows, time_span(result))
     layout["shapes"] = fault_shades(result)
     layout["yaxis2"] |= logarithmic(traces, "y2")
     lanes = {"type": "category", "autorange": "reversed", "showgrid": False}
     layout["yaxis4"] |= lanes | {"categoryarray": [_lane(partition) for partition in partitions]}
+    if moved:
+        traces.append(_moves(result))
+        layout["yaxis5"] |= lanes | {"categoryarray": [_lane(partition) for partition in moved]}
     labels, lines = _fault_labels(result, LABEL_LETTER_SHARE)
     narrow_labels, narrow_lines = _fault_labels(result, NARROW_LABEL_LETTER_SHARE)
     # The page applies this on a narrow screen.
@@ -73,6 +81,7 @@ def time_span(result: RunResult) -> tuple[float, float]:
         result.seconds,
         *(sample.at_s + sample.width_s for sample in result.samples),
         *(fault.ended_s for fault in result.faults),
+        *(move.ended_s for move in result.moves),
     ]
     return min(starts), max(ends)
 
@@ -246,7 +255,7 @@ def _lanes(result: RunResult) -> list[Trace]:
     traces = []
     for node, color in node_colors(result).items():
         own = [(change, until) for change, until in reigns(result) if change.leader == node and until > start]
-        zone = result.cluster.nodes.get(node, "")
+        zone = result.node_zones.get(node, "")
         traces.append(
             {
                 "type": "bar",
@@ -264,6 +273,26 @@ def _lanes(result: RunResult) -> list[Trace]:
             }
         )
     return traces
+
+
+def _moves(result: RunResult) -> Trace:
+    """A bar for each move, in the lane of its partition."""
+    colors, moves = node_colors(result), result.moves
+    return {
+        "type": "bar",
+        "orientation": "h",
+        "name": "moves",
+        "base": [move.began_s for move in moves],
+        "x": [max(_MOVE_S_MIN, round(move.ended_s - move.began_s, 3)) for move in moves],
+        "y": [_lane(move.partition) for move in moves],
+        "yaxis": "y5",
+        "width": 0.72,
+        "marker": {"color": [colors.get(move.destination, FAILED_COLOR) for move in moves], "line": {"width": 0}},
+        "text": [escape(f"{move.source} → {move.destination}") for move in moves],
+        "textposition": "inside",
+        "customdata": [[round(move.began_s, 2), round(move.ended_s, 2), move.outcome] for move in moves],
+        "hovertemplate": "%{y}: %{text} from %{customdata[0]} s to %{customdata[1]} s, %{customdata[2]}<extra></extra>",
+    }
 
 
 def staleness(result: RunResult) -> Figure | None:

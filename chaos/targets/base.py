@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from chaos.targets.roster import Member, Roster
 from local.probe import PROBE_TIMEOUT_S
 from local.status import ClusterStatus
 
@@ -27,15 +28,6 @@ class TargetError(Exception):
 
 class NotSupported(TargetError):
     """This kind of target cannot do that at all."""
-
-
-@dataclass(frozen=True, slots=True)
-class Member:
-    """A node or router of the cluster."""
-
-    name: str
-    az: str
-    is_router: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +63,11 @@ class Target(Protocol):
 
     @property
     def members(self) -> Sequence[Member]:
-        """All nodes and routers, in the order of the settings."""
+        """The current nodes and routers."""
+
+    @property
+    def roster(self) -> Roster:
+        """The current and former members, and the newest layout that `status` has seen."""
 
     def http_address(self, router: str) -> tuple[str, int]:
         """Where clients reach a router."""
@@ -114,6 +110,17 @@ class Target(Protocol):
     def resume(self, name: str) -> None:
         """SIGCONT."""
 
+    # --- changing the nodes
+
+    def add_node(self, az: str) -> str:
+        """Start a new node and return its id once it has joined. Its replicas arrive afterwards."""
+
+    def remove_node(self, node: str) -> None:
+        """Ask the cluster to drain and remove a node, without waiting for that. Raises TargetError if it refuses."""
+
+    def discard_node(self, node: str) -> None:
+        """Kill a node if it is running, and stop treating it as a member. The cluster is not informed."""
+
     # --- what can be done to networks
 
     def cut_az(self, az: str) -> None:
@@ -150,5 +157,5 @@ def behind(status: ClusterStatus) -> list[tuple[str, int]]:
 def has_caught_up(target: Target, node: str) -> bool:
     """Is every replica of a node close behind its leader, with a leader in every partition?"""
     status = target.status()
-    has_replicas = any(replica.node == node for partition in status.partitions for replica in partition.replicas)
-    return has_replicas and status.is_led and all(name != node for name, _ in behind(status))
+    is_up = any(row.id == node and row.up for row in status.nodes)
+    return is_up and status.is_led and all(name != node for name, _ in behind(status))

@@ -8,7 +8,6 @@ are not told; `close` leaves no container, network or volume of this run.
 from __future__ import annotations
 
 import secrets
-import threading
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -17,18 +16,23 @@ from pathlib import Path
 import psutil
 import yaml
 
-from chaos.targets.base import Ended, Member, NotSupported, TargetError
+from chaos.targets.base import Ended, NotSupported, TargetError
 from chaos.targets.deaths import Deaths
+from chaos.targets.roster import Member, Roster
 from deploy.beside import Beside
 from deploy.docker import EngineError, docker, reason_without_engine
 from deploy.image import ensure_image
-from deploy.project import SETTINGS_FILE, Ports, Project
+from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
+from local.admin import Operator
+from local.errors import CommandError
 from local.harness.settings import HOST, free_http_port, with_leaders_spread
 from local.harness.waiting import NeverHappened, wait_until
-from local.probe import PROBE_TIMEOUT_S, NodeProbe, ask_routers
-from local.status import ClusterStatus, collect
+from local.probe import PROBE_TIMEOUT_S, ask_routers
+from local.status import ClusterStatus
 from runtime.files import write_whole
+from topology import nodes as node_rules
 from topology.settings import ClusterSettings, load_settings
+from wire import catalog_pb2
 
 START_TIMEOUT_S = 90.0
 STOP_MARGIN_S = 15
@@ -96,9 +100,13 @@ class ComposeTarget:
                 ),
             }
         )
-        # A probe belongs to the thread that asks.
-        self._probes = threading.local()
-        self._opened: list[NodeProbe] = []
+        self.roster = Roster(self._outside)
+        # The container name of each added node that is still a member, such as `extra-a-1`.
+        self._extras: dict[str, str] = {}
+        # The reverse of `_extras`. It keeps former nodes, because the engine reports an exit with a delay.
+        self._node_in: dict[str, str] = {}
+        # The logs of the nodes whose containers have been deleted.
+        self._last_logs: dict[str, str] = {}
 
     # --- life -------------------------------------------------------------------------------------------------------
 
@@ -150,7 +158,7 @@ class ComposeTarget:
         replicas = [replica for partition in status.partitions for replica in partition.replicas]
         return (
             status.is_led
-            and all(node.up and len(node.peers) == len(self.settings.nodes) - 1 for node in status.nodes)
+            and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
             and all(node.routers == len(self.settings.routers) for node in status.nodes)
             and all(answer.ready for answer in ask_routers(self._outside.routers))
             and (lags or all(replica.lag == 0 for replica in replicas))
@@ -158,9 +166,7 @@ class ComposeTarget:
 
     def close(self) -> None:
         """Remove every container, network and volume; the settings stay."""
-        for probe in self._opened:
-            probe.__exit__()
-        self._opened.clear()
+        self.roster.close()
         project, self._project = self._project, None
         if self._deaths is not None:
             self._deaths.close()
@@ -183,9 +189,8 @@ class ComposeTarget:
 
     @property
     def members(self) -> Sequence[Member]:
-        """All nodes and routers."""
-        nodes = [Member(node.id, node.az, False) for node in self.settings.nodes]
-        return nodes + [Member(router.id, router.az, True) for router in self.settings.routers]
+        """The current nodes and routers."""
+        return self.roster.members
 
     def http_address(self, router: str) -> tuple[str, int]:
         """Where clients reach a router."""
@@ -197,31 +202,33 @@ class ComposeTarget:
 
     def grpc_address(self, node: str) -> tuple[str, int]:
         """Where a node's gRPC services are reached."""
-        return HOST, self._ports.nodes[node]
+        return HOST, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
         """What the nodes say now."""
         if not self._cluster_id:
             raise TargetError("the cluster was never started")
-        probe: NodeProbe | None = getattr(self._probes, "own", None)
-        if probe is None:
-            probe = self._probes.own = NodeProbe(self._outside.nodes, self._cluster_id)
-            self._opened.append(probe)
-        return collect(self._outside, self._cluster_id, probe.ask(timeout_s), (), {})
+        return self.roster.status(self._cluster_id, timeout_s)
 
     def container(self, name: str) -> str:
         """The container's id. Raises TargetError."""
         with _translated():
-            return self._running.container(name)
+            return self._running.container(self._service(name))
+
+    def _service(self, name: str) -> str:
+        """The name under which the project knows a member's container."""
+        return self._extras.get(name, name)
 
     def is_running(self, name: str) -> bool:
         """Does the container run? A paused one does."""
+        if name in self._last_logs:
+            return False
         with _translated():
-            return self._running.inspect(name, "{{.State.Running}}") == "true"
+            return self._running.inspect(self._service(name), "{{.State.Running}}") == "true"
 
     def ended(self) -> Sequence[Ended]:
         """Containers that ended by themselves."""
-        return [Ended(name, status) for name, status in self._told.unasked()]
+        return [Ended(self._node_in.get(name, name), status) for name, status in self._told.unasked()]
 
     @property
     def _told(self) -> Deaths:
@@ -237,15 +244,17 @@ class ComposeTarget:
 
     def terminate(self, name: str) -> None:
         """SIGTERM, and wait until it has ended; it is killed when it takes too long."""
+        if name in self._extras:
+            raise NotSupported(f"cannot stop {name}: an added container leaves the cluster when it is stopped")
         drain_s = self.settings.timeouts.drain_ms // 1000 + STOP_MARGIN_S
         self._end([name], "stop", "--time", str(drain_s))
 
     def _end(self, names: Sequence[str], *command: str) -> None:
         if not names:
             return
-        with _translated(), self._told.asked(Counter(names)):
+        with _translated(), self._told.asked(Counter(map(self._service, names))):
             containers = self._running.containers()
-            docker(*command, *(containers[name] for name in names))
+            docker(*command, *(containers[self._service(name)] for name in names))
 
     def start_process(self, name: str) -> None:
         """Start it again and wait until it answers."""
@@ -255,7 +264,8 @@ class ComposeTarget:
         """Start several at once."""
         with _translated():
             containers = self._running.containers()
-            docker("start", *(containers[name] for name in names))
+            docker("start", *(containers[self._service(name)] for name in names))
+            self._follow_ports()
         self._await(
             f"the restarted processes respond ({', '.join(names)})",
             lambda: all(map(self._answers, names)),
@@ -275,11 +285,73 @@ class ComposeTarget:
     def pause(self, name: str) -> None:
         """Freeze all its threads: alive, connections open, silent."""
         with _translated():
-            docker("pause", self._running.container(name))
+            docker("pause", self.container(name))
 
     def resume(self, name: str) -> None:
         with _translated():
-            docker("unpause", self._running.container(name))
+            docker("unpause", self.container(name))
+
+    # --- changing the nodes -----------------------------------------------------------------------------------------
+
+    def add_node(self, az: str) -> str:
+        """Scale the AZ's service of extra nodes up by one, and wait until the new node has joined."""
+        with _translated():
+            self._running.scale({az: 1 + sum(self.roster.zones[node] == az for node in self._extras)})
+            # Compose also starts the containers of this service that another fault has killed.
+            self._follow_ports()
+            new = next((one for one in self._running.extra_nodes() if one.name not in self._extras.values()), None)
+        if new is None:
+            raise TargetError(f"the new container of {EXTRA_SERVICES[az]} exited right after it started")
+
+        def joined_as() -> str:
+            self.status()
+            return next((node.id for node in self.roster.layout.nodes if node.address == new.address), "")
+
+        self._await(f"{new.name} has joined the cluster", lambda: bool(joined_as()), START_TIMEOUT_S)
+        node = joined_as()
+        self._extras[node], self._node_in[new.name] = new.name, node
+        self.roster.add(self._outside.nodes[0].model_copy(update={"id": node, "az": az, "port": new.port}))
+        self._await(f"{node} responds", lambda: self._answers(node), START_TIMEOUT_S)
+        return node
+
+    def _follow_ports(self) -> None:
+        """The engine publishes an added node on a new port each time its container starts."""
+        ports = {one.name: one.port for one in self._running.extra_nodes()} if self._extras else {}
+        for node, service in self._extras.items():
+            if service in ports:
+                self.roster.change_port(node, ports[service])
+
+    def remove_node(self, node: str) -> None:
+        """Ask the cluster to drain and remove a node.
+
+        An added node gets the SIGTERM that Compose sends when it scales a service down. Scaling itself would block
+        until the node has left, and could only remove the newest container.
+        """
+        if node not in self._extras or not self.is_running(node):
+            with _translated(), Operator(self.roster.nodes) as operator:
+                operator.change_node(node, catalog_pb2.REMOVE_NODE, f"cannot remove node {node}", hint="")
+            return
+        change = catalog_pb2.ChangeNode(node_id=node, change=catalog_pb2.REMOVE_NODE)
+        try:
+            # A signal has no reply, so try the change on a copy of the layout.
+            node_rules.apply(node_rules.layout_of(self.roster.layout), catalog_pb2.CatalogCommand(change_node=change))
+        except node_rules.Refused as refused:
+            raise TargetError(str(refused)) from refused
+        with _translated():
+            docker("kill", "--signal", "TERM", self.container(node))
+
+    def discard_node(self, node: str) -> None:
+        """Kill a node if it is running, and delete its container so that Compose cannot start it again."""
+        if node in self._last_logs:
+            return
+        if self.is_running(node):
+            self.kill([node])
+        log = self.log_text(node)
+        with _translated():
+            docker("rm", "--volumes", self.container(node))
+        self._last_logs[node] = log
+        self._extras.pop(node, None)
+        self.roster.drop(node)
 
     # --- networks ---------------------------------------------------------------------------------------------------
 
@@ -294,7 +366,7 @@ class ComposeTarget:
             self._running.join(self._in_az(az))
 
     def _in_az(self, az: str) -> list[str]:
-        names = [member.name for member in self.members if member.az == az]
+        names = [self._service(member.name) for member in self.members if member.az == az]
         if not names:
             raise TargetError(f"there are no nodes or routers in AZ {az!r}")
         return names
@@ -304,7 +376,7 @@ class ComposeTarget:
     def pid(self, name: str) -> int:
         """The process id as this machine sees it. Raises NotSupported with an engine elsewhere."""
         with _translated():
-            first = int(self._running.inspect(name, "{{.State.Pid}}"))
+            first = int(self._running.inspect(self._service(name), "{{.State.Pid}}"))
         if first == 0:
             raise TargetError(f"{name} is not running")
         try:
@@ -326,8 +398,10 @@ class ComposeTarget:
 
     def log_text(self, name: str) -> str:
         """All that the process has logged."""
+        if name in self._last_logs:
+            return self._last_logs[name]
         with _translated():
-            return self._running.log_text(name)
+            return self._running.log_text(self._service(name))
 
     def fault_token_path(self) -> Path:
         """The file with the secret of the fault-injection service."""
@@ -338,5 +412,5 @@ class ComposeTarget:
 def _translated() -> Iterator[None]:
     try:
         yield
-    except EngineError as error:
+    except (EngineError, CommandError) as error:
         raise TargetError(str(error)) from error

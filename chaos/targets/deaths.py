@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from deploy.project import PROJECT_LABEL, SERVICE_LABEL
+from deploy.project import PROJECT_LABEL, container_name
 
 TOLD_TIMEOUT_S = 20.0
 END_TIMEOUT_S = 5.0
@@ -31,7 +31,7 @@ def parse(line: str) -> tuple[str, int] | None:
         if event["Action"] != "die":
             return None
         code = int(attributes["exitCode"])
-        return attributes[SERVICE_LABEL], -(code - _SIGNAL_STATUS) if code - _SIGNAL_STATUS in _SIGNALS else code
+        return container_name(attributes), -(code - _SIGNAL_STATUS) if code - _SIGNAL_STATUS in _SIGNALS else code
     except (ValueError, KeyError, TypeError):
         return None
 

@@ -6,21 +6,24 @@ that is killed leaves nothing; which ends were asked for is known, so any other 
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
-from chaos.targets.base import Ended, Member, NotSupported, TargetError
+from chaos.targets.base import Ended, NotSupported, TargetError
+from chaos.targets.roster import Member, Roster
 from local.errors import CommandError
 from local.harness.cluster import LocalCluster, processes_below
 from local.harness.settings import HOST
 from local.harness.waiting import NeverHappened
-from local.probe import PROBE_TIMEOUT_S, NodeProbe
+from local.probe import PROBE_TIMEOUT_S
 from local.processes import ProcessRecord
-from local.status import ClusterStatus, collect
+from local.status import ClusterStatus
 from topology.archive_settings import ArchiveSettings
 
 ROUTERS = 3
+
+Result = TypeVar("Result")
 
 
 class LocalTarget:
@@ -36,9 +39,7 @@ class LocalTarget:
         self._names_archive = bool(ArchiveSettings.model_validate((settings or {}).get("archive") or {}).url)
         self._records: dict[str, ProcessRecord] = {}
         self._ended: list[Ended] = []
-        # A probe belongs to the thread that asks.
-        self._probes = threading.local()
-        self._opened: list[NodeProbe] = []
+        self._roster: Roster | None = None
 
     # --- life -------------------------------------------------------------------------------------------------------
 
@@ -52,6 +53,8 @@ class LocalTarget:
 
     def wait_whole(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
+        # This updates the cluster's record of its nodes, which may still list removed ones.
+        self._asked(self._cluster.layout)
         try:
             self._cluster.wait_whole(timeout_s)
         except NeverHappened as never:
@@ -59,9 +62,8 @@ class LocalTarget:
 
     def close(self) -> None:
         """Kill everything and drop the data; settings and logs stay."""
-        for probe in self._opened:
-            probe.__exit__()
-        self._opened.clear()
+        if self._roster is not None:
+            self._roster.close()
         self._records.clear()
         try:
             self._cluster.close()
@@ -80,10 +82,15 @@ class LocalTarget:
 
     @property
     def members(self) -> Sequence[Member]:
-        """All nodes and routers."""
-        settings = self._cluster.settings
-        nodes = [Member(node.id, node.az, False) for node in settings.nodes]
-        return nodes + [Member(router.id, router.az, True) for router in settings.routers]
+        """The current nodes and routers."""
+        return self.roster.members
+
+    @property
+    def roster(self) -> Roster:
+        """The current and former members. Raises RuntimeError before `start`, when no ports have been assigned."""
+        if self._roster is None:
+            self._roster = Roster(self._cluster.settings)
+        return self._roster
 
     def http_address(self, router: str) -> tuple[str, int]:
         """Where clients reach a router."""
@@ -91,16 +98,11 @@ class LocalTarget:
 
     def grpc_address(self, node: str) -> tuple[str, int]:
         """Where a node's gRPC services are reached."""
-        return HOST, self._cluster.settings.node(node).port
+        return HOST, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
         """What the nodes say now."""
-        probe: NodeProbe | None = getattr(self._probes, "own", None)
-        settings, cluster_id = self._cluster.settings, self._cluster.cluster_id
-        if probe is None:
-            probe = self._probes.own = NodeProbe(settings.nodes, cluster_id)
-            self._opened.append(probe)
-        return collect(settings, cluster_id, probe.ask(timeout_s), (), {})
+        return self.roster.status(self._cluster.cluster_id, timeout_s)
 
     def is_running(self, name: str) -> bool:
         """Does the process exist?"""
@@ -159,9 +161,9 @@ class LocalTarget:
         """SIGCONT."""
         self._asked(lambda: self._cluster.resume(name))
 
-    def _asked(self, act: Callable[[], object]) -> None:
+    def _asked(self, act: Callable[[], Result]) -> Result:
         try:
-            act()
+            return act()
         except (CommandError, RuntimeError, ProcessLookupError) as error:
             raise TargetError(str(error)) from error
 
@@ -179,6 +181,25 @@ class LocalTarget:
                 failures.append(str(error))
         if failures:
             raise TargetError(f"a process exited right after it started: {'; '.join(failures)}")
+
+    # --- changing the nodes -----------------------------------------------------------------------------------------
+
+    def add_node(self, az: str) -> str:
+        """Start a new node, as `trizone node add` does."""
+        node = self._asked(lambda: self._cluster.add_node(az))
+        self.roster.add(self._cluster.settings.node(node))
+        self._remember_all([node])
+        return node
+
+    def remove_node(self, node: str) -> None:
+        """Ask the cluster to drain and remove a node."""
+        self._asked(lambda: self._cluster.remove_node(node))
+
+    def discard_node(self, node: str) -> None:
+        """Kill a node if it is running, and never start it again."""
+        if self.is_running(node):
+            self.kill([node])
+        self.roster.drop(node)
 
     # --- networks ---------------------------------------------------------------------------------------------------
 
@@ -205,7 +226,7 @@ class LocalTarget:
 
     def data_folder(self, node: str) -> Path:
         """Where a node's files lie."""
-        return self._cluster.data / self._cluster.settings.node(node).data_folder
+        return self._cluster.data / self.roster.node(node).data_folder
 
     def archive_folder(self) -> Path:
         """Where backups lie. Raises NotSupported when that is not a folder of this run."""

@@ -95,7 +95,7 @@ def regions_of(target: Target) -> RegionsTarget:
 
 def logs_of(target: Target) -> dict[str, str]:
     """What each process has logged, also those of other regions."""
-    logs = {member.name: target.log_text(member.name) for member in target.members}
+    logs = {member.name: target.log_text(member.name) for member in (*target.members, *target.roster.former)}
     if isinstance(target, RegionsTarget):
         for region, other in target.others.items():
             logs |= {f"{region}.{name}": text for name, text in logs_of(other).items()}

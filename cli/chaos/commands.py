@@ -14,6 +14,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
@@ -35,7 +36,7 @@ from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
 from chaos.targets.regions import RegionsTarget
-from cli.chaos.progress import Progress, total_table, verdict_table
+from cli.chaos.progress import Progress, move_table, total_table, verdict_table
 from cli.completion import quietly
 from cli.console import PIPE_COLUMNS
 from cli.options import JsonOption
@@ -144,6 +145,9 @@ def run(
         found = play(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
     except KeyboardInterrupt:
         out.print(f"interrupted; partial results are in {folder}")
+        # There is no result if the run was interrupted before it began.
+        with suppress(OSError, ResultUnreadable):
+            _show_added_nodes(results.load(folder / Saved.RESULT))
         raise typer.Exit(EXIT_INTERRUPTED) from None
     finally:
         if not keep:
@@ -207,6 +211,8 @@ def play(
 
 
 def _show(found: RunResult, folder: Path) -> None:
+    if found.moves:
+        out.print(move_table(found))
     out.print(verdict_table(found))
     out.print(total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
@@ -217,11 +223,18 @@ def _show(found: RunResult, folder: Path) -> None:
     out.print(f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
     for subject, verdict, explanation in summary(found):
         out.print(f"  {subject:<12} {verdict}{': ' if explanation else ''}{escape(explanation)}", soft_wrap=True)
+    _show_added_nodes(found)
     out.print(f"result    {folder / Saved.RESULT}", soft_wrap=True)
     if (folder / Saved.REPORT).exists():
         out.print(f"report    {folder / Saved.REPORT}", soft_wrap=True)
     out.print(f"seed      {found.seed}")
     out.print(f"rerun     {found.command}", soft_wrap=True)
+
+
+def _show_added_nodes(found: RunResult) -> None:
+    if found.added_nodes:
+        nodes = ", ".join(f"{node} in {az}" for node, az in found.added_nodes.items())
+        out.print(f"added     {escape(nodes)} (in the run's temporary cluster)", soft_wrap=True)
 
 
 def _scenario(what: str) -> Scenario:

@@ -19,7 +19,7 @@ from local.tables import FittedTable
 
 LOOK_BACK_S = 2.0
 REFRESHES_PER_S = 4
-COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow"}
+COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan"}
 
 
 class Progress:
@@ -111,6 +111,20 @@ def total_table(result: RunResult) -> FittedTable:
         figures = (total.ok, total.failed, total.unknown, total.not_sent)
         times = (total.p50_ms, total.p99_ms, total.max_ms)
         table.add_row(total.kind, *map(str, figures), *(f"{value:.1f}" for value in times))
+    return table
+
+
+def move_table(result: RunResult) -> FittedTable:
+    """The moves of replicas, and the requests that were in flight during each."""
+    times, figures = ("start s", "end s"), ("requests", "failed", "p99 ms")
+    headings = ("partition", "from", "to", *times, "outcome", *figures)
+    table = FittedTable(*headings, title="replica moves", numbers=(*times, *figures), drops=("requests", "p99 ms"))
+    for move in result.moves:
+        table.add_row(
+            *(str(move.partition or "catalog"), escape(move.source), escape(move.destination)),
+            *(f"{move.began_s:.1f}", f"{move.ended_s:.1f}", move.outcome),
+            *(str(move.requests), str(move.failed_requests), f"{move.p99_ms:.1f}"),
+        )
     return table
 
 

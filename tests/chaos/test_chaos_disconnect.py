@@ -12,9 +12,10 @@ import pytest
 from chaos import scenario, victims
 from chaos.faults.base import State
 from chaos.faults.containers import Disconnect
-from chaos.targets.base import Member, NotSupported
+from chaos.targets.base import NotSupported
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
+from chaos.targets.roster import Member
 from cli.chaos import commands
 from local.errors import EXIT_USAGE, CommandError
 

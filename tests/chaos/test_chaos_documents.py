@@ -36,11 +36,12 @@ def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
     assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
 
-def test_the_example_of_a_scenario_loads() -> None:
+@pytest.mark.parametrize("name", ["my-own", "replace-a-node"])
+def test_the_example_of_a_scenario_loads(name: str) -> None:
     text = (ROOT / "docs" / "guides" / "breaking.md").read_text(encoding="utf-8")
-    example = re.search(r"```yaml\n(name: my-own.*?)```", text, re.DOTALL)
+    example = re.search(rf"```yaml\n(name: {name}.*?)```", text, re.DOTALL)
     assert example is not None
-    assert scenario.load(example[1], "breaking.md").name == "my-own"
+    assert scenario.load(example[1], "breaking.md").name == name
 
 
 def test_at_least_twelve_scenarios_and_three_stories_of_a_lost_az_use_every_fault() -> None:

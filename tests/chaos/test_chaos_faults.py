@@ -17,7 +17,8 @@ from chaos.faults.damage import invert, largest
 from chaos.faults.machine import newest_log_bytes
 from chaos.faults.registry import FAULTS
 from chaos.schedule import Planned
-from chaos.targets.base import Member, TargetError
+from chaos.targets.base import TargetError
+from chaos.targets.roster import Member
 from chaos.victims import View
 from local.faults import BOTH, IN, OUT
 

@@ -19,7 +19,8 @@ from chaos.faults.base import State
 from chaos.faults.registry import FAULTS
 from chaos.runner import Run
 from chaos.scenario import load
-from chaos.targets.base import Member, TargetError
+from chaos.targets.base import TargetError
+from chaos.targets.roster import Member
 
 pytestmark = pytest.mark.unit
 
@@ -33,6 +34,7 @@ class Stand:
     kind = "stand"
     partitions = 3
     members = MEMBERS
+    roster = SimpleNamespace(members=MEMBERS, former=(), layout=SimpleNamespace(partitions=()))
 
     def __init__(self, folder: Path | None = None) -> None:
         self.running = {member.name for member in MEMBERS}

@@ -27,6 +27,7 @@ from chaos.result import (
     FaultSpan,
     Gap,
     LeaderChange,
+    Move,
     RunResult,
     Sample,
     Staleness,
@@ -391,3 +392,23 @@ def test_the_manual_shows_a_run_as_a_line_and_as_a_picture() -> None:
     texts = ["".join(element.itertext()) for element in drawn]
     assert "az-a is down (n1, r1)" in texts
     assert HOSTILE in texts
+
+
+def test_moves_are_shown_on_the_timeline_and_in_tables(tmp_path: Path) -> None:
+    move = Move(partition=2, source=HOSTILE, destination="n4", began_s=3.5, ended_s=12.0, outcome="completed")
+    moved = replace(RESULT, moves=(move,), added_nodes={"n4": "az-a"})
+    chart = figures.timeline(moved)
+    plotly.graph_objects.Figure(chart)
+    (bars,) = (trace for trace in chart["data"] if trace["yaxis"] == "y5")
+    assert (bars["base"], bars["x"], bars["y"]) == ([3.5], [8.5], ["p2"])
+    assert bars["marker"]["color"] == [figures.node_colors(moved)["n4"]]
+    assert "<" not in bars["text"][0]
+    assert chart["layout"]["xaxis"]["range"][1] == 12.0
+    assert {HOSTILE, "completed", "n4 in az-a"} <= set(Page(render(moved)).texts)
+    assert "yaxis5" not in figures.timeline(RESULT)["layout"]
+    path = tmp_path / "result.json"
+    path.write_bytes(to_json(moved))
+    assert load(path) == moved
+    shown = run_trizone("chaos", "report", path).out
+    assert re.search(r"n4\W+3\.5\W+12\.0\W+completed", shown)
+    assert "added     n4 in az-a" in shown

@@ -175,3 +175,31 @@ def test_a_stream_is_judged_and_its_records_can_be_judged_again(tmp_path: Path) 
     assert {verdict.name for verdict in found.verdicts} >= {"chain of images", "every change once"}
     assert "chain of images" in (folder / Saved.REPORT).read_text(encoding="utf-8")
     assert CliRunner().invoke(history, ["check", str(folder / Saved.STREAM)]).exit_code == 0
+
+
+REPLACEMENT = """\
+name: replacement
+about: A node is lost and replaced, and then its replacement is replaced and removed.
+seconds: 2
+settings: {membership: {replace_after_ms: 3000}, partitions: {count: 2}}
+workload:
+  registers: {clients: 4}
+  transfers: {banks: 1, clients: 2}
+  eventual: {each: 1}
+faults:
+  - {fault: lose_node, victim: n2, at: 0}
+  - {fault: add_node, name: second, at: 0.5}
+  - {fault: add_node, az: az-b, at: 1, when_settled: true}
+  - {fault: remove_node, victim: same as second, at: 2}
+"""
+
+
+def test_a_run_follows_nodes_that_are_lost_added_and_removed(tmp_path: Path) -> None:
+    found, _ = play(tmp_path, REPLACEMENT)
+    assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)
+    assert found.added_nodes == {"n4": "az-b", "n5": "az-b"}
+    completed = {(move.partition, move.source, move.destination) for move in found.moves if move.outcome == "completed"}
+    assert completed == {(partition, *nodes) for partition in (0, 1, 2) for nodes in (("n2", "n4"), ("n4", "n5"))}
+    assert any(move.requests for move in found.moves)
+    (agreement,) = (verdict for verdict in found.verdicts if verdict.name == "replicas agree")
+    assert agreement.detail.endswith("compared on n1, n3, n5")

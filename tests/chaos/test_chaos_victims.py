@@ -7,7 +7,7 @@ import random
 import pytest
 
 from chaos import victims
-from chaos.targets.base import Member
+from chaos.targets.roster import Member
 from chaos.victims import NoVictim, View
 
 pytestmark = pytest.mark.unit

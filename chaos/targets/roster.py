@@ -1,0 +1,100 @@
+"""The nodes and routers of a cluster under test, which change when a scenario adds, removes or loses a node.
+
+Owned by a target. Invariants: only the main thread changes the nodes, and any thread may read them. A node that has
+left is never queried again, but its AZ and address stay known for logs and reports.
+"""
+
+from __future__ import annotations
+
+import threading
+from dataclasses import dataclass, replace
+
+from local.probe import NodeProbe
+from local.status import ClusterStatus, collect
+from topology.settings import ClusterSettings, NodeSettings
+from wire import catalog_pb2 as pb
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A node or router of the cluster."""
+
+    name: str
+    az: str
+    is_router: bool
+
+
+class Roster:
+    """The current and former members, and the newest layout that a node has reported."""
+
+    def __init__(self, settings: ClusterSettings) -> None:
+        """`settings` has the founding nodes and the routers, with the addresses at which this process reaches them."""
+        # Its nodes include those that have left.
+        self._settings = settings
+        self.nodes: tuple[NodeSettings, ...] = tuple(settings.nodes)
+        # The AZ of every current and former member. Updated in place.
+        self.zones = {member.name: member.az for member in self.members}
+        # The ids of the nodes that joined during the run, in order.
+        self.added: list[str] = []
+        # Updated by `status`.
+        self.layout = pb.Catalog()
+        self._lock = threading.Lock()
+        # Each thread has its own probe, for the nodes that were members when it last asked.
+        self._probes: dict[int, tuple[tuple[NodeSettings, ...], NodeProbe]] = {}
+
+    @property
+    def members(self) -> list[Member]:
+        """The current nodes in the order in which they joined, followed by the routers."""
+        nodes = [Member(node.id, node.az, False) for node in self.nodes]
+        return nodes + [Member(router.id, router.az, True) for router in self._settings.routers]
+
+    @property
+    def former(self) -> list[Member]:
+        """The nodes that were removed or lost."""
+        return [Member(node.id, node.az, False) for node in self._settings.nodes if node not in self.nodes]
+
+    def node(self, name: str) -> NodeSettings:
+        """A current or former node."""
+        return self._settings.node(name)
+
+    def add(self, node: NodeSettings) -> None:
+        self._settings = self._settings.model_copy(update={"nodes": (*self._settings.nodes, node)})
+        self.zones[node.id] = node.az
+        self.added.append(node.id)
+        self.nodes = (*self.nodes, node)
+
+    def change_port(self, name: str, port: int) -> None:
+        """Record the port at which a node is reached after a restart."""
+        moved = self.node(name).model_copy(update={"port": port})
+        known = tuple(moved if node.id == name else node for node in self._settings.nodes)
+        self._settings = self._settings.model_copy(update={"nodes": known})
+        self.nodes = tuple(moved if node.id == name else node for node in self.nodes)
+
+    def drop(self, name: str) -> None:
+        self.nodes = tuple(node for node in self.nodes if node.id != name)
+
+    def status(self, cluster_id: str, timeout_s: float) -> ClusterStatus:
+        """Query the current nodes. The partitions still show a replica that a lost node held, as down."""
+        nodes = self.nodes
+        answers = self._probe(nodes, cluster_id).ask(timeout_s)
+        layouts = [answer.status.layout for answer in answers if answer.status is not None]
+        with self._lock:
+            self.layout = max([self.layout, *layouts], key=lambda layout: layout.version)
+        status = collect(self._settings, cluster_id, answers, (), {})
+        names = {node.id for node in nodes}
+        return replace(status, nodes=tuple(row for row in status.nodes if row.id in names))
+
+    def _probe(self, nodes: tuple[NodeSettings, ...], cluster_id: str) -> NodeProbe:
+        asked, probe = self._probes.get(threading.get_ident(), ((), None))
+        if probe is None or asked != nodes:
+            if probe is not None:
+                probe.__exit__()
+            probe = NodeProbe(nodes, cluster_id)
+            self._probes[threading.get_ident()] = nodes, probe
+        return probe
+
+    def close(self) -> None:
+        """Close the connections to the nodes."""
+        while self._probes:
+            _, (_, probe) = self._probes.popitem()
+            probe.__exit__()
