@@ -167,6 +167,11 @@ bench-streams: $(STAMP)
 bench-backups: $(STAMP)
 	@$(BIN)/python tests/bench/backups.py $(ARGS)
 
+# Measure how fast a node joins and a lost node is rebuilt, and the cost of moving data in latency and memory.
+.PHONY: bench-membership
+bench-membership: $(STAMP)
+	@$(BIN)/python tests/bench/node_changes.py $(ARGS)
+
 # Compare PutItem on a global table and an ordinary table, and measure the lag between two clusters.
 .PHONY: bench-regions
 bench-regions: $(STAMP)

@@ -14,7 +14,7 @@ import tempfile
 import urllib.parse
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -57,6 +57,7 @@ class Target:
     grpc_address: str = ""
     # Of a cluster of our own.
     folder: ClusterFolder | None = None
+    supervisor: Supervisor | None = None
 
 
 @contextmanager
@@ -68,6 +69,7 @@ def own_cluster(
     *,
     partitions: int | None = None,
     archive: Mapping[str, int] | None = None,
+    membership: Mapping[str, int] | None = None,
 ) -> Iterator[Target]:
     """A fresh cluster of the repository's cluster.yaml, under a temporary folder in `parent`."""
     path = Path(tempfile.mkdtemp(prefix="trizone-bench-", dir=parent))
@@ -80,6 +82,7 @@ def own_cluster(
             count = wanted.partitions.model_copy(update={"count": partitions})
             wanted = wanted.model_copy(update={"partitions": count})
         wanted = wanted.model_copy(update={"archive": wanted.archive.model_copy(update=archive)})
+        wanted = wanted.model_copy(update={"membership": wanted.membership.model_copy(update=membership)})
         with folder.lock():
             settings = _resolve(folder, wanted)
             supervisor = Supervisor(folder, settings, stops, say, die_with_parent=True)
@@ -90,7 +93,7 @@ def own_cluster(
                 keep = True
                 raise
             try:
-                yield target_of(folder, settings)
+                yield replace(target_of(folder, settings), supervisor=supervisor)
             finally:
                 supervisor.stop_all()
     finally:
