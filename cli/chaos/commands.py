@@ -144,10 +144,7 @@ def run(
     try:
         found = play(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
     except KeyboardInterrupt:
-        out.print(f"interrupted; partial results are in {folder}")
-        # There is no result if the run was interrupted before it began.
-        with suppress(OSError, ResultUnreadable):
-            _show_added_nodes(results.load(folder / Saved.RESULT))
+        _show_interrupted(folder)
         raise typer.Exit(EXIT_INTERRUPTED) from None
     finally:
         if not keep:
@@ -229,6 +226,13 @@ def _show(found: RunResult, folder: Path) -> None:
         out.print(f"report    {folder / Saved.REPORT}", soft_wrap=True)
     out.print(f"seed      {found.seed}")
     out.print(f"rerun     {found.command}", soft_wrap=True)
+
+
+def _show_interrupted(folder: Path) -> None:
+    out.print(f"interrupted; partial results are in {folder}")
+    # There is no result if the run was interrupted before it began.
+    with suppress(OSError, ResultUnreadable):
+        _show_added_nodes(results.load(folder / Saved.RESULT))
 
 
 def _show_added_nodes(found: RunResult) -> None:
