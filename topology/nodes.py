@@ -46,9 +46,10 @@ def is_serving(node: pb.Node) -> bool:
     return not node.lost and node.state in (pb.NODE_ACTIVE, pb.NODE_JOINING)
 
 
-def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
-    """Whether the other nodes could take over its replicas and keep each partition in three AZs."""
-    zones = {other.az for other in catalog.nodes if other.id != node.id and is_serving(other)}
+def is_replaceable(catalog: pb.Catalog, node: pb.Node, *, permanently: bool = False) -> bool:
+    """Whether other nodes can take over its replicas. With `permanently`, temporary nodes do not count."""
+    others = [other for other in catalog.nodes if other.id != node.id and is_serving(other)]
+    zones = {other.az for other in others if not (permanently and other.temporary)}
     return node.az in zones or len(zones) >= REPLICAS
 
 
@@ -103,7 +104,8 @@ def _add(catalog: pb.Catalog, wanted: pb.Node) -> bool:
         raise Refused(f"a cluster can have at most {NODES_MAX} nodes")
     _check_address(catalog, wanted.address)
     node_id = wanted.id or next_id([*catalog.former_nodes, *(node.id for node in catalog.nodes)])
-    catalog.nodes.add(id=node_id, az=wanted.az, address=wanted.address, disk_id=wanted.disk_id, state=pb.NODE_JOINING)
+    node = catalog.nodes.add(id=node_id, az=wanted.az, address=wanted.address, disk_id=wanted.disk_id)
+    node.state, node.temporary = pb.NODE_JOINING, wanted.temporary
     return True
 
 
@@ -153,6 +155,11 @@ def _check_replaceable(catalog: pb.Catalog, node: pb.Node) -> None:
         raise Refused(
             f"no other node in {node.az} can take over the replicas of {node.id}, and every partition needs a replica "
             f"in each of {REPLICAS} AZs; add a node in {node.az} first"
+        )
+    if not node.temporary and not is_replaceable(catalog, node, permanently=True):
+        raise Refused(
+            f"the nodes that could take over from {node.id} run with --leave-on-stop and do not keep their data when "
+            f"they are stopped; add a permanent node in {node.az} first"
         )
 
 

@@ -77,7 +77,7 @@ async def enroll(options: argparse.Namespace, cluster_id: str) -> Enrollment:
     if not is_member:
         _check_ports(record)
         home.write(record)
-        layout = await _join(record, options.join)
+        layout = await _join(record, options)
         # An earlier attempt may have succeeded with other options.
         admitted = next(one for one in layout.nodes if one.disk_id == record.disk_id)
         record = dataclasses.replace(record, id=admitted.id, az=admitted.az)
@@ -101,12 +101,13 @@ async def _wait_for_cluster(seeds: list[str]) -> data_pb2.NodeStatus:
     return status
 
 
-async def _join(record: Record, seeds: list[str]) -> catalog_pb2.Catalog:
+async def _join(record: Record, options: argparse.Namespace) -> catalog_pb2.Catalog:
     address = join_address(record.host, record.port)
     node = catalog_pb2.Node(id=record.id, az=record.az, address=address, disk_id=record.disk_id)
+    node.temporary = options.leave_on_stop
     try:
         async with asyncio.timeout(JOIN_TIMEOUT_S):
-            return await join(node, record.cluster_id, seeds)
+            return await join(node, record.cluster_id, options.join)
     except TimeoutError:
         raise JoinFailed(
             f"the catalog's leader did not respond within {JOIN_TIMEOUT_S:g} s; check that the addresses in "

@@ -64,12 +64,15 @@ async def join(
     while True:
         members = layout.partitions[0].replicas if layout.partitions else ()
         for address in [*(other.address for other in layout.nodes if other.id in members), *seeds]:
-            reply = await _call(open_channel, address, services.CONTROL_JOIN, request, data_pb2.NodeReply)
+            reply: data_pb2.NodeReply | None = await _call(
+                open_channel, address, services.CONTROL_JOIN, request, data_pb2.NodeReply
+            )
             if reply is None:
                 continue
             if reply.reason:
                 raise JoinFailed(reply.reason)
-            layout = max(layout, reply.layout, key=lambda one: one.version)
+            if reply.layout.version > layout.version:
+                layout = reply.layout
             if reply.accepted:
                 return layout
         await asyncio.sleep(RETRY_S)

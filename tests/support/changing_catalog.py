@@ -38,7 +38,7 @@ class ChangingCatalog:
     def node_ids(self) -> set[str]:
         return {node.id for node in self.catalog.nodes}
 
-    def add(self, zone: str, **fields: str) -> pb.CatalogResult:
+    def add(self, zone: str, **fields: object) -> pb.CatalogResult:
         node = {"az": f"az-{zone}", "address": "127.0.0.1:9000", "disk_id": f"disk-{self.state.version}"} | fields
         return self.state.apply(pb.CatalogCommand(add_node=pb.AddNode(node=node)))
 

@@ -77,6 +77,15 @@ def test_the_last_serving_node_of_a_zone_stays(change: pb.NodeChange, other: pb.
     assert cluster.state_of("n1") == "active"
 
 
+def test_a_zone_is_not_left_to_nodes_that_lose_their_data_when_they_stop() -> None:
+    cluster = ChangingCatalog()
+    cluster.add("a", temporary=True)
+    assert "add a permanent node in az-a first" in cluster.change("n1", pb.REMOVE_NODE).reason
+    cluster.add("a")
+    remove(cluster, "n1")
+    remove(cluster, "n4")
+
+
 def test_the_last_node_of_a_fourth_zone_can_go() -> None:
     cluster = ChangingCatalog("abcd")
     remove(cluster, "n1")
