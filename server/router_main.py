@@ -68,9 +68,14 @@ def main(arguments: list[str] | None = None) -> int:
     fault_token = _fault_token(folder, is_enabled=settings.fault_injection.enabled)
     identity = Identity(options.id, cluster_id, folder, fault_token)
     node_options = NodeOptions(options.state or folder, options.join)
+
+    def worker_options(addresses: list[str]) -> list[str]:
+        # A router that was added later is not in cluster.yaml.
+        return [f"--config={options.config.resolve()}", *node_options.for_worker(addresses)]
+
     try:
         sources = node_options.sources(options.id, cluster_id)
-        return uvloop.run(run(settings, identity, sources, node_options.for_worker, options.ready_descriptor))
+        return uvloop.run(run(settings, identity, sources, worker_options, options.ready_descriptor))
     except OSError as error:
         logs.get_logger().error("router_failed", reason=str(error))
         return 1

@@ -77,12 +77,13 @@ def main() -> int:
     )
     parser.add_argument("folder", type=Path)
     parser.add_argument("router_id")
+    parser.add_argument("--config", type=Path, help="the router's settings (default: cluster.yaml in the folder)")
     add_node_options(parser)
     options = parser.parse_args()
     component = f"worker:{options.router_id}"
     logs.configure(component=component)
     try:
-        settings, cluster_id = load_cluster(options.folder / "cluster.yaml", options.router_id)
+        settings, cluster_id = load_cluster(options.config or options.folder / "cluster.yaml", options.router_id)
         logs.configure(component=component, level=settings.logging.level)
         node_options = NodeOptions(options.state or options.folder, options.join)
         sources = node_options.sources(options.router_id, cluster_id, is_worker=True)

@@ -202,6 +202,14 @@ def test_it_learns_the_nodes_from_a_seed_and_remembers_them(tmp_path: Path) -> N
     assert file.load().nodes == layout.nodes
 
 
+def test_a_worker_reads_the_settings_file_of_its_router(tmp_path: Path) -> None:
+    config = write_settings(tmp_path, free_ports(tmp_path)).rename(tmp_path / "routers.yaml")
+    worker = [sys.executable, "-m", "services", str(tmp_path), "r1", f"--config={config}"]
+    # It stops at the end of its input.
+    done = subprocess.run(worker, cwd=ROOT, input=b"", capture_output=True, timeout=START_S, check=False)
+    assert done.returncode == 0, done.stderr.decode()
+
+
 @pytest.mark.parametrize(
     ("mistake", "text"),
     [
