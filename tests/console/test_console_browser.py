@@ -205,6 +205,11 @@ def test_added_and_drained_nodes_are_shown(
     play(session, browser, cluster, tmp_path, "4", "n4 joined in az-a", "moved from n1 to n4", "n1 is drained")
     health = run_trizone("health", "n1", "--data", cluster.data)
     assert (health.code, "node remove n1" in health.err) == (1, True)
+    if os.environ.get(PICTURES):
+        for az in ("az-a", "az-b", "az-c"):
+            cluster.add_node(az)
+        cluster.wait_settled()
+        play(session, browser, cluster, tmp_path, "7", "n7 joined in az-c")
 
 
 def cause_trouble(cluster: LocalCluster, folder: Path) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import socket
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 
 import grpc
 import pytest
+from in_process_cli import run_trizone
 
 from local.invocation import TRIZONE
 from local.probe import NodeAnswer, NodeProbe
@@ -263,3 +266,35 @@ def test_the_probe_discovers_nodes_and_forgets_removed_ones() -> None:
         stale = [SETTINGS.node("n1").model_copy(update={"id": name, "port": second}) for name in ("n4", "n5")]
         with NodeProbe(stale, "c-1") as probe:
             assert [one.reason for one in probe.ask_members(10)] == ["", ""], "n5 is found at its new address"
+
+
+def test_health_finds_joined_nodes_and_explains_missing_ones(tmp_path: Path) -> None:
+    layouts: dict[str, pb.Catalog] = {}
+    with (
+        socket.socket() as stopped,
+        serving("n2", layouts) as n2,
+        serving("n3", layouts) as n3,
+        serving("n4", layouts) as n4,
+    ):
+        stopped.bind(("127.0.0.1", 0))
+        text = SETTINGS.model_dump_json()
+        for old, new in ((7101, stopped.getsockname()[1]), (7102, n2), (7103, n3)):
+            text = text.replace(f'"port":{old}', f'"port":{new}')
+        (tmp_path / "cluster.yaml").write_text(text)
+        (tmp_path / "cluster-id").write_text("c-1\n")
+
+        def health(name: str, n1: str) -> tuple[int, str]:
+            known = layout(5, on=MOVED, n1=n1, n4="active")
+            known.nodes[-1].address = f"127.0.0.1:{n4}"
+            layouts.update(dict.fromkeys(MOVED, known))
+            ended = run_trizone("health", name, "--data", tmp_path)
+            return ended.code, " ".join((ended.out + ended.err).split())
+
+        assert health("n4", n1="lost") == (0, "n4 is healthy")
+        for name, n1, expected_code, expected in (
+            ("n1", "lost", 1, f"it is lost and holds no replicas next: {TRIZONE} node remove n1"),
+            ("n1", "removed", 1, "n1 was removed from the cluster"),
+            ("n9", "lost", 2, "n4"),
+        ):
+            code, said = health(name, n1)
+            assert (code, expected in said) == (expected_code, True), said
