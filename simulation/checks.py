@@ -23,10 +23,14 @@ from replication.membership import Membership
 from replication.messages import Kind, PeerMessage
 from replication.ports import Family
 from replication.raft import RaftReplica
+from replication.read_barrier import SHORT_LEASE_S, lease_end
+from simulation.clock import DriftingClock
 from simulation.replay import LogReplay
 from simulation.transactions import TransactionChecks
 from simulation.trims import Trims
 from simulation.world import World
+from topology.placement import CATALOG_PARTITION
+from wire import catalog_pb2
 
 if TYPE_CHECKING:
     from simulation.process import Process
@@ -83,6 +87,8 @@ class Checks:
         # Only where a workload asks for it.
         self.replay: LogReplay | None = None
         self.on_state: Callable[[Replica], None] = lambda _replica: None
+        self.on_catalog: Callable[[catalog_pb2.Catalog], None] = lambda _catalog: None
+        self.clocks: dict[str, DriftingClock] = {}
         self.elections = 0
         self.snapshots = 0
 
@@ -95,6 +101,18 @@ class Checks:
             self._vote(group_id, message.term, source, source)
         elif message.kind is Kind.SNAPSHOT_CHUNK and message.flag:
             self.snapshots += 1
+        elif message.kind is Kind.READ_ROUNDS_CONFIRMED and message.sent_at:
+            self._check_lease(source, target, message.sent_at)
+
+    def _check_lease(self, follower: str, leader: str, asked_at: float) -> None:
+        """A short lease must not outlast, in true time, the follower's promise to elect no other leader."""
+        clock = self.clocks[follower]
+        promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
+        lease_s = self.clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))
+        if lease_s > promise_s:
+            raise self._world.violation(
+                f"the lease of {leader} lasts {lease_s:.4f} s, but the promise of {follower} only {promise_s:.4f} s"
+            )
 
     def frame_received(self, source: str, target: Process, epoch: int, number: int) -> None:
         """Invariant 3: first-in-first-out, fenced by epoch."""
@@ -174,6 +192,8 @@ class Checks:
             if before is None or before[0] != marks[0]:
                 self.trims.learn_names(host.catalog)
                 self._check_state(name, partition, store)
+                if group_id == CATALOG_PARTITION and host.catalog is not None:
+                    self.on_catalog(host.catalog)
 
     def _check_order(self, name: str, first: int, marks: _Marks, before: _Marks | None) -> None:
         applied, commit, last, term, _ = marks

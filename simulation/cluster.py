@@ -1,10 +1,12 @@
-"""The simulated cluster: three to five nodes and two routers in three zones, with everything that runs on them.
+"""The simulated cluster: three to five founding nodes and two routers in three zones, with everything that runs on them.
 
 Made by simulation.run. Invariant: what runs is the real code, wired as node.process and server.router_process wire it;
 clocks, randomness, disks and networks are those of the seed.
 """
 
 from __future__ import annotations
+
+from functools import partial
 
 from simulation.checks import Checks
 from simulation.client import Clients
@@ -13,7 +15,7 @@ from simulation.life import Life
 from simulation.network import Network
 from simulation.objects import Objects
 from simulation.pipes import Pipes
-from simulation.placed import left_behind, unrest_of_replicas
+from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas
 from simulation.process import Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices
@@ -72,19 +74,33 @@ class Cluster:
         catalog = bootstrap_catalog(self.settings, CLUSTER_ID)
         # Partition, the catalog's too -> the nodes that hold it.
         self.placement = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
-        self.machines = {
-            node_id: Machine(node_id, world, self.network, self.checks, knobs, self.placement)
-            for node_id in knobs.nodes
-        }
+        # Without those that are gone for good.
+        self.machines: dict[str, Machine] = {}
+        self.retired: list[Machine] = []
+        for node in catalog.nodes:
+            self.add_machine(node)
+        self.checks.on_catalog = CatalogChecks(world, self.machines).check
         self.routers = {
             router_id: RouterMachine(router_id, world, knobs, self.settings, CLUSTER_ID, self.pipes, self.objects)
             for router_id in ROUTERS
         }
         self.clients = Clients(world, knobs, self.routers)
-        for machine in self.machines.values():
-            machine.addresses = {node.id: node.address for node in self.settings.nodes}
-            machine.on_start.append(self._serve)
-            machine.on_crash.append(self.pipes.died)
+        # How far the wall clocks of all its machines are off.
+        self.clock_offset_ms = 0
+
+    def add_machine(self, node: catalog_pb2.Node, clock_speed: float = 1.0) -> Machine:
+        """A machine with an empty disk, not yet started."""
+        machine = Machine(node.id, self.world, self.network, self.checks, self.knobs, self.placement, clock_speed)
+        machine.az, machine.address = node.az, node.address
+        machine.founders = {founder.id: founder.address for founder in self.settings.nodes}
+        machine.on_start.append(self._serve)
+        machine.on_crash.append(self.pipes.died)
+        machine.on_retired = partial(self._retired, node.id)
+        self.machines[node.id] = machine
+        return machine
+
+    def _retired(self, node_id: str) -> None:
+        self.retired.append(self.machines.pop(node_id))
 
     def start(self) -> None:
         """Start everything, about at the same time."""
@@ -114,7 +130,8 @@ class Cluster:
         catalog = self.newest_catalog()
         if catalog is None:
             return "there is no catalog"
-        misplaced = unrest_of_replicas(catalog, {host.settings.node_id: host for host in hosts})
+        by_id = {host.settings.node_id: host for host in hosts}
+        misplaced = unrest_of_nodes(catalog, by_id) or unrest_of_replicas(catalog, by_id)
         if misplaced:
             return misplaced
         for group_id in self.placement:

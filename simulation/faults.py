@@ -12,6 +12,7 @@ from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, ZONES, Fault
 from simulation.lost_disk import LostDisks
 from simulation.moves import Operator
+from simulation.node_changes import NodeChanges
 from simulation.process import Machine
 from simulation.router import RouterMachine
 from simulation.torn import TornTransactions
@@ -33,7 +34,6 @@ class Faults:
         self._network = cluster.network
         self._pipes = cluster.pipes
         self._knobs = cluster.knobs
-        self._nodes = cluster.knobs.nodes
         self._randomness = cluster.world.random_stream("faults")
         self._is_stopped = False
         self._lost_disks = LostDisks(cluster.world, cluster.machines, cluster.network, self._randomness, cluster.knobs)
@@ -46,6 +46,7 @@ class Faults:
             cluster.knobs.pace,
         )
         self.operator = Operator(cluster, cluster.world.random_stream("operator"))
+        self.node_changes = NodeChanges(cluster, self.operator, self._lost_disks.can_survive_loss)
         self._actions: dict[Fault, Callable[[], None]] = {
             Fault.KILL: lambda: self._victim().crash(power_loss=False),
             Fault.POWER_LOSS: lambda: self._victim().crash(power_loss=True),
@@ -74,12 +75,23 @@ class Faults:
             Fault.ROUTER_CUT: self._cut_router,
         }
 
+    @property
+    def _nodes(self) -> list[str]:
+        return list(self._machines)
+
+    def _zone(self, node_id: str) -> str:
+        return self._machines[node_id].az
+
     def _seconds(self, least: float, most: float) -> float:
         """How long a fault lasts, in a cluster of this pace."""
         return self._randomness.uniform(least, most) * self._knobs.pace
 
     def begin(self) -> None:
         """Break something soon, and again and again until `stop`."""
+        self.node_changes.begin()
+        self._act_soon()
+
+    def _act_soon(self) -> None:
         self._world.at(self._randomness.expovariate(1 / self._knobs.fault_interval_s), self._act)
 
     def _act(self) -> None:
@@ -89,13 +101,14 @@ class Faults:
         self._world.tell(f"fault {fault.value}")
         self.counts[fault.value] = self.counts.get(fault.value, 0) + 1
         self._actions[fault]()
-        self.begin()
+        self._act_soon()
 
     def stop(self) -> None:
         """No more faults; what is broken is mended: streams first, then processes."""
         self._is_stopped = True
         self._lost_disks.stop()
         self._torn.stop()
+        self.node_changes.stop()
         self._world.tell("faults end")
         self._network.heal_all()
         for machine in self._machines.values():
@@ -161,7 +174,7 @@ class Faults:
         self._isolate_node(self._victim().node_id)
 
     def _isolate_node(self, victim: str) -> None:
-        if self._is_stopped:
+        if self._is_stopped or victim not in self._machines:
             return
         seconds = self._seconds(0.3, 3.0)
         for inside, outside in self._borders(victim):
@@ -173,16 +186,16 @@ class Faults:
 
     def _borders(self, victim: str) -> list[tuple[str, str]]:
         """Every node in the zone of `victim` with every node elsewhere."""
-        zone = ZONES[victim]
-        outside = [node_id for node_id in self._nodes if ZONES[node_id] != zone]
-        return [(node_id, peer) for peer in outside for node_id in self._nodes if ZONES[node_id] == zone]
+        zone = self._zone(victim)
+        outside = [node_id for node_id in self._nodes if self._zone(node_id) != zone]
+        return [(node_id, peer) for peer in outside for node_id in self._nodes if self._zone(node_id) == zone]
 
     def _router_borders(self, victim: str) -> list[tuple[str, str]]:
         """Routers with the nodes on the other side of the border of the zone of `victim`: who is in it goes on seeing
         its nodes, and nobody else."""
-        zone = ZONES[victim]
+        zone = self._zone(victim)
         pairs = [(router_id, node_id) for router_id in self._routers for node_id in self._nodes]
-        return [(router, node) for router, node in pairs if (ZONES[router] == zone) != (ZONES[node] == zone)]
+        return [(router, node) for router, node in pairs if (ZONES[router] == zone) != (self._zone(node) == zone)]
 
     def _silence(self) -> None:
         victim, seconds = self._victim().node_id, self._seconds(0.3, 3.0)
@@ -190,7 +203,9 @@ class Faults:
         for inside, outside in self._borders(victim):
             self._network.cut(*((outside, inside) if is_heard else (inside, outside)), seconds)
         for router_id, node_id in self._router_borders(victim):
-            inside, outside = (node_id, router_id) if ZONES[node_id] == ZONES[victim] else (router_id, node_id)
+            inside, outside = (
+                (node_id, router_id) if self._zone(node_id) == self._zone(victim) else (router_id, node_id)
+            )
             self._pipes.cut(*((outside, inside) if is_heard else (inside, outside)), seconds)
 
     def _lossy_link(self) -> None:
@@ -238,8 +253,8 @@ class Faults:
         """A rolling restart goes on: the next node drains and stops, whether the one before is back or not."""
         if self._is_stopped or not nodes:
             return
-        machine = self._machines[nodes[0]]
-        if machine.process is not None:
+        machine = self._machines.get(nodes[0])
+        if machine is not None and machine.process is not None:
             machine.process.post(machine.process.drain_and_stop)
         self._world.at(self._seconds(*ROLLING_INTERVAL_S), lambda: self._restart_next(nodes[1:]))
 

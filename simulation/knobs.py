@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from replication.group import ReplicationSettings
 from topology.archive_settings import ArchiveSettings
 from topology.region_settings import RegionSettings
-from topology.settings import StreamSettings
+from topology.settings import MembershipSettings, StreamSettings
 
 ROUTERS = ("r1", "r2")
 # Where everything stands: three zones, of which a larger cluster has two machines in the first ones.
@@ -62,6 +62,17 @@ _REBUILDING = (Fault.LOST_DISK, Fault.CUT, Fault.POWER_LOSS, Fault.TRANSFER)
 _ROUTING = (Fault.ROUTER_CUT, Fault.ROUTER_KILL, Fault.TRANSFER, Fault.ISOLATE, Fault.PAUSE)
 _TEARING = (Fault.TORN, Fault.TORN, Fault.ROUTER_RESET, Fault.TRANSFER, Fault.CUT)
 _MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDING, _ROUTING, _TEARING)
+
+
+class NodeChange(enum.Enum):
+    """A change to the cluster's nodes (simulation.node_changes)."""
+
+    JOIN = "join"
+    DRAIN = "drain"  # the node stays in the cluster, and may be resumed once it is empty
+    CANCELLED_DRAIN = "cancelled_drain"
+    REMOVE = "remove"
+    LOSE = "lose"  # the machine never comes back
+    REPLACE_FOUNDERS = "replace_founders"  # all of them, followed by a restart of every process
 
 
 class Load(enum.Enum):
@@ -140,6 +151,8 @@ class Knobs:
     object_bytes: int = 0
     regions: RegionSettings = field(default_factory=RegionSettings)
     ttl_sweep_interval_ms: int = 60_000
+    node_changes: tuple[NodeChange, ...] = ()
+    membership: MembershipSettings = field(default_factory=MembershipSettings)
 
     @property
     def jobs_bound_s(self) -> float:
@@ -148,7 +161,7 @@ class Knobs:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Ids of the machines."""
+        """Ids of the founding nodes."""
         return tuple(f"n{number}" for number in range(1, self.machines + 1))
 
     @property
@@ -186,6 +199,9 @@ _STREAMS_PROBABILITY = 0.2
 # Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
 # in the smallest chunks leaves a follower with one snapshot after the other (replication.truncation).
 _BACKUPS_LOG_BYTES_MIN = 20_000
+_NODE_CHANGES_PROBABILITY = 0.5
+_REPLACE_FOUNDERS_PROBABILITY = 0.2
+_SMALL_CHANGES = [change for change in NodeChange if change is not NodeChange.REPLACE_FOUNDERS] + [NodeChange.LOSE]
 
 
 def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs:
@@ -271,6 +287,25 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
         faults=faults,
         archive=archive,
         object_bytes=object_bytes,
+    )
+
+
+def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
+    """The same cluster, whose nodes change in half of the seeds. If they do, they change in all regions of the seed."""
+    if random.Random(f"{seed}/changes nodes").random() >= _NODE_CHANGES_PROBABILITY:
+        return drawn
+    draw = random.Random(f"{seed}/{drawn.regions.own}/node changes")
+    changes = tuple(draw.choices(_SMALL_CHANGES, k=draw.randint(2, 5)))
+    if draw.random() < _REPLACE_FOUNDERS_PROBABILITY:
+        changes = (NodeChange.REPLACE_FOUNDERS,)
+    slow_bytes_per_s = 2000 + 10 * drawn.padding_bytes
+    return replace(
+        drawn,
+        node_changes=changes,
+        faults=tuple(dict.fromkeys((*drawn.faults, Fault.MOVE))) if draw.random() < 0.2 else drawn.faults,
+        # Often shorter than other faults, so that nodes are declared lost and then come back.
+        membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000, 12_000))),
+        replication=replace(drawn.replication, learner_bytes_per_s=draw.choice((slow_bytes_per_s, 1 << 40))),
     )
 
 

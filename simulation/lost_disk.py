@@ -1,7 +1,7 @@
 """The fault LOST_DISK: a machine comes back with an empty disk, marked to be rebuilt.
 
 Created by simulation.faults. Invariant: what replication promises is that one lost disk at a time does no harm, so none
-is lost while another machine is not whole again, durably.
+is lost while another machine is not whole again, durably, or while a group is short of a replica.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from simulation.network import Network
 from simulation.process import Machine
 from simulation.world import World
 from topology.moves import names
+from topology.nodes import held_by
+from topology.placement import REPLICAS
 
 # How often, and how many times at most, somebody looks whether an isolated leader has a successor.
 _LOOK_S = 0.02
@@ -34,6 +36,7 @@ class LostDisks:
     ) -> None:
         self._pace = knobs.pace
         self._groups = knobs.groups
+        self._nodes_change = bool(knobs.node_changes)
         self._world = world
         self._machines = machines
         self._network = network
@@ -51,7 +54,27 @@ class LostDisks:
 
     @property
     def _are_whole(self) -> bool:
-        return not self._is_stopped and not any(self._misses_something(one) for one in self._machines.values())
+        return not self._is_stopped and self.can_survive_loss()
+
+    def can_survive_loss(self) -> bool:
+        """Whether every group would survive the loss of any one disk."""
+        machines = self._machines.values()
+        if self._nodes_change and not all(self._sees_full_groups(one) for one in machines):
+            return False
+        return not any(self._misses_something(one) for one in machines)
+
+    def _sees_full_groups(self, machine: Machine) -> bool:
+        """Whether a machine runs, and knows of no group with a voter that is missing, gone or about to be dropped."""
+        if machine.process is None:
+            return False
+        host = machine.process.host
+        if host.catalog is not None and any(one.lost and held_by(host.catalog, one.id) for one in host.catalog.nodes):
+            return False
+        return all(
+            len(membership.voters) >= REPLICAS and all(voter in self._machines for voter in membership.voters)
+            for group in host.replicas.groups.values()
+            for membership in group.journal.memberships_since(group.commit_index)
+        )
 
     def _misses_something(self, machine: Machine) -> bool:
         """Whether a group counts on what this machine has lost. A group that is not here, and that nobody believes to

@@ -10,18 +10,20 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
+from typing import Any, TypeVar
 
 import grpc
 import grpc.aio
 
 from simulation.cluster import Cluster
-from simulation.knobs import ZONES
 from topology.moves import find, wanted_replicas
+from topology.placement import CATALOG_PARTITION, REPLICAS
 from wire import data_pb2, services
 
 # Of a cluster of pace 1.
 _CALL_TIMEOUT_S = 1.0
 _TRIES_MAX = 6
+_Reply = TypeVar("_Reply", data_pb2.MoveReply, data_pb2.NodeReply)
 
 
 class Operator:
@@ -31,21 +33,24 @@ class Operator:
         self.accepted = 0
         self._cluster = cluster
         self._randomness = randomness
-        self._addresses = {node.id: node.address for node in cluster.settings.nodes}
+
+    def _targets(self) -> list[tuple[str, ...]]:
         by_zone: dict[str, list[str]] = {}
-        for node_id in cluster.knobs.nodes:
-            by_zone.setdefault(ZONES[node_id], []).append(node_id)
-        self._targets = list(itertools.product(*by_zone.values()))
+        for node_id, machine in self._cluster.machines.items():
+            by_zone.setdefault(machine.az, []).append(node_id)
+        choices = itertools.combinations(by_zone.values(), REPLICAS)
+        return [target for zones in choices for target in itertools.product(*zones)]
 
     def move(self) -> None:
         """Ask for another place of some partition: also of one that is on its way, which may be refused."""
-        group_id = self._randomness.choice(self._cluster.knobs.groups)
+        knobs = self._cluster.knobs
+        group_id = self._randomness.choice((CATALOG_PARTITION, *knobs.groups) if knobs.node_changes else knobs.groups)
         catalog = self._cluster.newest_catalog()
         partition = find(catalog, group_id) if catalog is not None else None
         if partition is None:
             return
         wanted = set(wanted_replicas(partition))
-        others = [target for target in self._targets if set(target) != wanted]
+        others = [target for target in self._targets() if set(target) != wanted]
         if not others:
             # Three machines are where they are.
             return
@@ -62,26 +67,26 @@ class Operator:
         """Until somebody who leads the catalog has said something, a few times."""
         pace = self._cluster.knobs.pace
         for _ in range(_TRIES_MAX):
-            reply = await self._ask_node(request, node_id, _CALL_TIMEOUT_S * pace)
+            reply = await self.call(node_id, services.ADMIN_MOVE, request, data_pb2.MoveReply)
             if reply is not None and (reply.accepted or reply.reason):
                 self.accepted += reply.accepted
                 answer = "accepted" if reply.accepted else reply.reason
                 self._cluster.world.tell(f"move of {request.partition} to {list(request.target_replicas)}: {answer}")
                 return
-            node_id = (reply.leader if reply is not None else "") or self._randomness.choice(self._cluster.knobs.nodes)
+            node_id = (reply.leader if reply is not None else "") or self._randomness.choice([*self._cluster.machines])
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)
 
-    async def _ask_node(
-        self, request: data_pb2.MoveRequest, node_id: str, timeout_s: float
-    ) -> data_pb2.MoveReply | None:
-        channel = self._cluster.pipes.open_channel(self._cluster.clients)(self._addresses[node_id])
+    async def call(self, node_id: str, path: str, request: Any, reply_type: type[_Reply]) -> _Reply | None:
+        """The reply of one node, or None if there is none."""
+        cluster = self._cluster
+        if node_id not in cluster.machines:
+            return None
+        channel = cluster.pipes.open_channel(cluster.clients)(cluster.machines[node_id].address)
         call = channel.unary_unary(
-            services.ADMIN_MOVE,
-            request_serializer=data_pb2.MoveRequest.SerializeToString,
-            response_deserializer=data_pb2.MoveReply.FromString,
+            path, request_serializer=type(request).SerializeToString, response_deserializer=reply_type.FromString
         )
         try:
-            reply: data_pb2.MoveReply = await call(request, timeout=timeout_s)
+            reply: _Reply = await call(request, timeout=_CALL_TIMEOUT_S * cluster.knobs.pace)
         except grpc.aio.AioRpcError:
             return None
         return reply

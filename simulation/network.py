@@ -88,11 +88,20 @@ class Network:
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
 
     # ------------------------------------------------------------------ processes
-    def process_started(self, process: Process, peers: tuple[str, ...]) -> None:
+    def process_started(self, process: Process) -> None:
         """Let a new process dial its peers; they will find it by themselves."""
         self._processes[process.node_id] = process
+        self.follow_directory(process)
+
+    def follow_directory(self, process: Process) -> None:
+        """Keep one link to each node that the process knows, and none to any other."""
+        peers = process.host.directory.peers
+        for stream in [s for s in self._streams.values() if s.source is process and s.target.node_id not in peers]:
+            self._break(stream, 0.0, self._notice_delay())
         for peer in peers:
-            self._dial(process, peer)
+            if peer not in process.dialled:
+                process.dialled.add(peer)
+                self._dial(process, peer)
 
     def process_died(self, process: Process) -> None:
         """Break every stream from and to it."""
@@ -134,6 +143,9 @@ class Network:
     def _dial(self, process: Process, peer: str) -> None:
         if not process.is_alive:
             return
+        if peer not in process.host.directory.peers:
+            process.dialled.remove(peer)
+            return
         target = self._processes.get(peer)
         pair = (process.node_id, peer)
         if target is None or self.is_cut(*pair) or self.is_cut(peer, process.node_id):
@@ -147,6 +159,11 @@ class Network:
     def _hello(self, stream: Stream) -> None:
         accepted, source = stream.target.accepted_epochs, stream.source.node_id
         if stream.is_broken or stream.epoch <= accepted.get(source, 0):
+            return
+        directory = stream.target.host.directory
+        directory.heard(source, stream.source.machine.address)
+        if source not in directory.peers:
+            self._break(stream, self._latency(stream.target.node_id, source), 0.0)
             return
         accepted[source] = stream.epoch
         back = self._latency(stream.target.node_id, source)

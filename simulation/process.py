@@ -29,7 +29,7 @@ from replication import rebuild
 from replication.messages import PeerMessage
 from simulation.checks import Checks
 from simulation.clock import DriftingClock
-from simulation.knobs import Knobs
+from simulation.knobs import ZONES, Knobs
 from simulation.life import Life
 from simulation.network import Network
 from simulation.world import Violation, World
@@ -61,11 +61,14 @@ class Process(Life):
         self.node_id = machine.node_id
         self.machine = machine
         self.accepted_epochs: dict[str, int] = {}
+        # The peers to which it has a link, connected or not.
+        self.dialled: set[str] = set()
         self.host = NodeHost(
             HostSettings(
                 node_id=machine.node_id,
-                address=machine.addresses.get(machine.node_id, ""),
-                founders=machine.addresses,
+                az=machine.az,
+                address=machine.address,
+                founders=machine.founders,
                 partitions=dict(machine.placement),
                 replication=machine.knobs.replication,
                 proposals_in_flight_max=machine.knobs.proposals_in_flight_max,
@@ -74,6 +77,7 @@ class Process(Life):
                 replica_delay_ms=machine.knobs.replica_delay_ms,
                 index_wait_ms=machine.knobs.index_wait_ms,
                 streams=machine.knobs.streams,
+                membership=machine.knobs.membership,
             ),
             store=machine.store,
             links=self,
@@ -96,8 +100,14 @@ class Process(Life):
         else:
             raise self._world.violation(f"{self.node_id} stopped itself: {error!r}") from error
 
+    def follow_directory(self) -> None:
+        """Keep the links up to date, and stop if this node was removed."""
+        self.machine.network.follow_directory(self)
+        if self.host.directory.is_removed:
+            self.later(0.0, self.drain_and_stop)
+
     def drain_and_stop(self) -> None:
-        """What SIGTERM does: hand the leaderships over, then end and be started again."""
+        """What SIGTERM does: hand the leaderships over, then end. Unless the node was removed, it starts again."""
 
         async def drain() -> None:
             self.host.refuse_leadership()
@@ -105,7 +115,10 @@ class Process(Life):
             self.host.refuse_held()
             # The answers that told of it leave first.
             await asyncio.sleep(DRAIN_GRACE_S)
-            self.machine.crash(power_loss=False)
+            if self.host.directory.is_removed:
+                self.machine.retire()
+            else:
+                self.machine.crash(power_loss=False)
 
         self.loop.create_task(drain(), name="drain")
 
@@ -184,12 +197,15 @@ class Machine:
         checks: Checks,
         knobs: Knobs,
         placement: Mapping[int, tuple[str, ...]],
+        clock_speed: float = 1.0,
     ) -> None:
         """`placement`: where every partition of the cluster was at first."""
         self.node_id = node_id
         self.placement = placement
-        # Of the founding nodes.
-        self.addresses: dict[str, str] = {}
+        self.az = ZONES.get(node_id, "")
+        self.address = ""
+        # The addresses of the founding nodes.
+        self.founders = dict.fromkeys(knobs.nodes, "")
         self.world = world
         self.network = network
         self.checks = checks
@@ -206,8 +222,9 @@ class Machine:
         # Called with the new process: clients connect.
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
+        self.on_retired: Callable[[], object] = lambda: None
         self._randomness = world.random_stream(node_id)
-        self.clock = DriftingClock(world, self._randomness, knobs.clock_drift)
+        self.clock = checks.clocks[node_id] = DriftingClock(world, self._randomness, knobs.clock_drift, clock_speed)
 
     def start(self) -> None:
         """Start the process unless it runs."""
@@ -219,7 +236,9 @@ class Machine:
             self.process = process = Process(self, self.crashes)
         except Exception as error:
             raise self.world.violation(f"{self.node_id} cannot start: {error!r}") from error
-        self.network.process_started(process, tuple(peer for peer in self.knobs.nodes if peer != self.node_id))
+        self.network.process_started(process)
+        process.host.directory.on_changed = process.follow_directory
+        process.follow_directory()
         for started in self.on_start:
             started(process)
 
@@ -248,6 +267,13 @@ class Machine:
             else restart_after_s
         )
         self.world.at(seconds, self.start)
+
+    def retire(self) -> None:
+        """Switch the machine off for good."""
+        self.crash(power_loss=True)
+        self.world.tell(f"{self.node_id} is gone for good")
+        self.has_power = False
+        self.on_retired()
 
     def lose_disk(self, restart_after_s: float | None = None) -> None:
         """End the process and take everything that was written; it starts again from an empty disk, marked."""

@@ -30,6 +30,10 @@ class Report:
     crashes: int = 0
     snapshots: int = 0
     moves: int = 0
+    # Of nodes. Drains include removals and cancelled drains, and losses are permanent.
+    joins: int = 0
+    drains: int = 0
+    losses: int = 0
     # That consumers of streams read, and how often they went on behind trimmed ones.
     records: int = 0
     gaps: int = 0
@@ -49,9 +53,12 @@ class Report:
         self.unknown += cluster.clients.unknown
         self.elections += cluster.checks.elections
         self.snapshots += cluster.checks.snapshots
-        self.crashes += sum(machine.crashes for machine in cluster.machines.values())
+        self.crashes += sum(machine.crashes for machine in (*cluster.machines.values(), *cluster.retired))
         self.crashes += sum(router.crashes for router in cluster.routers.values())
         self.moves += faults.operator.accepted
+        self.joins += faults.node_changes.joins
+        self.drains += faults.node_changes.drains
+        self.losses += faults.node_changes.losses
         self.faults = dict(sorted((Counter(self.faults) + Counter(faults.counts | workers.faults)).items()))
 
 

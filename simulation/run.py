@@ -17,7 +17,7 @@ from simulation.cluster import Cluster
 from simulation.everything.run import EverythingRun
 from simulation.faults import Faults
 from simulation.jobs import Workers
-from simulation.knobs import Load, draw_knobs, with_backups, with_transactions
+from simulation.knobs import Load, draw_knobs, with_backups, with_node_changes, with_transactions
 from simulation.limited import limited
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
@@ -49,6 +49,7 @@ class Run:
             self.knobs = replace(self.knobs, loads=(Load.STREAMS,))
         elif only == "backups":
             self.knobs = with_backups(self.knobs, self.world.random_stream("loads"))
+        self.knobs = with_node_changes(self.knobs, seed)
         self.cluster = cluster = Cluster(self.world, self.knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster)
@@ -74,6 +75,7 @@ class Run:
         world.run_until(world.now + AFTER_FAULTS_S * pace)
         for workload in self.workloads:
             workload.stop()
+        self.faults.node_changes.finish(world)
         self._converge()
         bound_s = FINAL_READS_BOUND_S * pace + self.knobs.jobs_bound_s
         self._do([workload.finish() for workload in self.workloads], bound_s, "read what is there")

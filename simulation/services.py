@@ -25,7 +25,7 @@ class NodeServices:
 
     def __init__(self, process: Process, settings: ClusterSettings, cluster_id: str, pipes: Pipes) -> None:
         host, machine = process.host, process.machine
-        clock, own = machine.clock, settings.node(process.node_id)
+        clock = machine.clock
         tasks = TaskOwner(host.stop_process)
         leaders = LeaderDaemon(
             host,
@@ -40,7 +40,7 @@ class NodeServices:
             host,
             tables,
             sweeper,
-            az=own.az,
+            az=machine.az,
             cluster_id=cluster_id,
             clock=clock,
             pacer=Pacer(0),
@@ -52,7 +52,7 @@ class NodeServices:
         tasks.start("replicas", replicas.run())
         tasks.start("expiry", sweeper.run())
         pipes.serve(
-            own.address,
+            machine.address,
             Server(
                 process,
                 {services.DATA_PIPE: (data_pb2.RouterFrame.FromString, service.pipe)},

@@ -166,6 +166,8 @@ class EverythingRun:
             region.workers.heal()
         for workload in workloads:
             workload.stop()
+        for region in self.regions.values():
+            region.faults.node_changes.finish(world)
         self._wait_until_no(lambda: (f"{one.name} waits for responses" for one in workloads if one.waiting))
         for client in clients:
             self._result_of("finish their requests", client)

@@ -8,7 +8,7 @@ from node.machine.state import PartitionState
 from simulation.cluster import Cluster
 from simulation.faults import Faults
 from simulation.jobs import WORKER_FAULTS, Workers
-from simulation.knobs import Knobs
+from simulation.knobs import Knobs, with_node_changes
 from simulation.workloads.base import Scene
 from simulation.world import Action, Violation, World
 from wire import catalog_pb2
@@ -54,11 +54,13 @@ class Region:
 
     def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int) -> None:
         self.name = knobs.regions.own
+        knobs = with_node_changes(knobs, world.seed)
         self.cluster = cluster = Cluster(_View(world, self.name), knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S)
         self.scene = Scene(cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
         self._outages = 0
+        cluster.clock_offset_ms = clock_offset_ms
         for machine in cluster.machines.values():
             machine.clock.jump(clock_offset_ms)
         for router in cluster.routers.values():

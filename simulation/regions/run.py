@@ -81,6 +81,8 @@ class RegionsRun:
         for region in self.regions.values():
             region.faults.stop()
             region.workers.heal()
+        for region in self.regions.values():
+            region.faults.node_changes.finish(self.world)
 
     def _do_without(self, lost: Region) -> None:
         """The other two serve a strong table, and can make an ordinary one of it."""

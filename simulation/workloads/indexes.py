@@ -173,7 +173,7 @@ class Indexes(Registers):
     def _newest_states(self) -> dict[int, PartitionState] | None:
         """What the leaders have applied; None while one may have been deposed, or there may be a newer one."""
         hosts = [process.host for process in self.scene.processes()]
-        if len(hosts) < self.scene.knobs.machines:
+        if len(hosts) < len(self.scene.machines):
             return None
         states = {}
         for group_id in self.scene.knobs.groups:

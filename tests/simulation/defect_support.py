@@ -45,6 +45,7 @@ class Defect:
     def shape_clusters(self, patch: Patch) -> None:
         """Draw clusters that are busy and short-lived, in which the defect shows soon."""
         patch.setattr(knobs, "_DENSE_PROBABILITY", 1.0)
+        patch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))
         self.amid(patch)
 
