@@ -1,4 +1,4 @@
-"""The simulated cluster: three to five founding nodes and two routers in three zones, with everything that runs on them.
+"""The simulated cluster: three to five founding nodes and two routers in three zones, and all that runs on them.
 
 Made by simulation.run. Invariant: what runs is the real code, wired as node.process and server.router_process wire it;
 clocks, randomness, disks and networks are those of the seed.
@@ -15,7 +15,7 @@ from simulation.life import Life
 from simulation.network import Network
 from simulation.objects import Objects
 from simulation.pipes import Pipes
-from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas
+from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas, unstored_nodes
 from simulation.process import Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices
@@ -163,7 +163,7 @@ class Cluster:
         for host in hosts:
             if host.catalog_version != catalog.version:
                 return f"{host.settings.node_id} knows catalog {host.catalog_version}, and there is {catalog.version}"
-        return self._unrest_of_routers(catalog.version)
+        return unstored_nodes(catalog, self.machines.values()) or self._unrest_of_routers(catalog.version)
 
     def left_behind(self) -> str:
         """What replicas that moved away left on some disk in the end; empty: nothing."""

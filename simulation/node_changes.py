@@ -34,7 +34,7 @@ _OTHER_SPEEDS = (0.7, 1.5)
 
 
 class NodeChanges:
-    """Carries out the node changes of a seed. Each begins without waiting for the moves that the previous one caused."""
+    """Carries out the node changes of a seed. Each begins without waiting for the moves of the previous one."""
 
     def __init__(self, cluster: Cluster, operator: Operator, can_survive_loss: Callable[[], bool]) -> None:
         self.joins = self.drains = self.losses = 0

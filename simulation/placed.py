@@ -6,10 +6,11 @@ partition has three voters, those that it names, and no disk holds data of a par
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from node.host import NodeHost
 from node.machine.generation import STATE_FAMILIES
+from node.membership.directory import stored_nodes
 from node.storage import keyspace
 from replication.retirement import stored_groups
 from simulation.process import Machine, Process
@@ -67,6 +68,16 @@ def unrest_of_nodes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> s
         if state not in (("active", "drained") if node.id in existing else ("lost",)) or (node.lost and held):
             return f"{node.id} is {state}, with partitions {held}"
     return next((f"{one} was removed, but has not stopped" for one in catalog.former_nodes if one in existing), "")
+
+
+def unstored_nodes(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) -> str:
+    """Which machine would restart with other nodes than those in the catalog; empty if none would."""
+    listed = [node.id for node in catalog.nodes]
+    for machine in machines:
+        stored = [node.id for node in stored_nodes(machine.store).nodes] or list(machine.founders)
+        if stored != listed:
+            return f"{machine.node_id} has stored the nodes {stored}, but the catalog has {listed}"
+    return ""
 
 
 def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost]) -> str:

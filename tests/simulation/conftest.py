@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 import structlog
 
+from simulation import knobs
+
 sys.path.insert(0, str(Path(__file__).parent))
 
 
@@ -20,3 +22,9 @@ def _as_fast_as_a_worker() -> Iterator[None]:
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     yield
     structlog.configure(**before)
+
+
+@pytest.fixture
+def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No seed changes its nodes. For tests that rely on what happens in a particular seed."""
+    monkeypatch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)

@@ -56,6 +56,7 @@ def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
     assert "its largest version" in run_seed(eventual.seed, only="regions").violation
 
 
+@pytest.mark.usefixtures("fixed_nodes")
 def test_a_strong_table_is_linearizable_and_outlives_a_region() -> None:
     report = run_seed(29, only="regions")
     assert not report.violation

@@ -37,7 +37,7 @@ def test_a_mixed_batch_has_every_kind_of_run(
     *_, kinds, totals = output.splitlines()
     measured(f"simulation: {kinds}")
     assert kinds == "seeds by kind: 5 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything"
-    for count in ("crashes", "records", "restores", "added", "delivered_records_checked"):
+    for count in ("crashes", "records", "restores", "joins", "drains", "losses", "added", "delivered_records_checked"):
         assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
 
 
@@ -82,6 +82,7 @@ def test_a_seed_gives_the_same_run_in_every_process(seed: int) -> None:
     assert len(outputs) == 1
 
 
+@pytest.mark.usefixtures("fixed_nodes")
 def test_a_transaction_may_stay_open_while_lost_packets_hold_up_its_leaders() -> None:
     # A question and its answer take a second between these two leaders.
     report = run_seed(7875)

@@ -1,0 +1,114 @@
+"""Nodes that join, drain and are lost: seeds go through every kind of change, and notice defects in them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from defect_support import Defect, Patch, must_be_caught, name_of
+
+from node.membership import directory, planner
+from node.membership.duties import MembershipDuties
+from simulation import run
+from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
+from simulation.limited import limited
+from simulation.world import World
+from topology import nodes
+from topology.settings import MembershipSettings
+from wire import catalog_pb2, data_pb2
+
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(240)]
+
+
+def _changing(*changes: NodeChange) -> dict[str, Any]:
+    membership = MembershipSettings(replace_after_ms=2000)
+    return {"node_changes": changes, "membership": membership, "faults_end_s": 4.0, "request_rate": 20.0}
+
+
+def test_half_of_the_seeds_change_their_nodes() -> None:
+    drawn = draw_knobs(World(1).random_stream("knobs"))
+    changes = [with_node_changes(drawn, seed).node_changes for seed in range(400)]
+    assert 170 < sum(map(bool, changes)) < 230
+    assert {change for some in changes for change in some} == set(NodeChange)
+
+
+@pytest.mark.usefixtures("fixed_nodes")
+def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    changes = _changing(NodeChange.REPLACE_FOUNDERS)
+    monkeypatch.setattr(run, "draw_knobs", lambda randomness: replace(draw_knobs(randomness), **changes))
+    one = run.Run(1)
+    try:
+        with limited(one.knobs):
+            one.execute()
+    finally:
+        one.end()
+    assert sorted(machine.node_id for machine in one.cluster.retired) == list(one.knobs.nodes)
+    assert all(machine.crashes for machine in one.cluster.machines.values())
+    report = one.report("")
+    assert (report.joins, report.drains, report.losses) == (3, one.knobs.machines, 0)
+
+
+def take_leases_from_other_hosts(patch: Patch) -> None:
+    """All nodes are believed to share one clock."""
+    patch.setattr(directory, "_host_of", lambda _address: "")
+
+
+def keep_the_nodes_only_in_memory(patch: Patch) -> None:
+    """A node does not store the list of nodes when it changes."""
+    patch.setattr(directory, "store_nodes", lambda _store, _catalog: None)
+
+
+def forget_a_node_that_partitions_are_placed_on(patch: Patch) -> None:
+    """A leaving node is forgotten at once."""
+    original = MembershipDuties.add_to
+
+    def add_to(self: MembershipDuties, report: data_pb2.NodeReport) -> None:
+        original(self, report)
+        report.holds_nothing = True
+
+    def forget(catalog: catalog_pb2.Catalog, node: catalog_pb2.Node) -> None:
+        catalog.former_nodes.append(node.id)
+        catalog.nodes.remove(node)
+
+    patch.setattr(MembershipDuties, "add_to", add_to)
+    patch.setattr(nodes, "_forget", forget)
+
+
+def never_declare_a_node_lost(patch: Patch) -> None:
+    """The planner waits for a silent node for ever."""
+    patch.setattr(planner.Planner, "_losses", lambda _self, _catalog: [])
+
+
+DEFECTS = [
+    Defect(
+        defect=take_leases_from_other_hosts,
+        faults=(Fault.TRANSFER,),
+        more=_changing(NodeChange.REPLACE_FOUNDERS),
+        replication={"read_lease": False, "short_lease": True},
+        found_as="but the promise of",
+    ),
+    Defect(
+        defect=keep_the_nodes_only_in_memory,
+        faults=(Fault.RESET,),
+        more=_changing(NodeChange.JOIN),
+        found_as="has stored the nodes",
+    ),
+    Defect(
+        defect=forget_a_node_that_partitions_are_placed_on,
+        faults=(Fault.RESET,),
+        more=_changing(NodeChange.REMOVE),
+        found_as="was forgotten, but",
+    ),
+    Defect(
+        defect=never_declare_a_node_lost,
+        faults=(Fault.RESET,),
+        more=_changing(NodeChange.LOSE),
+        found_as="have not settled.* is (active|still leaving)",
+    ),
+]
+
+
+@pytest.mark.parametrize("case", DEFECTS, ids=name_of)
+def test_the_simulation_catches_defects_in_node_changes(monkeypatch: pytest.MonkeyPatch, case: Defect) -> None:
+    must_be_caught(monkeypatch, case)
