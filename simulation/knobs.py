@@ -295,7 +295,7 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
     if random.Random(f"{seed}/changes nodes").random() >= _NODE_CHANGES_PROBABILITY:
         return drawn
     draw = random.Random(f"{seed}/{drawn.regions.own}/node changes")
-    changes = tuple(draw.choices(_SMALL_CHANGES, k=draw.randint(2, 5)))
+    changes: tuple[NodeChange, ...] = tuple(draw.choices(_SMALL_CHANGES, k=draw.randint(2, 5)))
     if draw.random() < _REPLACE_FOUNDERS_PROBABILITY:
         changes = (NodeChange.REPLACE_FOUNDERS,)
     slow_bytes_per_s = 2000 + 10 * drawn.padding_bytes

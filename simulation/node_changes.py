@@ -56,7 +56,7 @@ class NodeChanges:
         self._task = asyncio.get_running_loop().create_task(self._run(), name="node changes")
 
     def stop(self) -> None:
-        """Begin no further change."""
+        """Begin no further change, unless there has been none yet."""
         self._is_stopped = True
 
     def finish(self, world: World) -> None:
@@ -71,10 +71,10 @@ class NodeChanges:
 
     async def _run(self) -> None:
         changes = self._knobs.node_changes
-        for change in changes:
+        for number, change in enumerate(changes):
             await self._until(lambda: "" if self._catalog.version else "there is no catalog")
             await asyncio.sleep(self._draw.uniform(0.0, self._knobs.faults_end_s / (len(changes) + 2)))
-            if self._is_stopped:
+            if number and self._is_stopped:
                 break
             self._cluster.world.tell(f"node change {change.value}")
             await self._make(change)
