@@ -104,6 +104,11 @@ class RaftReplica(LeadingReplica):
             return False
         return self.journal.last_index - progress.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
 
+    def is_rebuilding(self, peer: str) -> bool:
+        """On the leader: whether `peer` has reported that it lost its disk, and does not count yet."""
+        progress = self._progress.get(peer)
+        return progress is not None and not progress.counts
+
     def _lease_end(self) -> float:
         if self._settings.read_lease:
             echoes = [self._progress[node.id].echoed_sent_at for node in self._voters]

@@ -38,14 +38,15 @@ def next_step(
     leader: str,
     is_caught_up: Callable[[str], bool],
     lost: Container[str] = (),
+    is_rebuilding: Callable[[str], bool] = lambda _: False,
 ) -> Step | None:
     """The next step of the leader of a partition; None: its members are those that the catalog wants.
 
     Never more than one voter too many: a fourth one makes a majority of three, and each further one costs more. Of
     those that are to go one that does not follow goes first, for it makes a majority harder to get.
 
-    A `lost` voter goes before its successor comes. As a fourth voter it would make the successor indispensable, and a
-    successor whose disk was once rebuilt would wait for its confirmation for ever (replication.rebuild).
+    A `lost` voter goes just before its successor is promoted: among four voters, the successor would be indispensable.
+    It goes earlier if the successor `is_rebuilding`, which needs the confirmation of every voter (replication.rebuild).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -53,9 +54,6 @@ def next_step(
     unwanted = [node for node in learners if node not in wanted]
     if unwanted:
         return MembershipChange(ChangeKind.REMOVE, unwanted[0])
-    gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
-    if gone and len(voters) >= len(wanted):
-        return MembershipChange(ChangeKind.REMOVE, gone[0])
     if len(voters) > len(wanted):
         others = [node for node in leaving if node != leader]
         if others:
@@ -63,6 +61,9 @@ def next_step(
         return TransferLeadership(_next_leaders(partition, membership, leader, is_caught_up))
     if learners:
         ready = [node for node in learners if is_caught_up(node)]
+        gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
+        if gone and len(voters) == len(wanted) and (ready or is_rebuilding(learners[0])):
+            return MembershipChange(ChangeKind.REMOVE, gone[0])
         return MembershipChange(ChangeKind.PROMOTE, ready[0]) if ready else Wait(learners[0])
     missing = [node for node in wanted if node not in voters]
     if missing:

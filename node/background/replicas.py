@@ -96,8 +96,10 @@ class ReplicaDaemon:
         return self._step(move, group, partition, now)
 
     def _step(self, move: MoveProgress, group: RaftReplica, partition: catalog_pb2.Partition, now: float) -> bool:
-        lost = [node.id for node in (self._host.catalog or catalog_pb2.Catalog()).nodes if node.lost]
-        step = next_step(group.membership, partition, self._host.settings.node_id, group.is_nearly_caught_up, lost)
+        catalog, own_id = self._host.catalog or catalog_pb2.Catalog(), self._host.settings.node_id
+        present = {node.id for node in catalog.nodes if not node.lost}
+        lost = set(group.membership.voters) - present if present else set()
+        step = next_step(group.membership, partition, own_id, group.is_nearly_caught_up, lost, group.is_rebuilding)
         reason: str | None = None
         if isinstance(step, Wait):
             reason = f"{step.learner} has not caught up"

@@ -103,13 +103,23 @@ def test_the_next_step(
     assert next_step(membership, partition, leader, lambda node: node not in nodes(behind)) == expected
 
 
-def test_a_lost_voter_goes_before_its_successor_comes_unless_it_is_back_or_one_has_gone_already() -> None:
-    def step(voters: str, target: str, behind: str) -> Step | None:
-        return next_step(members(voters), placed(target=target), "n1", lambda node: node not in behind, ("n2", "n3"))
+@pytest.mark.parametrize(
+    ("membership", "behind", "rebuilding", "expected"),
+    [
+        pytest.param(members("123"), "3", "", add("n4"), id="the successor is added first"),
+        pytest.param(members("123", "4"), "34", "", Wait("n4"), id="it stays during the copy, in case it returns"),
+        pytest.param(members("123", "4"), "3", "", remove("n3"), id="it goes when the copy is complete"),
+        pytest.param(members("12", "4"), "3", "", promote("n4"), id="then the successor is promoted"),
+        pytest.param(members("123", "4"), "34", "4", remove("n3"), id="a rebuild cannot wait for its confirmation"),
+        pytest.param(members("123", "4"), "", "", promote("n4"), id="if it has returned, this is an ordinary move"),
+    ],
+)
+def test_replacing_a_lost_voter(membership: Membership, behind: str, rebuilding: str, expected: Step) -> None:
+    def is_caught_up(node: str) -> bool:
+        return node not in nodes(behind)
 
-    assert step("123", "124", "n3") == remove("n3")
-    assert step("123", "124", "") == add("n4")
-    assert step("12", "145", "n2") == add("n4")
+    step = next_step(membership, placed(target="124"), "n1", is_caught_up, ("n3",), nodes(rebuilding).__contains__)
+    assert step == expected
 
 
 def three() -> st.SearchStrategy[tuple[str, ...]]:
