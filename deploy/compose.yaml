@@ -82,8 +82,7 @@ x-extra: &extra
   healthcheck: *node-health
   # Time to move all replicas to other nodes. The container stops as soon as that is done.
   stop_grace_period: 1h
-  # `stop` and `down` keep these nodes running until the extra nodes have left. The condition is not `service_healthy`,
-  # because a node that was removed from the cluster exits immediately.
+  # `stop` and `down` keep these nodes running until the extra nodes have left.
   depends_on:
     init: {condition: service_completed_successfully}
     n1: {condition: service_started}

@@ -17,6 +17,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
+from node.membership.home import removal_mark
 from topology.settings import ClusterSettings, SettingsError, load_settings
 from wire.http_client import HttpClient, HttpError
 
@@ -52,8 +53,9 @@ class Pod:
 
     @property
     def is_founder(self) -> bool:
-        """Whether cluster.yaml lists this pod."""
-        return any(node.id == self.name for node in self.settings.nodes)
+        """Whether cluster.yaml lists this pod, and that node has not been removed from the cluster."""
+        listed = [node for node in self.settings.nodes if node.id == self.name]
+        return any(not removal_mark(self.config.parent / node.data_folder).exists() for node in listed)
 
     def join_options(self) -> dict[str, str]:
         """The options of a pod that is not a founder. They follow those of the first pod of its StatefulSet."""
@@ -61,7 +63,7 @@ class Pod:
         if first is None:
             raise PodError(f"cannot determine the AZ of {self.name}: {self.config} has no node {self.stateful_set}-0")
         return {
-            "--data": str((self.config.parent / first.data_folder).with_name(self.name)),
+            "--data": str((self.config.parent / first.data_folder).with_name("joined")),
             "--az": first.az,
             "--host": first.host.replace(first.id, self.name, 1),
             "--listen-host": first.bind_host,

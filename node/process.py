@@ -37,6 +37,7 @@ from node.host_metrics import Families, HostCollector, read_host
 from node.identity import DataMismatch, claim, identity_in
 from node.membership.directory import store_nodes, stored_nodes
 from node.membership.enrollment import shared_settings
+from node.membership.home import removal_mark
 from node.membership.leaving import leave
 from node.membership.sizes import estimate
 from node.memory import MemoryPlan
@@ -51,6 +52,7 @@ from replication.ports import Store
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime import compiled, logs
 from runtime.clock import Clock, SystemClock
+from runtime.files import write_whole
 from runtime.garbage import end_start_up
 from runtime.listening import bind_each
 from runtime.pacing import Pacer
@@ -267,6 +269,8 @@ class NodeProcess:
             log.warning("node_removed", reason="this node is no longer part of the cluster")
             if self.start.enrollment is not None:
                 self.start.enrollment.reach("removed")
+            else:
+                write_whole(removal_mark(self.start.folder), "This node was removed from its cluster.\n")
 
     async def _serve(self) -> None:
         node, settings, owner = self.start.node, self.start.settings, self._tasks

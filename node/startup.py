@@ -21,6 +21,7 @@ from node.damage import (
     set_aside,
 )
 from node.identity import DataMismatch
+from node.membership.home import removal_mark
 from node.process import NodeProcess
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
@@ -34,6 +35,9 @@ log = logs.get_logger()
 
 def run_or_rebuild(start: StartOptions) -> None:
     """Run the node until it is stopped. If its store is damaged, restart it with an empty one."""
+    if removal_mark(start.folder).exists():
+        log.warning("node_removed", reason="this node is no longer part of the cluster")
+        return
     try:
         if noted := noted_damage(start.folder):
             raise StoreDamaged(noted)

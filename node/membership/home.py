@@ -45,6 +45,14 @@ class Record:
     listen_host: str
 
 
+def removal_mark(folder: Path) -> Path:
+    """The file that says that the founding node with this directory was removed.
+
+    It is beside the directory, so that the node does not found the cluster again if its data is deleted.
+    """
+    return folder.with_name(f"{folder.name}.removed")
+
+
 class Home:
     def __init__(self, path: Path) -> None:
         self.path = path

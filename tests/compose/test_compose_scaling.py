@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from chaos.clients.registers import Load, keys_for_partitions
-from deploy.docker import docker
+from deploy.docker import EngineError, docker
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SCALE_TIMEOUT_S, SETTINGS_FILE, Ports, Project
 from local.harness.clients import client_of, make_table
@@ -136,7 +136,7 @@ def test_down_and_up_with_extra_nodes_loses_nothing(cluster: Cluster) -> None:
     assert cluster.count_items() == 2 * ITEMS
 
 
-def test_an_extra_node_is_isolated_with_its_az_and_outlives_the_founder(cluster: Cluster) -> None:
+def test_an_extra_node_is_isolated_with_its_az_and_cannot_replace_the_founder(cluster: Cluster) -> None:
     project = cluster.project
     project.scale({"az-a": 1})
     cluster.settled(4)
@@ -154,9 +154,6 @@ def test_an_extra_node_is_isolated_with_its_az_and_outlives_the_founder(cluster:
     wait_for_peers("n1")
     project.join(zone)
     wait_for_peers(*FOUNDERS)
-    docker("exec", project.container("r1"), "trizone", "node", "remove", "n1", timeout_s=SETTLE_TIMEOUT_S)
-    project.compose("stop", timeout_s=SCALE_TIMEOUT_S)
-    project.compose("up", "--detach", "--no-build", "--scale=extra-a=1", *FOUNDERS, *ROUTERS, "extra-a")
-    assert [node.id for node in cluster.settled(3).nodes] == ["n2", "n3", "n4"]
-    assert docker("wait", project.container("n1")).strip() == "0"
+    with pytest.raises(EngineError, match="add a permanent node in az-a first"):
+        docker("exec", project.container("r1"), "trizone", "node", "remove", "n1")
     assert cluster.count_items() == ITEMS

@@ -16,7 +16,7 @@ from deploy.pod import API_ATTEMPTS, ApiServer, PodError, command_for
 pytestmark = pytest.mark.unit
 
 CONFIG = ROOT / "deploy" / "kubernetes" / "cluster.yaml"
-DATA = "/var/lib/trizone/nodes/node-b-2"
+DATA = "/var/lib/trizone/nodes/joined"
 
 
 class MockApi(HTTPServer):
@@ -72,6 +72,14 @@ def test_a_new_pod_joins_its_az_under_its_dns_name_without_an_id() -> None:
         f"-m node --config {CONFIG} --data {DATA} --az az-b --host node-b-2.node --listen-host 0.0.0.0 --port 7101 "
         "--metrics-port 7201 --join node-a-0.node:7101 --join node-b-0.node:7101 --join node-c-0.node:7101"
     )
+
+
+def test_the_pod_of_a_removed_founder_joins_as_a_new_node(tmp_path: Path) -> None:
+    config = tmp_path / "cluster.yaml"
+    config.write_text(CONFIG.read_text().replace("/var/lib/trizone/nodes", str(tmp_path)))
+    (tmp_path / "node-b-0.removed").touch()
+    command = " ".join(command_for(["start", "node-b-0", "--config", str(config)]))
+    assert f"--data {tmp_path / 'joined'} --az az-b --host node-b-0.node" in command
 
 
 def test_any_pod_that_the_settings_list_starts_as_a_founder(tmp_path: Path) -> None:

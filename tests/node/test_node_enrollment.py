@@ -15,6 +15,7 @@ from changing_catalog import ChangingCatalog
 from node import startup
 from node.configuration import StartOptions, read_options
 from node.membership.enrollment import shared_settings
+from node.membership.home import removal_mark
 from topology.nodes import layout_of
 from topology.settings import load_settings
 from wire import catalog_pb2, data_pb2
@@ -120,6 +121,12 @@ def test_a_removed_node_returns_only_under_a_new_id(
     assert (tmp_path / "store").exists()
     assert start(seed, tmp_path).node.id == "n5"
     assert not (tmp_path / "store").exists()
+
+
+def test_a_removed_founder_does_not_start_even_without_its_data(tmp_path: Path) -> None:
+    removal_mark(tmp_path / "n1").touch()
+    startup.run_or_rebuild(StartOptions(SETTINGS, SETTINGS.nodes[0], "cluster", tmp_path / "n1", ""))
+    assert not (tmp_path / "n1").exists()
 
 
 @pytest.mark.parametrize(
