@@ -41,6 +41,7 @@ class Asker:
         self._session = SimulatedSession(process, number, self._take)
         self._session.process_id = process_id
         self._session.stream = stream
+        self._session.az = process.machine.az
         self._operation_number = 0
         process.host.session_opened(self._session)
 

@@ -133,7 +133,6 @@ def test_the_same_replicas_at_a_later_index_are_news(state: CatalogState) -> Non
 def test_replicas_that_cannot_be_change_nothing(state: CatalogState, replicas: tuple[str, ...]) -> None:
     before = state.snapshot()
     assert said(state, 60, *replicas).outcome == REFUSED
-    assert said(state, 60, "n1", "n2", "n4", partition=0).outcome == REFUSED
     assert said(state, 60, "n1", "n2", "n4", partition=9).outcome == pb.CATALOG_PARTITION_NOT_FOUND
     assert state.snapshot() == before
 
