@@ -66,17 +66,15 @@ x-node: &node
   cpus: ${TRIZONE_NODE_CPUS:-0}
   pids_limit: 512
 
-# A node that joins the cluster when its container starts, and leaves it when the container stops. Its volume is
-# anonymous, because all containers of a service would share a named one.
+# A node that joins the cluster when its container starts, and leaves it when the container stops. The containers of a
+# service share a volume, in which deploy/extra.py gives each one a directory.
 x-extra: &extra
   <<: *node
-  # The host name is the container's short id, which Docker resolves on each of its networks, also after a reconnect.
   command:
     - sh
     - -c
     - >-
-      exec python -m node --config data/cluster.yaml --data nodes/extra --az "$$AZ" --leave-on-stop
-      --host "$$HOSTNAME" --listen-host 0.0.0.0
+      exec python -m deploy.extra nodes --config data/cluster.yaml --az "$$AZ"
       --join n1.az-a:7101 --join n2.az-b:7101 --join n3.az-c:7101
       --join extra-a:7101 --join extra-b:7101 --join extra-c:7101
   healthcheck: *node-health
@@ -90,7 +88,6 @@ x-extra: &extra
     n3: {condition: service_started}
   # Docker chooses a free port.
   ports: ["127.0.0.1::7101"]
-  volumes: ["cluster:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
 
 x-router: &router
   <<: *process
@@ -181,18 +178,21 @@ services:
     scale: ${TRIZONE_EXTRA_A:-0}
     environment: {<<: *environment, AZ: az-a}
     networks: {az-a: {}, into-b: {}, into-c: {}}
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-a:/var/lib/trizone/nodes"]
 
   extra-b:
     <<: *extra
     scale: ${TRIZONE_EXTRA_B:-0}
     environment: {<<: *environment, AZ: az-b}
     networks: {az-b: {}, into-a: {}, into-c: {}}
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-b:/var/lib/trizone/nodes"]
 
   extra-c:
     <<: *extra
     scale: ${TRIZONE_EXTRA_C:-0}
     environment: {<<: *environment, AZ: az-c}
     networks: {az-c: {}, into-a: {}, into-b: {}}
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-c:/var/lib/trizone/nodes"]
 
   r1:
     <<: *router
@@ -312,6 +312,9 @@ volumes:
   n1: {}
   n2: {}
   n3: {}
+  extra-a: {}
+  extra-b: {}
+  extra-c: {}
   routers: {}
   prometheus: {}
   grafana: {}

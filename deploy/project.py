@@ -124,16 +124,13 @@ class Project:
         """
         services = {EXTRA_SERVICES[az]: count for az, count in counts.items()}
         options = [f"--scale={service}={count}" for service, count in services.items()]
-        before, volumes = self.containers(), self.anonymous_volumes()
+        before = self.containers()
         up = ["up", "--detach", "--no-build", "--no-deps", "--no-recreate", *options, *services]
         self.compose(*up, timeout_s=SCALE_TIMEOUT_S)
         kept = before.keys() & self.containers().keys()
         # The earlier records also cover networks that are disconnected now.
         self._attachments = [one for one in self._attachments if one.service in kept]
         self._attachments += [one for one in self._attached() if one.service not in kept]
-        # Compose leaves them behind, and they have no label by which `remove` could find them.
-        if unused := volumes - self.anonymous_volumes():
-            docker("volume", "rm", *unused)
 
     def remove(self) -> None:
         """Remove every container, network and volume of the project. Raises EngineError when something is left."""
@@ -191,11 +188,11 @@ class Project:
                 found.append(ExtraNode(name, az, address, int(published[0]["HostPort"])))
         return found
 
-    def anonymous_volumes(self) -> set[str]:
-        """The volumes that belong to a single container, such as those of the extra nodes."""
-        mounts = [mount for document in self._documents().values() for mount in document["Mounts"]]
-        names = {mount["Name"] for mount in mounts if mount["Type"] == "volume"}
-        return {name for name in names if not name.startswith(f"{self.name}_")}
+    def delete_extra_data(self, name: str, node_id: str) -> None:
+        """Delete the directory of a stopped extra node, so that a later container does not bring the node back."""
+        script = 'for record in $(grep -lF "$0" nodes/*/node.json); do rm -r "${record%/*}"; done'
+        options = ("--rm", "--network=none", f"--volumes-from={self.container(name)}")
+        docker("run", *options, self._environment["TRIZONE_IMAGE"], "sh", "-c", script, f'"id": "{node_id}"')
 
     def _documents(self) -> dict[str, Any]:
         """The output of `docker inspect` for each container."""

@@ -348,7 +348,9 @@ class ComposeTarget:
             self.kill([node])
         log = self.log_text(node)
         with _translated():
-            docker("rm", "--volumes", self.container(node))
+            if node in self._extras:
+                self._running.delete_extra_data(self._extras[node], node)
+            docker("rm", self.container(node))
         self._last_logs[node] = log
         self._extras.pop(node, None)
         self.roster.drop(node)

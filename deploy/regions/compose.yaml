@@ -52,8 +52,7 @@ x-extra: &extra
     - sh
     - -c
     - >-
-      exec python -m node --config data/cluster.yaml --data nodes/extra --az "$$AZ" --leave-on-stop
-      --host "$$HOSTNAME" --listen-host 0.0.0.0
+      exec python -m deploy.extra nodes --config data/cluster.yaml --az "$$AZ"
       --join "$$SIDE-n1:7101" --join "$$SIDE-n2:7101" --join "$$SIDE-n3:7101"
   scale: 0
   stop_grace_period: 1h
@@ -62,13 +61,11 @@ x-east-extra: &east-extra
   <<: *extra
   depends_on: [east-n1, east-n2, east-n3]
   networks: [east]
-  volumes: ["east:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
 
 x-west-extra: &west-extra
   <<: *extra
   depends_on: [west-n1, west-n2, west-n3]
   networks: [west]
-  volumes: ["west:/var/lib/trizone/data:ro", /var/lib/trizone/nodes]
 
 x-router: &router
   <<: *process
@@ -115,9 +112,20 @@ services:
     networks: [east]
     volumes: ["east:/var/lib/trizone/data:ro", "east-n3:/var/lib/trizone/nodes"]
 
-  east-extra-a: {<<: *east-extra, environment: {SIDE: east, AZ: az-a}}
-  east-extra-b: {<<: *east-extra, environment: {SIDE: east, AZ: az-b}}
-  east-extra-c: {<<: *east-extra, environment: {SIDE: east, AZ: az-c}}
+  east-extra-a:
+    <<: *east-extra
+    environment: {SIDE: east, AZ: az-a}
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-a:/var/lib/trizone/nodes"]
+
+  east-extra-b:
+    <<: *east-extra
+    environment: {SIDE: east, AZ: az-b}
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-b:/var/lib/trizone/nodes"]
+
+  east-extra-c:
+    <<: *east-extra
+    environment: {SIDE: east, AZ: az-c}
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-c:/var/lib/trizone/nodes"]
 
   east-r1:
     <<: *router
@@ -152,9 +160,20 @@ services:
     networks: [west]
     volumes: ["west:/var/lib/trizone/data:ro", "west-n3:/var/lib/trizone/nodes"]
 
-  west-extra-a: {<<: *west-extra, environment: {SIDE: west, AZ: az-a}}
-  west-extra-b: {<<: *west-extra, environment: {SIDE: west, AZ: az-b}}
-  west-extra-c: {<<: *west-extra, environment: {SIDE: west, AZ: az-c}}
+  west-extra-a:
+    <<: *west-extra
+    environment: {SIDE: west, AZ: az-a}
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-a:/var/lib/trizone/nodes"]
+
+  west-extra-b:
+    <<: *west-extra
+    environment: {SIDE: west, AZ: az-b}
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-b:/var/lib/trizone/nodes"]
+
+  west-extra-c:
+    <<: *west-extra
+    environment: {SIDE: west, AZ: az-c}
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-c:/var/lib/trizone/nodes"]
 
   west-r1:
     <<: *router
@@ -176,10 +195,16 @@ volumes:
   east-n1: {}
   east-n2: {}
   east-n3: {}
+  east-extra-a: {}
+  east-extra-b: {}
+  east-extra-c: {}
   east-routers: {}
   west: {}
   west-archive: {}
   west-n1: {}
   west-n2: {}
   west-n3: {}
+  west-extra-a: {}
+  west-extra-b: {}
+  west-extra-c: {}
   west-routers: {}

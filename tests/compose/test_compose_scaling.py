@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from chaos.clients.registers import Load, keys_for_partitions
-from deploy.docker import EngineError, docker
+from deploy.docker import docker
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SCALE_TIMEOUT_S, SETTINGS_FILE, Ports, Project
 from local.harness.clients import client_of, make_table
@@ -59,6 +59,10 @@ class Cluster:
 
         wait_until(self.takes_writes, timeout_s=SETTLE_TIMEOUT_S, what="r1 can write to every partition")
         return wait_until(layout_if_settled, timeout_s=SETTLE_TIMEOUT_S, what=f"the cluster has {size} active nodes")
+
+    def up(self, **extras: int) -> None:
+        scales = [f"--scale=extra-{zone}={number}" for zone, number in extras.items()]
+        self.project.compose("up", "--detach", "--no-build", *scales, *FOUNDERS, *ROUTERS, *EXTRA_SERVICES.values())
 
     def takes_writes(self) -> bool:
         health = ask_health("r1", "", *self.address, 2.5)
@@ -128,15 +132,30 @@ def test_down_and_up_with_extra_nodes_loses_nothing(cluster: Cluster) -> None:
     project.scale(dict.fromkeys(EXTRA_SERVICES, 1))
     cluster.settled(6)
     cluster.put_items("late")
-    volumes = project.anonymous_volumes()
     project.compose("down", timeout_s=SCALE_TIMEOUT_S)
-    docker("volume", "rm", *volumes)
-    project.compose("up", "--detach", "--no-build", "--scale=extra-a=1", *FOUNDERS, *ROUTERS, *EXTRA_SERVICES.values())
+    cluster.up(a=1)
     assert sorted(cluster.settled(4).former_nodes) == ["n4", "n5", "n6"]
     assert cluster.count_items() == 2 * ITEMS
 
 
-def test_an_extra_node_is_isolated_with_its_az_and_cannot_replace_the_founder(cluster: Cluster) -> None:
+def test_extra_nodes_whose_containers_were_deleted_come_back_with_their_data(cluster: Cluster) -> None:
+    project = cluster.project
+    project.scale(dict.fromkeys(EXTRA_SERVICES, 1))
+    layout = cluster.settled(6)
+    assert any(not set(partition.replicas) & set(FOUNDERS) for partition in layout.partitions)
+    project.compose("kill")
+    project.compose("down")
+    cluster.up(a=1, b=1, c=1)
+    assert [node.id for node in cluster.settled(6).nodes] == [node.id for node in layout.nodes]
+    assert cluster.count_items() == ITEMS
+
+    # The only node that could take over is down, which must not hold up `stop` for its whole grace period.
+    project.compose("kill", "n1")
+    project.compose("stop", "extra-a", timeout_s=60)
+    assert "no running node can take over" in project.log_text("extra-a-1")
+
+
+def test_an_extra_node_is_isolated_with_its_az_and_can_replace_the_founder(cluster: Cluster) -> None:
     project = cluster.project
     project.scale({"az-a": 1})
     cluster.settled(4)
@@ -154,6 +173,8 @@ def test_an_extra_node_is_isolated_with_its_az_and_cannot_replace_the_founder(cl
     wait_for_peers("n1")
     project.join(zone)
     wait_for_peers(*FOUNDERS)
-    with pytest.raises(EngineError, match="add a permanent node in az-a first"):
-        docker("exec", project.container("r1"), "trizone", "node", "remove", "n1")
+    docker("exec", project.container("r1"), "trizone", "node", "remove", "n1")
+    project.compose("down", timeout_s=SCALE_TIMEOUT_S)
+    cluster.up(a=1)
+    assert [node.id for node in cluster.settled(3).nodes] == ["n2", "n3", "n4"]
     assert cluster.count_items() == ITEMS

@@ -134,6 +134,7 @@ def test_a_node_keeps_its_data_on_its_own_volume(name: str) -> None:
         "archive",
         "buckets",
         "routers",
+        *EXTRAS,
         "prometheus",
         "grafana",
         *(node.id for node in SETTINGS.nodes),
@@ -181,23 +182,20 @@ def test_there_is_one_way_from_each_process_to_each_node_and_a_cut_az_closes_it(
 
 
 @pytest.mark.parametrize(("az", "name"), EXTRA_SERVICES.items())
-def test_an_extra_node_joins_its_az_under_its_host_name_and_leaves_when_stopped(
-    az: str, name: str, tmp_path: Path
-) -> None:
+def test_an_extra_node_joins_its_az_and_keeps_its_data_in_a_named_volume(az: str, name: str, tmp_path: Path) -> None:
     service = SERVICES[name]
     assert service["scale"].endswith(":-0}")
     (tmp_path / "python").symlink_to("/bin/echo")
     shell = [word.replace("$$", "$") for word in service["command"]]
-    environment = {**service["environment"], "HOSTNAME": "0123456789ab", "PATH": f"{tmp_path}:/bin"}
+    environment = {**service["environment"], "PATH": f"{tmp_path}:/bin"}
     words = subprocess.run(shell, env=environment, capture_output=True, text=True, check=True).stdout.split()
     options = set(pairwise(words))
-    assert {("--az", az), ("--host", "0123456789ab"), *(("--join", node.address) for node in SETTINGS.nodes)} <= options
-    assert "--leave-on-stop" in words
+    assert {("--az", az), ("deploy.extra", "nodes"), *(("--join", node.address) for node in SETTINGS.nodes)} <= options
     assert "--id" not in words
-    # Containers of one service must not share a name, a published port or a data volume.
+    # Containers of one service must not share a name or a published port.
     assert "hostname" not in service
     assert service["ports"] == ["127.0.0.1::7101"]
-    assert "/var/lib/trizone/nodes" in service["volumes"]
+    assert f"{name}:/var/lib/trizone/nodes" in service["volumes"]
 
 
 @pytest.mark.parametrize("name", EXTRAS)

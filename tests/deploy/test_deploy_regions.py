@@ -37,11 +37,11 @@ def test_extra_nodes_join_their_own_region_and_stop_before_its_founders(side: st
     for az, name in EXTRA_SERVICES.items():
         service = SERVICES[f"{side}-{name}"]
         command = Template(service["command"][-1].replace("$$", "$")).safe_substitute(service["environment"])
-        assert f'--az "{az}" --leave-on-stop' in command
+        assert f'deploy.extra nodes --config data/cluster.yaml --az "{az}"' in command
         assert all(f'--join "{node.address}"' in command for node in founders)
         assert service["depends_on"] == [node.host for node in founders]
         assert (service["scale"], service["networks"]) == (0, [side])
-        assert service["volumes"] == [f"{side}:/var/lib/trizone/data:ro", "/var/lib/trizone/nodes"]
+        assert service["volumes"] == [f"{side}:/var/lib/trizone/data:ro", f"{side}-{name}:/var/lib/trizone/nodes"]
 
 
 @pytest.mark.parametrize(("side", "other_side"), [("east", "west"), ("west", "east")])

@@ -1,0 +1,29 @@
+"""Which directory of its service's volume a scaled container takes."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from deploy.extra import lock_directory
+from node.membership.home import Home, Record
+
+pytestmark = pytest.mark.integration
+
+
+def test_containers_take_their_own_node_then_other_members_then_a_free_directory(tmp_path: Path) -> None:
+    for name, stage, host in (("1", "removed", "own"), ("2", "member", "gone"), ("3", "member", "own")):
+        fields = {"cluster_id": "c", "disk_id": name, "id": f"n{name}", "az": "az-a", "listen_host": ""}
+        Home(tmp_path / name).write(Record(stage=stage, host=host, port=1, metrics_port=2, **fields))
+    (tmp_path / "4").mkdir()
+    (tmp_path / "4" / "node.json").write_text("damaged")
+
+    taken = [lock_directory(tmp_path, "own") for _ in range(5)]
+    assert [directory.name for directory, _ in taken] == ["3", "2", "1", "5", "6"]
+    for _, lock in taken:
+        os.close(lock)
+    directory, lock = lock_directory(tmp_path, "new")
+    os.close(lock)
+    assert directory.name == "2"
