@@ -29,7 +29,7 @@ from node.damage import (
     note_damage,
     rebuild_begun,
 )
-from node.disk_space import has_room
+from node.disk_space import free_bytes, has_room
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.host import NodeHost
@@ -39,7 +39,7 @@ from node.membership.directory import store_nodes, stored_nodes
 from node.membership.enrollment import shared_settings
 from node.membership.home import removal_mark
 from node.membership.leaving import leave
-from node.membership.sizes import estimate
+from node.membership.sizes import Disk, estimate
 from node.memory import MemoryPlan
 from node.metrics import NodeMetrics
 from node.ports import HostSettings
@@ -143,11 +143,11 @@ class NodeProcess:
         self._tasks = TaskOwner(on_failure=self.stop)
         self._link_tasks: dict[str, asyncio.Task[None]] = {}
         self.leaders = LeaderDaemon(self.host, clock, catalog, self.host.manager.connected_peers.__contains__)
-        sizes = functools.partial(estimate, store)
+        disk = Disk(functools.partial(estimate, store), functools.partial(free_bytes, start.folder))
         self.tables = (
-            TableDaemon(self.host, clock, sizes=sizes)
+            TableDaemon(self.host, clock, disk=disk)
             if self.faults is None
-            else TableDaemon(self.host, clock, shape_call=self.faults.links.dial_report, sizes=sizes)
+            else TableDaemon(self.host, clock, shape_call=self.faults.links.dial_report, disk=disk)
         )
         self.replicas = ReplicaDaemon(self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed)
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)

@@ -21,6 +21,7 @@ from node.damage import (
     set_aside,
 )
 from node.identity import DataMismatch
+from node.membership.founding import check_first_start
 from node.membership.home import removal_mark
 from node.process import NodeProcess
 from node.storage.errors import StoreDamaged, StoreError
@@ -29,6 +30,7 @@ from node.storage.rocks import RocksStore
 from replication.records import JournalCorrupt
 from runtime import logs
 from runtime.clock import SystemClock
+from runtime.files import is_empty
 
 log = logs.get_logger()
 
@@ -47,10 +49,15 @@ def run_or_rebuild(start: StartOptions) -> None:
     except StoreError as error:
         log.error("store_not_opened", reason=str(error))
         raise SystemExit(EXIT_UNSAFE) from error
+    except DataMismatch as error:
+        log.error("data_refused", reason=str(error))
+        raise SystemExit(EXIT_USAGE) from error
 
 
 def run(start: StartOptions) -> None:
-    """Open the store and serve until stopped. Raises StoreDamaged or JournalCorrupt for damage found at startup."""
+    """Open the store and serve until stopped. Raises DataMismatch, StoreDamaged or JournalCorrupt at startup."""
+    if start.enrollment is None and not start.rebuild and is_empty(start.folder):
+        uvloop.run(check_first_start(start.settings, start.node.id, start.cluster_id))
     memory, storage = memory_plan(start), start.settings.storage
     zones = {node.az for node in (*start.settings.nodes, start.node)}
     try:
@@ -75,9 +82,6 @@ def run(start: StartOptions) -> None:
 
     try:
         uvloop.run(serve())
-    except DataMismatch as error:
-        log.error("data_refused", reason=str(error))
-        raise SystemExit(EXIT_USAGE) from error
     except (StoreDamaged, JournalCorrupt):
         _close_damaged(store)
         raise

@@ -26,3 +26,11 @@ def sync_folder(folder: Path) -> None:
         os.fsync(handle)
     finally:
         os.close(handle)
+
+
+def is_empty(directory: Path) -> bool:
+    """Whether a directory is missing or has no more than a new file system has."""
+    try:
+        return all(entry.name == "lost+found" for entry in directory.iterdir())
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)

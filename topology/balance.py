@@ -32,17 +32,19 @@ class _Plan:
         self.partitions = {partition.id: partition for partition in catalog.partitions}
         self.replicas = {partition.id: wanted_replicas(partition) for partition in catalog.partitions}
         self.alive = alive
+        # Silent nodes are left out, so that they do not hold up other moves.
+        self.receivers = receivers(catalog) & alive
         self._sizes = {one: sizes.get(one, 0) + _BASE_BYTES for one in self.partitions if one != CATALOG_PARTITION}
-        self._loads = Counter(node_id for one in self._sizes for node_id in self.replicas[one])
+        self.loads = Counter(node_id for one in self._sizes for node_id in self.replicas[one])
 
     def replace(self, partition: int, old: str, new: str) -> None:
         self.replicas[partition] = tuple(new if node_id == old else node_id for node_id in self.replicas[partition])
         if partition != CATALOG_PARTITION:
-            self._loads.update({old: -1, new: 1})
+            self.loads.update({old: -1, new: 1})
 
     def _fits(self, partition: int, old: str, new: str) -> bool:
         zones = {self.nodes[node_id].az for node_id in self.replicas[partition] if node_id != old}
-        return new != old and self.nodes[new].az not in zones
+        return new != old and not self.nodes[new].full and self.nodes[new].az not in zones
 
     def successor(self, partition: int, old: str) -> str | None:
         """The least loaded node that can take over a replica, preferably in the same AZ."""
@@ -52,7 +54,7 @@ class _Plan:
             if is_serving(node) and node.id in self.alive and self._fits(partition, old, node.id)
         ]
         az = self.nodes[old].az
-        return min(((self._loads[node.id], node.az != az, node.id) for node in fitting), default=(0, 0, None))[2]
+        return min(((self.loads[node.id], node.az != az, node.id) for node in fitting), default=(0, 0, None))[2]
 
     def evacuations(self) -> list[tuple[int, str]]:
         """The replicas on nodes that do not serve, as (partition, node). Those of lost nodes come first."""
@@ -60,29 +62,36 @@ class _Plan:
         leaving = [(one, node_id) for one, node_id in found if not is_serving(self.nodes[node_id])]
         return sorted(leaving, key=lambda replica: (not self.nodes[replica[1]].lost, replica))
 
-    def donations(self, receiver: str) -> list[tuple[int, str]]:
-        """The replicas that a joining node could take to even out the load, as (partition, donor), best first."""
+    def donations(self, receiver: str) -> Iterator[tuple[int, str]]:
+        """The replicas that a joining node could take to even out the load, as (partition, donor), best first.
+
+        Each one takes into account the moves that the caller has planned since the previous one.
+        """
         stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
         held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])
         room = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
-        found = [
-            (-self._loads[donor], size, one, donor)
-            for one, size in self._sizes.items()
-            if size <= room
-            for donor in self.replicas[one]
-            if self._loads[donor] - self._loads[receiver] >= 2 and self._fits(one, donor, receiver)
-        ]
-        return [(one, donor) for _, _, one, donor in sorted(found)]
+        # By donor, as (size, partition), smallest last.
+        offers: dict[str, list[tuple[int, int]]] = {}
+        for size, one in sorted(((size, one) for one, size in self._sizes.items()), reverse=True):
+            for donor in self.replicas[one]:
+                offers.setdefault(donor, []).append((size, one))
+        while donors := [one for one, left in offers.items() if left and self.loads[one] - self.loads[receiver] >= 2]:
+            donor = min((-self.loads[one], offers[one][-1], one) for one in donors)[2]
+            size, partition = offers[donor].pop()
+            if size <= room and donor in self.replicas[partition] and self._fits(partition, donor, receiver):
+                yield partition, donor
+                if receiver in self.replicas[partition]:
+                    room -= size
 
     def joining(self) -> list[str]:
-        """The joining nodes that are alive, least loaded first."""
+        """The joining nodes that are alive."""
         found = [node for node in self.nodes.values() if node.state == pb.NODE_JOINING and not node.lost]
-        return sorted((node.id for node in found if node.id in self.alive), key=lambda one: (self._loads[one], one))
+        return [node.id for node in found if node.id in self.alive]
 
     def is_hopeless(self, partition: pb.Partition) -> bool:
-        """Whether a move in progress goes to a node that does not serve, or delays the repair of a lost replica."""
+        """Whether a move in progress goes to a node that cannot take it, or delays the repair of a lost replica."""
         return any(
-            not is_serving(self.nodes[node_id])
+            self.nodes[node_id].full or not is_serving(self.nodes[node_id])
             if node_id not in partition.replicas
             else self.nodes[node_id].lost and self.successor(partition.id, node_id) is not None
             for node_id in partition.target_replicas
@@ -104,18 +113,13 @@ def next_commands(
     return list(_new_moves(plan)) or _completed_joins(plan, leaders_az)
 
 
-def _receivers(plan: _Plan) -> list[str]:
-    """The nodes that moves in progress go to. Silent ones are left out, so that they do not hold up other moves."""
-    return [
-        node_id
-        for one in plan.partitions.values()
-        for node_id in one.target_replicas
-        if node_id not in one.replicas and node_id in plan.alive
-    ]
+def receivers(catalog: pb.Catalog) -> set[str]:
+    """The nodes that moves in progress go to."""
+    return {node_id for one in catalog.partitions for node_id in one.target_replicas if node_id not in one.replicas}
 
 
 def _new_moves(plan: _Plan) -> Iterator[pb.CatalogCommand]:
-    busy = _receivers(plan)
+    busy = list(plan.receivers)
     # A partition without a majority cannot change its members.
     ready = {
         one.id
@@ -140,14 +144,18 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
             # Even if this move has to wait, no less urgent one may start in its partition.
             repairing.add(partition)
             yield partition, old, new
-    if not repairing:
-        for receiver in plan.joining():
-            yield from ((partition, donor, receiver) for partition, donor in plan.donations(receiver))
+    donations = {} if repairing else {receiver: plan.donations(receiver) for receiver in plan.joining()}
+    while donations:
+        receiver = min((plan.loads[one], one) for one in donations)[1]
+        if donation := next(donations[receiver], None):
+            yield *donation, receiver
+        else:
+            del donations[receiver]
 
 
 def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:
     joined = plan.joining()
-    if not joined or _receivers(plan) or next(_candidates(plan), None) is not None:
+    if not joined or plan.receivers or next(_candidates(plan), None) is not None:
         return []
     eligible = {
         one: [node_id for node_id in replicas if is_serving(plan.nodes[node_id])] or replicas
@@ -168,11 +176,14 @@ def _move(partition: pb.Partition, target: tuple[str, ...]) -> pb.CatalogCommand
 def planned_moves(catalog: pb.Catalog) -> list[tuple[int, str, str]]:
     """The moves that have not started yet, as (partition, from, to), assuming that all serving nodes are alive."""
     plan = _Plan(catalog, {node.id for node in catalog.nodes}, {})
-    moves = []
-    while move := next(_candidates(plan), None):
-        plan.replace(*move)
-        moves.append(move)
-    return moves
+    moves: list[tuple[int, str, str]] = []
+    while True:
+        before = len(moves)
+        for move in _candidates(plan):
+            plan.replace(*move)
+            moves.append(move)
+        if len(moves) == before:
+            return moves
 
 
 def zones_in_need(catalog: pb.Catalog) -> list[str]:

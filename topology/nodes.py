@@ -8,7 +8,7 @@ if its replicas would have nowhere to go.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from topology.placement import REPLICAS
@@ -46,16 +46,24 @@ def is_serving(node: pb.Node) -> bool:
     return not node.lost and node.state in (pb.NODE_ACTIVE, pb.NODE_JOINING)
 
 
-def is_replaceable(catalog: pb.Catalog, node: pb.Node, *, permanently: bool = False) -> bool:
-    """Whether other nodes can take over its replicas. With `permanently`, temporary nodes do not count."""
-    others = [other for other in catalog.nodes if other.id != node.id and is_serving(other)]
-    zones = {other.az for other in others if not (permanently and other.temporary)}
+def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
+    """Whether other nodes can take over its replicas."""
+    zones = {other.az for other in catalog.nodes if other.id != node.id and is_serving(other)}
     return node.az in zones or len(zones) >= REPLICAS
 
 
-def is_outage(silent: int, total: int) -> bool:
-    """Whether so many nodes are silent that none is marked as lost automatically."""
-    return 3 * silent > total
+def is_outage(silent: Sequence[pb.Node], total: int) -> bool:
+    """Whether so many nodes, in more than one AZ, are silent that none is marked as lost automatically."""
+    return 3 * len(silent) > total and len({node.az for node in silent}) > 1
+
+
+def is_changing(catalog: pb.Catalog) -> bool:
+    """Whether a node is joining or leaving, or has replicas that must move."""
+    return any(
+        (node.state in (pb.NODE_JOINING, pb.NODE_LEAVING) and not node.lost)
+        or (not is_serving(node) and bool(held_by(catalog, node.id)))
+        for node in catalog.nodes
+    )
 
 
 def held_by(catalog: pb.Catalog, node_id: str) -> list[int]:
@@ -104,8 +112,7 @@ def _add(catalog: pb.Catalog, wanted: pb.Node) -> bool:
         raise Refused(f"a cluster can have at most {NODES_MAX} nodes")
     _check_address(catalog, wanted.address)
     node_id = wanted.id or next_id([*catalog.former_nodes, *(node.id for node in catalog.nodes)])
-    node = catalog.nodes.add(id=node_id, az=wanted.az, address=wanted.address, disk_id=wanted.disk_id)
-    node.state, node.temporary = pb.NODE_JOINING, wanted.temporary
+    catalog.nodes.add(id=node_id, az=wanted.az, address=wanted.address, disk_id=wanted.disk_id, state=pb.NODE_JOINING)
     return True
 
 
@@ -117,6 +124,11 @@ def _check_address(catalog: pb.Catalog, address: str) -> None:
         raise Refused(str(error)) from error
     if host in ("0.0.0.0", "::") or (remote and is_loopback(host)):
         raise Refused(f"the other nodes cannot connect to {address}; specify a reachable address with --host")
+    if not remote and not is_loopback(host):
+        raise Refused(
+            f"a node at {address} cannot join, because the cluster's nodes have loopback addresses; a cluster that "
+            "spans machines must be created with a reachable `host` for each node in cluster.yaml"
+        )
 
 
 def _change(catalog: pb.Catalog, command: pb.ChangeNode) -> bool:
@@ -125,7 +137,7 @@ def _change(catalog: pb.Catalog, command: pb.ChangeNode) -> bool:
         if command.node_id in catalog.former_nodes and command.change in (pb.REMOVE_NODE, pb.FORGET_NODE):
             return False
         raise Refused(f"there is no node {command.node_id}")
-    before = (node.state, node.lost, node.address)
+    before = (node.state, node.lost, node.full, node.address)
     match command.change:
         case pb.DRAIN_NODE | pb.REMOVE_NODE:
             if node.state in (pb.NODE_ACTIVE, pb.NODE_JOINING):
@@ -141,13 +153,15 @@ def _change(catalog: pb.Catalog, command: pb.ChangeNode) -> bool:
             node.lost = False
             if node.state == pb.NODE_ACTIVE:
                 node.state = pb.NODE_JOINING
+        case pb.MARK_NODE_FULL | pb.MARK_NODE_NOT_FULL:
+            node.full = command.change == pb.MARK_NODE_FULL
         case pb.SET_NODE_ADDRESS:
             _check_address(catalog, command.address)
             node.address = command.address
         case pb.FORGET_NODE:
             _forget(catalog, node)
             return True
-    return before != (node.state, node.lost, node.address)
+    return before != (node.state, node.lost, node.full, node.address)
 
 
 def _check_replaceable(catalog: pb.Catalog, node: pb.Node) -> None:
@@ -155,11 +169,6 @@ def _check_replaceable(catalog: pb.Catalog, node: pb.Node) -> None:
         raise Refused(
             f"no other node in {node.az} can take over the replicas of {node.id}, and every partition needs a replica "
             f"in each of {REPLICAS} AZs; add a node in {node.az} first"
-        )
-    if not node.temporary and not is_replaceable(catalog, node, permanently=True):
-        raise Refused(
-            f"the nodes that could take over from {node.id} run with --leave-on-stop and do not keep their data when "
-            f"they are stopped; add a permanent node in {node.az} first"
         )
 
 

@@ -116,6 +116,11 @@ def advice(
         f"add one with: {command(f'node add --az {az}')}"
         for az in balance.zones_in_need(layout)
     ]
+    lines += [
+        f"{node.id} cannot receive replicas, because its disk is too full"
+        for node in layout.nodes
+        if node.full and nodes.is_serving(node) and nodes.is_changing(layout)
+    ]
     retired = retired_nodes(layout)
     lines += [
         f"{node.id} is {nodes.state_name(layout, node)} and holds no replicas; "
@@ -128,8 +133,9 @@ def advice(
     holders = [node for node in silent if nodes.held_by(layout, node.id)]
     if not holders or layout.level < MEMBERSHIP_LEVEL:
         return lines
-    if nodes.is_outage(len(silent), len(present)):
-        return [*lines, f"more than a third of the nodes are down ({_names(silent)}); none is replaced automatically"]
+    if nodes.is_outage(silent, len(present)):
+        outage = f"more than a third of the nodes are down ({_names(silent)}); none is replaced automatically"
+        return [*lines, f"{outage}; give up on one with: {command('node replace NAME')}"]
     return lines + [_outlook(layout, node, replace_after_ms) for node in holders if nodes.is_serving(node)]
 
 

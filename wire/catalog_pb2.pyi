@@ -84,6 +84,8 @@ class NodeChange(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MARK_NODE_FOUND: _ClassVar[NodeChange]
     FORGET_NODE: _ClassVar[NodeChange]
     SET_NODE_ADDRESS: _ClassVar[NodeChange]
+    MARK_NODE_FULL: _ClassVar[NodeChange]
+    MARK_NODE_NOT_FULL: _ClassVar[NodeChange]
 
 class CatalogOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -146,6 +148,8 @@ MARK_NODE_LOST: NodeChange
 MARK_NODE_FOUND: NodeChange
 FORGET_NODE: NodeChange
 SET_NODE_ADDRESS: NodeChange
+MARK_NODE_FULL: NodeChange
+MARK_NODE_NOT_FULL: NodeChange
 CATALOG_OUTCOME_UNSPECIFIED: CatalogOutcome
 CATALOG_OK: CatalogOutcome
 CATALOG_TABLE_EXISTS: CatalogOutcome
@@ -357,22 +361,22 @@ class Stream(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., table_id: _Optional[int] = ..., table_name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., view: _Optional[_Union[StreamView, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., state: _Optional[_Union[StreamState, str]] = ..., disabled_at_ms: _Optional[int] = ..., rollovers: _Optional[int] = ..., consumer: _Optional[str] = ..., job_json: _Optional[bytes] = ...) -> None: ...
 
 class Node(_message.Message):
-    __slots__ = ("id", "az", "address", "state", "lost", "disk_id", "temporary")
+    __slots__ = ("id", "az", "address", "state", "lost", "disk_id", "full")
     ID_FIELD_NUMBER: _ClassVar[int]
     AZ_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     DISK_ID_FIELD_NUMBER: _ClassVar[int]
-    TEMPORARY_FIELD_NUMBER: _ClassVar[int]
+    FULL_FIELD_NUMBER: _ClassVar[int]
     id: str
     az: str
     address: str
     state: NodeState
     lost: bool
     disk_id: str
-    temporary: bool
-    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ..., temporary: bool = ...) -> None: ...
+    full: bool
+    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ..., full: bool = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas")

@@ -33,7 +33,7 @@ from node.background.upgrades import UpgradeWatch, processes_behind
 from node.host import NodeHost
 from node.machine.state import PartitionState
 from node.membership.duties import MembershipDuties
-from node.membership.sizes import Sizes
+from node.membership.sizes import NO_DISK, Disk
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
@@ -57,13 +57,13 @@ class TableDaemon:
         clock: Clock,
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel] = UnaryChannel,
         shape_call: Callable[[str, Call], Call] = lambda _, call: call,
-        sizes: Sizes = lambda _: {},
+        disk: Disk = NO_DISK,
     ) -> None:
         """`shape_call` may put something around a call to the node it is given (fault injection)."""
         self._host = host
         self._clock = clock
         self._sender = ReportSender(host, open_channel, shape_call)
-        self.membership = MembershipDuties(host, sizes, self.changed)
+        self.membership = MembershipDuties(host, disk, self.changed)
         self._book = ReportBook()
         self._upgrade = UpgradeWatch()
         self._streams = StreamUpkeep(host.settings.streams, clock)

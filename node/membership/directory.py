@@ -1,7 +1,10 @@
 """The other nodes of the cluster and their addresses, as far as this node knows them.
 
 Owned by node.host. Invariant: the list is stored whenever it changes, because all founding nodes may be gone when this
-node starts again. Record: META `peers` -> a Catalog with only its version, nodes and former nodes.
+node starts again. Records:
+
+    META `peers`    a Catalog with only its version, nodes and former nodes
+    META `seen`     the ids of the founding nodes that have ever connected, separated by spaces
 """
 
 from __future__ import annotations
@@ -12,7 +15,9 @@ from typing import Final
 from replication.ports import Family, Store, StoreReader
 from wire import catalog_pb2
 
+# The first letters must differ from those of the keys in replication.records.
 _KEY: Final = b"peers"
+_MET_KEY: Final = b"seen"
 # Addresses of nodes that connected but are not in this node's catalog.
 STRANGERS_MAX: Final = 16
 
@@ -50,6 +55,8 @@ class NodeDirectory:
         self.peers: dict[str, str] = {}
         # The peers on other hosts.
         self.other_clocks: set[str] = set()
+        # These have had a store, so they must not start with an empty one (node.membership.founding).
+        self.founders_met = set((store.get(Family.META, _MET_KEY) or b"").decode().split())
         self.on_changed: Callable[[], None] = lambda: None
         self._adopt(stored_nodes(store))
 
@@ -75,6 +82,9 @@ class NodeDirectory:
 
     def heard(self, node_id: str, address: str) -> None:
         """Note the address that a node announced. It may have restarted elsewhere, or be new."""
+        if node_id in self._founders and node_id not in self.founders_met:
+            self.founders_met.add(node_id)
+            self._store.put(Family.META, _MET_KEY, " ".join(sorted(self.founders_met)).encode())
         if node_id == self._node_id or node_id in self._former or node_id in self._founders:
             return
         if address != self._announced.get(node_id, self._listed.get(node_id)):

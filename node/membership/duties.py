@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 
 from node.host import NodeHost
 from node.membership.planner import Planner
-from node.membership.sizes import Size, Sizes
+from node.membership.sizes import Disk, Size
 from runtime.logs import get_logger
 from topology import nodes
 from topology.placement import CATALOG_PARTITION
@@ -20,10 +20,10 @@ log = get_logger()
 
 
 class MembershipDuties:
-    def __init__(self, host: NodeHost, sizes: Sizes, changed: Callable[[], None]) -> None:
+    def __init__(self, host: NodeHost, disk: Disk, changed: Callable[[], None]) -> None:
         """`changed` is called when a plan has been committed or has failed."""
         self._host = host
-        self._sizes = sizes
+        self._disk = disk
         self._changed = changed
         # None unless this node leads the catalog.
         self._planner: Planner | None = None
@@ -35,12 +35,11 @@ class MembershipDuties:
     def is_changing(self) -> bool:
         """Whether this node's report can change without any activity in its groups."""
         catalog = self._host.catalog
-        states = (catalog_pb2.NODE_JOINING, catalog_pb2.NODE_LEAVING)
-        return catalog is not None and any(node.state in states and not node.lost for node in catalog.nodes)
+        return catalog is not None and nodes.is_changing(catalog)
 
     def sizes(self) -> dict[int, Size]:
         """The estimated sizes of this node's data replicas."""
-        return self._sizes([group_id for group_id in self._host.replicas if group_id != CATALOG_PARTITION])
+        return self._disk.sizes([group_id for group_id in self._host.replicas if group_id != CATALOG_PARTITION])
 
     def add_to(self, report: data_pb2.NodeReport) -> None:
         """Add to this node's report what the planner needs to know."""
@@ -52,7 +51,8 @@ class MembershipDuties:
             report.address = host.settings.address
         report.holds_nothing = own.state == catalog_pb2.NODE_LEAVING and not host.replicas
         report.wants_to_leave = self.wants_to_leave
-        if any(node.state == catalog_pb2.NODE_JOINING and not node.lost for node in catalog.nodes):
+        if self.is_changing:
+            report.free_bytes = self._disk.free_bytes()
             for group_id, size in self.sizes().items():
                 if host.group(group_id).is_leader:
                     report.partition_bytes[group_id] = size.stored_bytes

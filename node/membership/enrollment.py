@@ -58,15 +58,19 @@ async def enroll(options: argparse.Namespace, cluster_id: str) -> Enrollment:
     """`cluster_id` is the one that --config refers to, if any. Raises JoinFailed or OSError."""
     home = Home(options.data)
     record = home.read()
-    if record is not None and record.stage == "removed":
+    status = await describe(options.join) if record is not None and record.stage == "member" else None
+    if record is not None and (record.stage == "removed" or _has_removed(status, record)):
         if options.id == record.id or not options.join:
             raise JoinFailed(f"node {record.id} was removed from the cluster; to join as a new node, omit --id")
+        # The record may still say `member`, which must not be left with an empty store.
+        home.write(dataclasses.replace(record, stage="removed"))
         home.clear_store()
         record = None
     is_member = record is not None and record.stage == "member"
-    if not is_member and not (options.join and (options.az or record)):
-        raise JoinFailed(f"{home.path} belongs to no node yet; specify --join HOST:PORT and --az AZ")
-    status = await (describe(options.join) if is_member else _wait_for_cluster(options.join))
+    if not is_member:
+        if not (options.join and (options.az or record)):
+            raise JoinFailed(f"{home.path} belongs to no node yet; specify --join HOST:PORT and --az AZ")
+        status = await _wait_for_cluster(options.join)
     record = _updated(record, options, cluster_id or (status.cluster_id if status is not None else ""))
     if status is not None and status.cluster_id != record.cluster_id:
         raise JoinFailed(
@@ -84,6 +88,11 @@ async def enroll(options: argparse.Namespace, cluster_id: str) -> Enrollment:
     if status is not None and options.config is None:
         write_whole(home.settings, status.settings_json.decode())
     return Enrollment(home, record, layout)
+
+
+def _has_removed(status: data_pb2.NodeStatus | None, record: Record) -> bool:
+    """Whether the node's own cluster has removed it while it was down."""
+    return status is not None and status.cluster_id == record.cluster_id and record.id in status.layout.former_nodes
 
 
 async def _wait_for_cluster(seeds: list[str]) -> data_pb2.NodeStatus:
@@ -104,7 +113,6 @@ async def _wait_for_cluster(seeds: list[str]) -> data_pb2.NodeStatus:
 async def _join(record: Record, options: argparse.Namespace) -> catalog_pb2.Catalog:
     address = join_address(record.host, record.port)
     node = catalog_pb2.Node(id=record.id, az=record.az, address=address, disk_id=record.disk_id)
-    node.temporary = options.leave_on_stop
     try:
         async with asyncio.timeout(JOIN_TIMEOUT_S):
             return await join(node, record.cluster_id, options.join)

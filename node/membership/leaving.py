@@ -1,4 +1,4 @@
-"""Removes a node from the cluster when it is stopped, for containers whose data goes away with them.
+"""Removes a node from the cluster when it is stopped, so that scaling a Compose service down removes a node.
 
 Called by node.process if the node was started with --leave-on-stop. Invariant: the node keeps serving until the cluster
 has removed it. If that cannot happen, it stops as any other node does and keeps its replicas.
@@ -15,25 +15,31 @@ from node.host import NodeHost
 from node.membership.planner import refusal
 from runtime.clock import Clock
 from runtime.logs import get_logger
+from topology import balance
 from wire import catalog_pb2
 
 log = get_logger()
 
-# How long the node waits without a response from the catalog's leader.
-LEADERLESS_S_MAX: Final = 15.0
+# How long the node waits without a response from the catalog's leader, or without any move in progress.
+STALL_S_MAX: Final = 15.0
 _CHECK_S: Final = 0.2
 
 
 async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio.Event) -> None:
     """Ask to be removed, and return when `stop` is set, by the removal or by a signal, or when it is hopeless."""
     log.info("node_leaves")
-    began_at = clock.monotonic()
+    began_at = moving_at = clock.monotonic()
     change = catalog_pb2.ChangeNode(node_id=host.settings.node_id, change=catalog_pb2.REMOVE_NODE)
     tables.membership.wants_to_leave = True
     tables.changed()
     while not stop.is_set():
         reason = refusal(host.catalog, catalog_pb2.CatalogCommand(change_node=change)) if host.catalog else ""
-        if clock.monotonic() - max(began_at, tables.confirmed_at) > LEADERLESS_S_MAX:
+        now = clock.monotonic()
+        if host.catalog and balance.receivers(host.catalog) & {host.settings.node_id, *host.manager.connected_peers}:
+            moving_at = now
+        if now - moving_at > STALL_S_MAX:
+            reason = "no running node can take over its replicas"
+        if now - max(began_at, tables.confirmed_at) > STALL_S_MAX:
             reason = "the catalog has no leader"
         if reason:
             log.error("node_cannot_leave", reason=reason)

@@ -19,6 +19,10 @@ from wire.levels import MEMBERSHIP_LEVEL
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
 LEAVING_PATIENCE_S: Final = 5.0
+# Nodes report sizes and free space only once they know of a change. The first moves wait this long for all of them.
+SIZES_PATIENCE_S: Final = 2.0
+# A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
+RESERVE_BYTES: Final = 256 << 20
 
 
 class Planner:
@@ -29,6 +33,7 @@ class Planner:
         self._leaders_az = leaders_az
         self._planned_at: float | None = None
         self._silent_s: dict[str, float] = {}
+        self._changing_s = 0.0
 
     def commands(
         self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
@@ -41,17 +46,21 @@ class Planner:
         heard = {report.node_id: report for report in reports}
         silent = [node.id for node in catalog.nodes if node.id not in heard]
         self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
-        changes = [*self._losses(catalog), *_reported_changes(catalog, heard)]
-        commands = [pb.CatalogCommand(change_node=change) for change in changes]
+        self._changing_s = self._changing_s + step_s if nodes.is_changing(catalog) else 0.0
         sizes = {one: size for report in heard.values() for one, size in report.partition_bytes.items()}
-        return [command for command in commands if not refusal(catalog, command)] or balance.next_commands(
-            catalog, heard.keys() & connected, sizes, self._leaders_az
-        )
+        changes = [*self._losses(catalog), *_reported_changes(catalog, heard), *_disk_changes(catalog, heard, sizes)]
+        commands = [pb.CatalogCommand(change_node=change) for change in changes]
+        if commands := [command for command in commands if not refusal(catalog, command)]:
+            return commands
+        is_informed = all(report.HasField("free_bytes") for report in heard.values())
+        if nodes.is_changing(catalog) and not is_informed and self._changing_s < SIZES_PATIENCE_S:
+            return []
+        return balance.next_commands(catalog, heard.keys() & connected, sizes, self._leaders_az)
 
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
         # So many silent nodes suggest a network failure. Copying their data would only burden the rest.
-        is_outage = nodes.is_outage(sum(node.id in self._silent_s for node in present), len(present))
+        is_outage = nodes.is_outage([node for node in present if node.id in self._silent_s], len(present))
         patience_s = math.inf if is_outage else self._replace_after_s
         return [
             pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_LOST)
@@ -75,6 +84,19 @@ def _reported_changes(catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeRepo
         is_empty = node.lost if report is None else report.holds_nothing
         if node.state == pb.NODE_LEAVING and is_empty:
             yield pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE)
+
+
+def _disk_changes(
+    catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeReport], sizes: Mapping[int, int]
+) -> Iterator[pb.ChangeNode]:
+    """A copy needs more room to start than to continue, so that a cancelled one does not start again at once."""
+    receivers = balance.receivers(catalog)
+    to_start = 2 * RESERVE_BYTES + max(sizes.values(), default=0)
+    for node in catalog.nodes:
+        if node.id in heard and heard[node.id].HasField("free_bytes"):
+            is_full = heard[node.id].free_bytes < (RESERVE_BYTES if node.id in receivers else to_start)
+            if is_full != node.full:
+                yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FULL if is_full else pb.MARK_NODE_NOT_FULL)
 
 
 def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:

@@ -1,14 +1,15 @@
 """Estimates the size of each replica from the store's list of table files, without reading any data.
 
-Used to limit how much data a joining node receives, and for the progress of moves.
+Used to limit how much data a node receives, and for the progress of moves.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
+from node.disk_space import UNLIMITED_BYTES
 from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
 from replication.ports import Family
@@ -20,8 +21,15 @@ class Size(NamedTuple):
     stored_bytes: int = 0
 
 
-# The sizes of the given groups.
-Sizes = Callable[[Sequence[int]], dict[int, Size]]
+class Disk(NamedTuple):
+    """What a node can find out about its disk. The defaults describe an empty one without a limit."""
+
+    # The sizes of the given groups.
+    sizes: Callable[[Sequence[int]], dict[int, Size]] = lambda _: {}
+    free_bytes: Callable[[], int] = lambda: UNLIMITED_BYTES
+
+
+NO_DISK: Final = Disk()
 
 
 class FileStore(Protocol):

@@ -101,7 +101,7 @@ def test_a_member_restarts_from_its_directory_alone(seed: Seed, tmp_path: Path) 
 def test_a_member_with_an_empty_store_does_not_start(seed: Seed, tmp_path: Path) -> None:
     start(seed, tmp_path).enrollment.reach("member")
     with pytest.raises(SystemExit) as stopped:
-        startup.run(start(seed, tmp_path))
+        startup.run_or_rebuild(start(seed, tmp_path))
     assert "start it with --rebuild" in str(stopped.value.__cause__)
 
 
@@ -121,6 +121,12 @@ def test_a_removed_node_returns_only_under_a_new_id(
     assert (tmp_path / "store").exists()
     assert start(seed, tmp_path).node.id == "n5"
     assert not (tmp_path / "store").exists()
+
+
+def test_a_node_that_was_removed_while_it_was_down_joins_under_a_new_id(seed: Seed, tmp_path: Path) -> None:
+    start(seed, tmp_path).enrollment.reach("member")
+    seed.status.layout.former_nodes.append("n4")
+    assert start(seed, tmp_path).node.id == "n5"
 
 
 def test_a_removed_founder_does_not_start_even_without_its_data(tmp_path: Path) -> None:

@@ -10,12 +10,14 @@ import pytest
 from changing_catalog import ChangingCatalog
 
 from node.membership.directory import STRANGERS_MAX, NodeDirectory
-from node.membership.planner import LEAVING_PATIENCE_S, Planner
+from node.membership.planner import LEAVING_PATIENCE_S, RESERVE_BYTES, Planner
 from node.membership.sizes import estimate
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from replication.retirement import stored_groups
+from topology import balance, progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL
@@ -62,12 +64,50 @@ class TestPlanner:
         assert cluster.state_of("n4") == "active"
 
     def test_nothing_is_lost_while_over_a_third_is_silent_unless_it_is_removed(self) -> None:
-        leader = Leader(cluster := ChangingCatalog("abcaa"))
+        leader = Leader(cluster := ChangingCatalog("abcab"))
         leader.run(2 * REPLACE_AFTER_S, {"n4", "n5"})
         assert (cluster.state_of("n4"), cluster.state_of("n5")) == ("active", "active")
         cluster.change("n4", pb.REMOVE_NODE)
         leader.run(LEAVING_PATIENCE_S + 10, {"n4", "n5"})
-        assert list(cluster.catalog.former_nodes) == ["n4"]
+        assert cluster.state_of("n4") == "lost"
+
+    def test_a_whole_az_is_rebuilt_however_many_nodes_it_had(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca"))
+        cluster.add("a")
+        leader.run(REPLACE_AFTER_S + 20, {"n1", "n4"})
+        assert cluster.loads() == {"n2": 6, "n3": 6, "n5": 6}
+
+    def test_a_join_waits_for_the_sizes_that_limit_its_share(self) -> None:
+        leader = Leader(cluster := ChangingCatalog())
+        cluster.add("a")
+        leader.run(1)
+        informed = {node_id: {"free_bytes": 1 << 40} for node_id in cluster.node_ids}
+        informed["n1"]["partition_bytes"] = {1: 10 << 30}
+        leader.run(10, **informed)
+        assert cluster.loads()["n4"] == 3
+        assert "n4" not in cluster.catalog.partitions[1].replicas
+
+    def test_a_node_without_room_receives_nothing_until_it_has_room(self) -> None:
+        leader = Leader(cluster := ChangingCatalog("abca"))
+        cluster.change("n1", pb.DRAIN_NODE)
+        sizes = {"partition_bytes": {1: 1 << 30}}
+        leader.run(10, n2=sizes, n4={"free_bytes": 1 << 30})
+        assert (cluster.moved, balance.zones_in_need(cluster.catalog)) == ([], ["az-a"])
+        advice = progress.advice(cluster.catalog, cluster.node_ids, 1000, str)
+        assert "n4 cannot receive replicas, because its disk is too full" in advice
+        leader.run(10, n2=sizes, n4={"free_bytes": 2 << 30})
+        assert cluster.state_of("n1") == "drained"
+
+    @pytest.mark.parametrize(("free_bytes", "moves"), [(RESERVE_BYTES, 1), (RESERVE_BYTES - 1, 0)])
+    def test_a_copy_is_cancelled_before_it_fills_the_disk(self, free_bytes: int, moves: int) -> None:
+        cluster, planner = ChangingCatalog("abca"), Planner(REPLACE_AFTER_S, "")
+        cluster.change("n1", pb.DRAIN_NODE)
+        cluster.plan()
+        reports = [data_pb2.NodeReport(node_id=one, free_bytes=free_bytes) for one in cluster.node_ids]
+        for now in range(5):
+            for command in planner.commands(cluster.catalog, reports, cluster.node_ids, now):
+                cluster.state.apply(command)
+        assert len(cluster.moving()) == moves
 
     def test_nothing_is_proposed_before_the_upgrade_is_finished(self) -> None:
         leader = Leader(cluster := ChangingCatalog("abca", level=MEMBERSHIP_LEVEL - 1))
@@ -122,6 +162,15 @@ class TestDirectory:
         assert (directory.peers["n4"], directory.other_clocks) == ("b:4", {"n4"})
         directory.take(listing(4, **FOUNDERS, n4="c:4", n5="a:5"))
         assert directory.peers["n4"] == "c:4"
+
+    def test_the_founders_that_have_connected_are_remembered(self) -> None:
+        store = MemoryStore()
+        directory = NodeDirectory("n1", "a:1", FOUNDERS, store)
+        directory.heard("n2", "a:2")
+        directory.heard("n4", "a:4")
+        store.write_batch()
+        assert NodeDirectory("n1", "a:1", FOUNDERS, store).founders_met == {"n2"}
+        assert stored_groups(store) == set()
 
     def test_only_the_latest_strangers_are_remembered_and_they_are_no_peers(self) -> None:
         directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())

@@ -14,9 +14,9 @@ from wire.levels import LEVEL
 class ChangingCatalog:
     """`zones` has one letter for each founding node: "abca" means n1 and n4 in az-a, n2 in az-b and n3 in az-c."""
 
-    def __init__(self, zones: str = "abc", partitions: int = 6, level: int = LEVEL) -> None:
+    def __init__(self, zones: str = "abc", partitions: int = 6, level: int = LEVEL, host: str = "127.0.0.1") -> None:
         founders = [
-            {"id": f"n{number}", "az": f"az-{zone}", "port": 7000 + number, "metrics_port": 8000 + number}
+            {"id": f"n{number}", "az": f"az-{zone}", "host": host, "port": 7000 + number, "metrics_port": 8000 + number}
             for number, zone in enumerate(zones, start=1)
         ]
         routers = [{"id": "r1", "az": "az-a", "http_port": 1, "metrics_port": 2}]

@@ -46,8 +46,8 @@ def test_a_refused_join_changes_nothing(fields: dict[str, str], reason: str) -> 
     assert cluster.state.snapshot() == before
 
 
-def test_a_loopback_address_is_refused_once_the_cluster_spans_machines() -> None:
-    cluster = ChangingCatalog()
+def test_a_loopback_address_is_refused_if_the_cluster_spans_machines() -> None:
+    cluster = ChangingCatalog(host="192.0.2.1")
     assert cluster.add("a", address="[2001:db8::1]:7101").outcome == pb.CATALOG_OK
     assert "--host" in cluster.add("b").reason
 
@@ -77,13 +77,8 @@ def test_the_last_serving_node_of_a_zone_stays(change: pb.NodeChange, other: pb.
     assert cluster.state_of("n1") == "active"
 
 
-def test_a_zone_is_not_left_to_nodes_that_lose_their_data_when_they_stop() -> None:
-    cluster = ChangingCatalog()
-    cluster.add("a", temporary=True)
-    assert "add a permanent node in az-a first" in cluster.change("n1", pb.REMOVE_NODE).reason
-    cluster.add("a")
-    remove(cluster, "n1")
-    remove(cluster, "n4")
+def test_a_node_on_another_machine_cannot_join_nodes_with_loopback_addresses() -> None:
+    assert "have loopback addresses" in ChangingCatalog().add("a", address="10.0.0.5:7101").reason
 
 
 def test_the_last_node_of_a_fourth_zone_can_go() -> None:

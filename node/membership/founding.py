@@ -1,0 +1,23 @@
+"""Keeps a founding node that has lost its data from starting as if it were new, and voting a second time.
+
+Called by node.startup for an empty data directory. A node can tell a first start from a later one only by asking the
+other founders, so the mistake goes unnoticed if none of them is running.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from node.identity import DataMismatch
+from node.membership.joining import describe
+from topology.settings import ClusterSettings
+
+
+async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id: str) -> None:
+    """Raises DataMismatch if another founder remembers this node."""
+    for status in await asyncio.gather(*(describe([node.address]) for node in settings.nodes if node.id != node_id)):
+        if status is not None and status.cluster_id == cluster_id and node_id in status.founders_met:
+            raise DataMismatch(
+                f"node {node_id} has run in this cluster before, but its data directory is empty; "
+                "if its data is lost, start it with --rebuild"
+            )
