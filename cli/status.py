@@ -7,6 +7,7 @@ comes within seconds however broken it is.
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import typer
 
@@ -49,7 +50,8 @@ def look(folder: ClusterFolder, settings: ClusterSettings) -> ClusterStatus:
     found = collect(settings, cluster_id, *ask_cluster(settings, cluster_id), pids)
     if found.layout is not None:
         folder.record_layout(found.layout)
-    return found
+    # The nodes go by the first router in cluster.yaml, even if it was removed.
+    return replace(found, leaders_az=folder.founding_settings().leaders_az)
 
 
 def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:

@@ -128,12 +128,7 @@ class ClusterFolder:
     def create(self) -> None:
         """Make the folder and its subfolders. Raises CommandError when that is not possible."""
         self.require_one_cluster()
-        if node := self.joined_node():
-            raise CommandError(
-                f"{self.path} is the directory of node {node.id}, not of a cluster",
-                hint=f"start that node with `{TRIZONE} node add --join HOST:PORT{option('--data', self._given_path)}`",
-                exit_code=EXIT_USAGE,
-            )
+        self._refuse_single_node()
         try:
             # For its owner only: it holds every item in the clear.
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -142,6 +137,16 @@ class ClusterFolder:
         except OSError as error:
             hint = "choose a writable directory with --data DIR"
             raise CommandError(f"cannot create data directory {self.path}: {error}", hint=hint) from error
+
+    def _refuse_single_node(self) -> None:
+        if node := self.joined_node():
+            data = option("--data", self._given_path)
+            raise CommandError(
+                f"{self.path} is the directory of node {node.id}, not of a cluster",
+                hint=f"run that node with `{TRIZONE} node add --join HOST:PORT{data}`, stop it with Ctrl-C, "
+                f"or see its cluster with `{TRIZONE} node list{data}`",
+                exit_code=EXIT_USAGE,
+            )
 
     @property
     def exists(self) -> bool:
@@ -214,6 +219,7 @@ class ClusterFolder:
 
     def settings(self) -> ClusterSettings:
         """The resolved settings, with the current nodes and routers as last known. Raises CommandError."""
+        self._refuse_single_node()
         return self.members().applied_to(self.founding_settings())
 
     def founding_settings(self) -> ClusterSettings:
@@ -263,7 +269,11 @@ class ClusterFolder:
 
     def node_stage(self, node_id: str) -> str:
         """`joining`, `member` or `removed`, according to an added node itself."""
-        record = _joined_node(self.node_home(node_id))
+        try:
+            record = _joined_node(self.node_home(node_id))
+        except CommandError:
+            # The node reports the damage when it is started.
+            return "member"
         return record.stage if record is not None else "joining"
 
     def unjoined_nodes(self) -> list[str]:

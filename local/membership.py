@@ -1,6 +1,6 @@
 """Adds, drains and removes the nodes and routers of a running cluster, without terminal output.
 
-Called by cli.nodes, cli.routers and the harness. The functions return once the cluster has accepted a change; replicas
+Called by cli.members and the harness. The functions return once the cluster has accepted a change; replicas
 move afterwards. Invariant: a new process is recorded in the data directory before it starts, so after an interruption
 at any step `down` stops it and `up` starts it.
 """
@@ -16,7 +16,7 @@ from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_na
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from local.members import zone_for_node, zone_for_router
-from local.ports import is_free, spare_ports
+from local.ports import is_free, is_own_host, spare_ports
 from local.region_layout import ports_of
 from local.supervisor import Supervisor
 from local.survey import Survey, Surveyor
@@ -44,6 +44,13 @@ def add_node(
     folder: ClusterFolder, cluster: Supervisor, az: str = "", *, is_new_az: bool = False, taken: Collection[int] = ()
 ) -> str:
     """Start a node on this machine, let it join, and return its id. `taken` are ports that it must not use."""
+    founding = folder.founding_settings()
+    like = next((node for node in founding.nodes if is_own_host(node.host)), None)
+    if like is None:
+        raise CommandError(
+            "cannot add a node here: none of the nodes in cluster.yaml is on this machine",
+            hint="in containers, scale the AZ's service or StatefulSet; on another machine, use --join HOST:PORT",
+        )
     surveyor = Surveyor(folder)
     survey = require_running(surveyor)
     if not survey.has_catalog_leader:
@@ -51,8 +58,6 @@ def add_node(
     az = az or zone_for_node(survey.layout)
     check_az(az, {node.az for node in survey.layout.nodes}, is_new=is_new_az, option="--new-az")
     with folder.changing_members() as members:
-        founding = folder.founding_settings()
-        like = founding.nodes[0]
         used = [*members.removed_nodes, *(node.id for node in members.nodes(founding.nodes))]
         node_id = nodes.next_id(used)
         ports = _free_ports(folder, like.bind_host, taken)
@@ -166,7 +171,12 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
         check_az(az, set(settings.zones.values()))
         used = {*settings.zones, *members.removed_routers, *members.removed_nodes}
         router_id = next(name for number in itertools.count(1) if (name := f"r{number}") not in used)
-        like = settings.routers[0]
+        like = next((router for router in settings.routers if is_own_host(router.http_host)), None)
+        if like is None:
+            raise CommandError(
+                "cannot add a router here: none of the cluster's routers is on this machine",
+                hint="list the new router in cluster.yaml, and start it on its own machine",
+            )
         ports = _free_ports(folder, like.bind_host, taken)
         router = RouterSettings(
             id=router_id,

@@ -47,6 +47,16 @@ def is_free(host: str, port: int) -> bool:
     return True
 
 
+def is_own_host(host: str) -> bool:
+    """Whether a name or address belongs to this machine."""
+    try:
+        family, _, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
+        socket.create_server(address, family=family).close()
+    except OSError:
+        return False
+    return True
+
+
 # In use, or below 1024 and not for us.
 _BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
 

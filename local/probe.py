@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+
+import grpc
 
 from runtime.listening import reachable_host
 from topology.condition import full_disks
@@ -59,6 +62,8 @@ class NodeProbe:
     def __init__(self, nodes: Sequence[NodeSettings], cluster_id: str) -> None:
         self._cluster_id = cluster_id
         self._channels = node_channels(nodes)
+        # By the id that was asked for, the status of another node of this cluster that now has its address.
+        self._successors: dict[str, pb.NodeStatus] = {}
 
     def __enter__(self) -> NodeProbe:
         return self
@@ -77,7 +82,9 @@ class NodeProbe:
         round of calls.
         """
         answers = {answer.node_id: answer for answer in self.ask(timeout_s)}
-        while layout := newest_layout(one.status for one in answers.values() if one.status is not None):
+        while layout := newest_layout(
+            [*self._successors.values(), *(one.status for one in answers.values() if one.status)]
+        ):
             known = {node_id: channel.address for node_id, channel in self._channels.items()}
             current = {node_id: address for node_id, address in known.items() if node_id not in layout.former_nodes}
             # A founding node stays where the settings say. One that joined may have restarted at another address.
@@ -99,6 +106,10 @@ class NodeProbe:
             for node_id in node_ids
         }
         replies = {node_id: node_reply(call, node_id, self._cluster_id) for node_id, call in waiting.items()}
+        for node_id, reply in replies.items():
+            with suppress(grpc.RpcError, grpc.FutureCancelledError):
+                if isinstance(reply, str) and (other := waiting[node_id].result()).cluster_id == self._cluster_id:
+                    self._successors[node_id] = other
         return [
             NodeAnswer(node_id, None, reply) if isinstance(reply, str) else NodeAnswer(node_id, reply)
             for node_id, reply in replies.items()

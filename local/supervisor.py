@@ -34,6 +34,7 @@ from local.signals import StopRequests
 from local.status import ClusterStatus, collect
 from local.survey import Surveyor
 from runtime.clock import SystemClock
+from runtime.files import is_empty
 from topology.settings import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
@@ -82,15 +83,16 @@ class Supervisor:
         stopped again in both cases.
         """
         self._reload()
-        unjoined = self._folder.unjoined_nodes()
+        required, unjoined = self._required_nodes(), self._folder.unjoined_nodes()
         started: list[ProcessRecord] = []
         deadline = self._clock.monotonic() + timeout_s
         try:
-            self._start_nodes([name for name in self.node_names if name not in unjoined], started, deadline)
+            self._start_nodes(required, started, deadline)
+            self._try_to_start([name for name in self.node_names if name not in (*required, *unjoined)], started)
             self._start_missing(self.router_names, started)
             self._await_leaders(started, deadline)
             self._await_routers(started, deadline)
-            self._finish_joins(unjoined)
+            self._try_to_start(unjoined, started)
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
             if started:
@@ -100,14 +102,25 @@ class Supervisor:
                 self._stop_in_order(started)
             raise
 
-    def _finish_joins(self, names: Sequence[str]) -> None:
-        """Start the nodes whose `node add` was interrupted. The cluster does not depend on them."""
+    def _required_nodes(self) -> list[str]:
+        """The founders that have data, or all in a new cluster. One without data must be able to ask the others."""
+        local = [node for node in self._settings.nodes if node.id in self.node_names]
+        intact = {node.id for node in local if not is_empty(self._folder.path / node.data_folder)}
+        return [
+            node.id for node in local if not self._members.added_node(node.id) and (node.id in intact or not intact)
+        ]
+
+    def _try_to_start(self, names: Sequence[str], started: list[ProcessRecord]) -> None:
+        """Start nodes that the cluster may be able to do without. A failure is only a warning."""
         for name in [name for name in names if name in self.node_names]:
+            was_running = self._table.find(name) is not None
             try:
                 self.start_one(name)
             except CommandError as error:
                 self._say(f"warning: {error}")
                 self._say(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
+            if not was_running:
+                started += self._table.live([name])
 
     def start_one(self, name: str, *options: str, timeout_s: float = START_TIMEOUT_S) -> bool:
         """Start the process called `name` and wait until it answers; False when it runs already.

@@ -68,13 +68,11 @@ class Surveyor:
         """Ask all known nodes, and then those that only they knew of."""
         if self._own is None:
             self._members = self.folder.members().with_layout(self._layout, self._founders)
-        answers: dict[str, NodeAnswer] = {}
-        while unasked := [node for node in self._members.nodes(self._founders) if node.id not in answers]:
-            with NodeProbe(unasked, self._cluster_id) as probe:
-                answers |= {answer.node_id: answer for answer in probe.ask()}
-            layouts = [answer.status.layout for answer in answers.values() if answer.status is not None]
-            self._layout = max([self._layout, *layouts], key=lambda layout: layout.version)
-            self._members = self._members.with_layout(self._layout, self._founders)
+        with NodeProbe(self._members.nodes(self._founders), self._cluster_id) as probe:
+            answers = {answer.node_id: answer for answer in probe.ask_members()}
+        layouts = [answer.status.layout for answer in answers.values() if answer.status is not None]
+        self._layout = max([self._layout, *layouts], key=lambda layout: layout.version)
+        self._members = self._members.with_layout(self._layout, self._founders)
         if self._own is None:
             self.folder.record_layout(self._layout)
         nodes = self._members.nodes(self._founders)

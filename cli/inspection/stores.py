@@ -86,10 +86,10 @@ def opened(data: Path, name: str, tell: Callable[[str], None] = note) -> Iterato
 
 
 def holders(data: Path, partition: int, views: ExitStack) -> dict[str, Salvage]:
-    """The stores of all nodes that hold a partition, until `views` ends. Raises CommandError as `opened` does."""
-    found = {}
+    """The stores of the current nodes that hold a partition, open until `views` ends. Raises CommandError."""
+    found, removed = {}, ClusterFolder(data).members().removed_nodes
     for name in node_folders(data):
-        if not is_evidence(name):
+        if not is_evidence(name) and name not in removed:
             view = views.enter_context(opened(data, name))
             if partition in partitions_in(view) and partition not in retired_in(view):
                 found[name] = view

@@ -13,6 +13,7 @@ import pytest
 from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 
+from local.folder import SHIPPED_CONFIG
 from node.membership.home import Home, Record
 from topology import balance, nodes
 from topology.settings import split_address
@@ -101,3 +102,12 @@ def test_refusals_give_the_reason_and_the_next_step(cluster: ScriptedNodes, tmp_
     assert "next: trizone node add --az az-b" in ended.err
     cluster.level = MEMBERSHIP_LEVEL - 1
     assert "next: trizone upgrade finish" in run_trizone("node", "drain", "n1", "--data", tmp_path).err
+
+
+@pytest.mark.usefixtures("cluster")
+@pytest.mark.parametrize("command", ["status", "down"])
+def test_commands_for_a_cluster_refuse_the_directory_of_a_node(tmp_path: Path, command: str) -> None:
+    (tmp_path / "cluster.yaml").write_bytes(SHIPPED_CONFIG.read_bytes())
+    ended = run_trizone(command, "--data", tmp_path)
+    assert ended.code == 2
+    assert "is the directory of node n4" in ended.err

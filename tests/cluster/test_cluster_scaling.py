@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -109,6 +110,26 @@ def test_a_killed_node_is_healed_once_its_az_has_another_node(cluster: LocalClus
     assert cluster.dynamodb().scan(TableName=TABLE, ConsistentRead=True)["Count"] == 1
 
 
+def test_up_starts_the_others_if_a_founder_lost_its_data_or_an_added_node_is_damaged(cluster: LocalCluster) -> None:
+    data = cluster.data
+    cluster.dynamodb().put_item(TableName=TABLE, Item={"pk": {"S": "kept"}})
+    cluster.add_node("az-c")
+    cluster.wait_settled()
+    cluster.stop()
+    shutil.rmtree(data / "nodes" / "n3")
+    (data / "nodes" / "n4" / "node.json").write_text("damaged")
+    printed = trizone(data, "up", "--detach", "--config", str(data / "cluster.yaml"))
+    assert "node n3 has run in this cluster before" in printed
+    assert "node.json is damaged" in printed
+    trizone(data, "start", "n3", "--rebuild")
+    trizone(data, "node", "remove", "n4")
+    cluster.wait_whole()
+    assert cluster.dynamodb().scan(TableName=TABLE, ConsistentRead=True)["Count"] == 1
+    trizone(data, "down")
+    for partition in ("1", "2"):
+        assert "n4" not in trizone(data, "inspect", "compare", partition)
+
+
 def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> None:
     data, said = tmp_path / "data", tmp_path / "said"
     folder, first_port = ClusterFolder(data), free_http_port(data, 10)
@@ -118,7 +139,7 @@ def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> 
         up = subprocess.Popen([*TRIZONE, "up"], cwd=tmp_path, stdout=file, stderr=file)
     try:
         wait_until(lambda: "Ctrl-C" in said.read_text(), timeout_s=PATIENCE_S, what="the cluster serves")
-        trizone(data, "router", "add")
+        trizone(data, "router", "add", "--az", "az-b")
         trizone(data, "router", "remove", "r1")
         client = client_of(folder.settings().router("r2").endpoint, retries=True)
         make_table(client, TABLE)
@@ -139,6 +160,8 @@ def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> 
             ["n4", "n5", "n6", "n7"], True
         )
         writer.check(client)
+        preferred = json.loads(trizone(data, "status", "--json"))["leaders_az"]
+        assert preferred == folder.founding_settings().leaders_az
         trizone(data, "down")
         assert processes_below(data) == []
         assert run_trizone("inspect", "nodes", "--data", data).code == 0

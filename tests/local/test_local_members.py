@@ -11,6 +11,7 @@ from layouts import layout_of
 from local.errors import CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.members import Members, zone_for_node, zone_for_router
+from local.membership import add_node
 from local.processes import release, start
 from local.resolve import resolve
 from local.signals import StopRequests
@@ -94,6 +95,14 @@ def test_removing_the_first_router_does_not_change_what_nodes_read(folder: Clust
     folder.write_members(Members().with_router(R2).without_router("r1"))
     assert read_settings(folder.settings_for_routers(), is_resolved=True).routers == (R2,)
     assert folder.founding_settings().leaders_az == folder.own_settings().leaders_az == "az-a"
+
+
+@pytest.mark.unit
+def test_no_node_is_added_where_none_of_the_founders_runs(folder: ClusterFolder) -> None:
+    """As in a router's container. The new node would announce the address of another machine."""
+    folder.settings_path.write_text(folder.settings_path.read_text().replace("127.0.0.1", "192.0.2.1"))
+    with pytest.raises(CommandError, match=r"none of the nodes in cluster\.yaml is on this machine"):
+        add_node(folder, None)
 
 
 @pytest.mark.unit

@@ -154,7 +154,8 @@ def test_replicas_that_move_together_are_paired_by_az() -> None:
         (
             layout(2, n4="active"),
             ["n1", "n2"],
-            "more than a third of the nodes are down (n1, n2); none is replaced automatically",
+            "more than a third of the nodes are down (n1, n2); none is replaced automatically; "
+            "give up on one with: trizone node replace NAME --data d",
         ),
     ],
     ids=["nowhere to go", "will be rebuilt", "only node of its AZ", "outage"],
@@ -266,6 +267,8 @@ def test_the_probe_discovers_nodes_and_forgets_removed_ones() -> None:
         stale = [SETTINGS.node("n1").model_copy(update={"id": name, "port": second}) for name in ("n4", "n5")]
         with NodeProbe(stale, "c-1") as probe:
             assert [one.reason for one in probe.ask_members(10)] == ["", ""], "n5 is found at its new address"
+        with NodeProbe([SETTINGS.node("n1").model_copy(update={"port": second})], "c-1") as probe:
+            assert [one.node_id for one in probe.ask_members(10)] == ["n4", "n5"], "n4 has the address of n1 now"
 
 
 def test_health_finds_joined_nodes_and_explains_missing_ones(tmp_path: Path) -> None:
