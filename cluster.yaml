@@ -73,7 +73,8 @@ background:
 
 membership:
   # replace_after_ms: 300000        # silence after which a node's replicas are rebuilt on other nodes
-  # copy_bytes_per_s: 16777216      # speed limit for copying one replica to another node
+  # copy_bytes_per_s: 4194304       # speed limit for copying one replica to another node
+  # rebuild_bytes_per_s: 16777216   # the same while one of the partition's replicas is down
 
 streams:
   # retention_ms: 86400000          # retention of records; `trizone stream retention` overrides it at run time

@@ -200,6 +200,7 @@ def _replication_settings(settings: ClusterSettings, memory: MemoryPlan) -> Repl
         log_bytes_kept=memory.log_bytes_kept,
         snapshot_chunk_bytes=replication.snapshot_chunk_bytes,
         learner_bytes_per_s=settings.membership.copy_bytes_per_s,
+        repair_bytes_per_s=max(settings.membership.rebuild_bytes_per_s, settings.membership.copy_bytes_per_s),
         read_lease=replication.read_lease is True,
         short_lease=replication.read_lease == "auto" and settings.has_one_clock,
         shares_cores=settings.partitions.shares_cores,

@@ -37,8 +37,10 @@ class ReplicationSettings:
     log_bytes_kept: int = 16 * 1024 * 1024
     snapshot_chunk_bytes: int = 256 * 1024
     snapshot_window_chunks: int = 4
-    # The speed limit of a snapshot to a learner. Snapshots to voters restore redundancy and are not limited.
+    # The speed limits of a snapshot to a learner, while all voters are present and while one is missing. Snapshots to
+    # voters are not limited.
     learner_bytes_per_s: int = 1 << 40
+    repair_bytes_per_s: int = 1 << 40
     # Every answer of a follower is a lease for an election time-out.
     read_lease: bool = False
     # A read round is a lease for replication.read_barrier.SHORT_LEASE_S.

@@ -384,12 +384,18 @@ class LeadingReplica(FollowingReplica):
                 self._send_chunks(node.id)
 
     def _send_chunks(self, peer: str) -> None:
+        for message in self._senders.next_messages(peer, self.term, self._monotonic(), self._speed_limit(peer)):
+            self.send(self._nodes[peer], message, durable=False)
+
+    def _speed_limit(self, peer: str) -> int:
+        """The bytes per second of a snapshot to `peer`, or 0 for no limit."""
         journal, settings = self.journal, self._settings
         # The log grows during a snapshot. If it had to be cut before the snapshot ends, all would start again.
         is_urgent = times_over(len(journal), journal.payload_bytes, settings) > OVER_FOR_ABSENT_MAX
-        bytes_per_s = 0 if is_urgent or peer in self.membership.voters else settings.learner_bytes_per_s
-        for message in self._senders.next_messages(peer, self.term, self._monotonic(), bytes_per_s):
-            self.send(self._nodes[peer], message, durable=False)
+        if is_urgent or peer in self.membership.voters:
+            return 0
+        has_spare_voter = sum([node in self.connected_nodes for node in self._voters]) >= 2
+        return settings.learner_bytes_per_s if has_spare_voter else settings.repair_bytes_per_s
 
     def truncate_log(self) -> None:
         """Cut a log that is too long. The applied entries are in the store's write-ahead log before the cut is."""

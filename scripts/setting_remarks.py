@@ -61,6 +61,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "on other nodes.",
         "membership.copy_bytes_per_s": "Speed limit for copying one replica to another node. It is lifted if the copy "
         "would otherwise fall too far behind the partition's writes.",
+        "membership.rebuild_bytes_per_s": "Raises that limit while one of the partition's replicas is down.",
         "streams.retention_ms": "Retention period of stream records. `trizone stream retention` overrides it.",
         "streams.delay_ms": "Delay before a record becomes visible to readers. `trizone stream delay` overrides it.",
         "streams.shard_ms": "Time after which a shard is closed and a child shard takes over.",

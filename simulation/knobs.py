@@ -298,14 +298,14 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
     changes: tuple[NodeChange, ...] = tuple(draw.choices(_SMALL_CHANGES, k=draw.randint(2, 5)))
     if draw.random() < _REPLACE_FOUNDERS_PROBABILITY:
         changes = (NodeChange.REPLACE_FOUNDERS,)
-    slow_bytes_per_s = 2000 + 10 * drawn.padding_bytes
+    bytes_per_s = draw.choice((2000 + 10 * drawn.padding_bytes, 1 << 40))
     return replace(
         drawn,
         node_changes=changes,
         faults=tuple(dict.fromkeys((*drawn.faults, Fault.MOVE))) if draw.random() < 0.2 else drawn.faults,
         # Often shorter than other faults, so that nodes are declared lost and then come back.
         membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000, 12_000))),
-        replication=replace(drawn.replication, learner_bytes_per_s=draw.choice((slow_bytes_per_s, 1 << 40))),
+        replication=replace(drawn.replication, learner_bytes_per_s=bytes_per_s, repair_bytes_per_s=2 * bytes_per_s),
     )
 
 

@@ -218,7 +218,8 @@ class MembershipSettings(Section):
     """How the cluster reacts when nodes join, leave or fail."""
 
     replace_after_ms: Annotated[int, Field(ge=2000, le=365 * DAY_MS)] = 300_000
-    copy_bytes_per_s: Annotated[int, Field(ge=16 * 1024, le=1 << 40)] = 16 * MIB
+    copy_bytes_per_s: Annotated[int, Field(ge=16 * 1024, le=1 << 40)] = 4 * MIB
+    rebuild_bytes_per_s: Annotated[int, Field(ge=16 * 1024, le=1 << 40)] = 16 * MIB
 
 
 class StreamSettings(Section):

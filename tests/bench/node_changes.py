@@ -34,14 +34,13 @@ from topology import nodes
 from wire.catalog_pb2 import Catalog
 
 MB = 1_000_000
-ITEM_BYTES = 32_000
 # Limits the memory that the loader needs.
 ITEMS_PER_LOAD = 2000
 LOOK_INTERVAL_S = 0.1
 WAIT_S_MAX = 600.0
 # Loading keeps the cores busy, and must not make a node look lost.
 REPLACE_AFTER_MS = 8000
-WINDOWS_BEFORE = 3
+WINDOWS_BEFORE = 6
 WINDOWS_DURING_MAX = 12
 PARTS = ("join", "rebuild", "latency")
 # wrk cannot send at a fixed rate.
@@ -94,9 +93,10 @@ class Cluster:
 
     def fill(self, megabytes: int) -> None:
         """Add large items until the table has this size."""
-        numbers, began_s = range(self._loaded_items, megabytes * MB // ITEM_BYTES), now_s()
+        size = self._options.item_bytes
+        numbers, began_s = range(self._loaded_items, megabytes * MB // size), now_s()
         for start in range(0, len(numbers), ITEMS_PER_LOAD):
-            self._bench.load(map(large_item, numbers[start : start + ITEMS_PER_LOAD]))
+            self._bench.load(large_item(number, size) for number in numbers[start : start + ITEMS_PER_LOAD])
         if numbers:
             self._loaded_items = numbers.stop
             say(f"filled the table to {megabytes:,} MB in {now_s() - began_s:.0f} s")
@@ -149,8 +149,8 @@ class Cluster:
         return GENERATOR.run(replace(load, rate=self._options.rate), CpuMeter({}), self._stops)
 
 
-def large_item(number: int) -> Json:
-    data = b64encode(random.Random(number).randbytes(ITEM_BYTES)).decode()
+def large_item(number: int, size: int) -> Json:
+    data = b64encode(random.Random(number).randbytes(size)).decode()
     return {"pk": {"S": f"large-{number:08d}"}, "data": {"B": data}}
 
 
@@ -189,6 +189,7 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="make bench-membership", description=__doc__.splitlines()[0])
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--megabytes", type=int, default=1000, help="rebuild, latency: the size of the table")
+    parser.add_argument("--item-bytes", type=int, default=32_000, help="rebuild, latency: the size of each item")
     parser.add_argument("--rate", type=int, default=500, help="latency: puts per second")
     parser.add_argument("--seconds", type=int, default=5, help="latency: the length of each window")
     parser.add_argument("--connections", type=int, default=64, help="latency: the most puts in flight")

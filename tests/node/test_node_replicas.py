@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 
 import pytest
-from moving_support import GROUP, Asker, MovingCluster
+from moving_support import GROUP, SHORT_LOG, Asker, MovingCluster
 
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -328,3 +329,18 @@ def test_no_acknowledged_write_is_lost_whatever_dies_during_moves(seed: int) -> 
     for key, value in acknowledged.items():
         # Only a later write that was not acknowledged may be there instead.
         assert int(cluster.read(key)) >= int(value), key
+
+
+@pytest.mark.parametrize(("is_repair", "bytes_per_s"), [(False, 2000), (True, 8000)])
+def test_a_copy_is_limited_to_a_speed_that_is_higher_while_a_voter_is_down(is_repair: bool, bytes_per_s: int) -> None:
+    cluster = MovingCluster(replication=replace(SHORT_LOG, learner_bytes_per_s=2000, repair_bytes_per_s=8000))
+    cluster.hand_to("n1")
+    for number in range(60):
+        assert cluster.write(f"k{number}", "v" * 400)
+    if is_repair:
+        cluster.crash("n3")
+    cluster.move("n1", "n2", "n4")
+    progress = cluster.host("n1").group(GROUP).snapshot_progress
+    cluster.until(lambda: "n4" in progress(), "the copy has started")
+    cluster.run(2.0)
+    assert progress()["n4"][0] == pytest.approx(2 * bytes_per_s, abs=1000)
