@@ -332,7 +332,7 @@ DEFECTS = [
         defect=backfill_at_once,
         amid=delete_often,
         loads=_INDEXES,
-        more={**_ONE_STEP, **_SLOW_WRITES},
+        more={**_ONE_STEP, **_SLOW_WRITES, "sync_s": 0.04},
         found_as="differs from the items",
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),

@@ -13,6 +13,7 @@ import pytest
 from dynamo import expiry
 from histories.features.expiry import ATTRIBUTE
 from histories.features.table import Restored
+from histories.streams import by_item
 from services.triggers.batches import Lane
 from simulation.everything.run import HOME, REPLICA, EverythingRun
 from simulation.limited import limited
@@ -70,7 +71,8 @@ def test_a_missing_index_row_is_noticed(finished: EverythingRun, monkeypatch: py
 def test_a_lost_stream_record_is_noticed(finished: EverythingRun, monkeypatch: pytest.MonkeyPatch, region: str) -> None:
     lineage = finished.table.consumers[region].lineages[1]
     (changes,) = lineage.runs
-    lost = next(change for change in changes if change.event == "MODIFY")
+    # An item's first record cannot be missed, because the item may be older than the stream.
+    lost = next(change for chain in by_item(changes).values() for change in chain[1:] if change.event == "MODIFY")
     monkeypatch.setattr(lineage, "runs", [[change for change in changes if change is not lost]])
     with pytest.raises(Violation, match=f"streams have every change: {region}: "):
         finished.check_features()

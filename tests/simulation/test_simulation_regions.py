@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 
@@ -53,7 +54,9 @@ def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
 
     monkeypatch.setattr(horizon, "_is_settled", always)
     monkeypatch.setattr(run, "BOUND_S", 40.0)
-    assert "its largest version" in run_seed(eventual.seed, only="regions").violation
+    # An item differs either from its newest write or between two regions, depending on who forgot the version.
+    violation = run_seed(eventual.seed, only="regions").violation
+    assert re.search(r"its largest version|is \w+ in [\w-]+, and \w+ in ", violation), violation
 
 
 @pytest.mark.usefixtures("fixed_nodes")
