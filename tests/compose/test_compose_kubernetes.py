@@ -196,7 +196,7 @@ def test_a_pod_joins_survives_a_restart_leaves_when_scaled_away_and_joins_again(
     def start() -> Any:
         pod.start(ensure_image(print))
         wait_until(pod.probe, timeout_s=90, what=f"{pod.name} passes its probe")
-        return json.loads(docker("exec", pod.container, "cat", f"nodes/{pod.name}/node.json"))["id"]
+        return json.loads(docker("exec", pod.container, "cat", "nodes/joined/node.json"))["id"]
 
     wait_until(pods["node-b-0"].probe, timeout_s=90, what="the cluster has started")
     assert start() == "n4"
