@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from node.disk_space import UNLIMITED_BYTES
-from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
 from replication.ports import Family
 
@@ -41,9 +40,10 @@ class FileStore(Protocol):
 
 
 def _files(store: FileStore) -> Iterator[tuple[bytes, bytes, Size]]:
-    """The first key, last key and size of each table file and memtable that holds the state of replicas."""
+    """The first key, last key and size of each table file and memtable that holds items or stream records."""
     numbers: set[int] = set()
-    for family in STATE_FAMILIES:
+    # Most rows of the outbox are deleted within seconds, but would still be counted.
+    for family in (Family.DATA, Family.HISTORY):
         numbers.update(map(int, re.findall(r"^ (\d+):", store.property_text(family, "sstables"), re.MULTILINE)))
         yield b"", b"\xff", Size(keys=int(store.property_text(family, "num-entries-active-mem-table") or 0))
     names = {f"/{number:06d}.sst" for number in numbers}

@@ -97,13 +97,15 @@ def _replica(
     role = role_of(replica, is_leader=is_leader)
     if leader is None:
         return {"node": node, "role": role, "applied": replica.applied_index, "lag": None, "behind_ms": None}
+    # A learner serves no reads, so nobody sees how stale it is.
+    can_be_stale = not is_leader and node not in leader.learners
     return {
         "node": node,
         "role": role,
         "applied": replica.applied_index,
         # Nodes answer one after the other: a replica may be seen later than its leader, and ahead of it.
         "lag": max(0, leader.last_index - replica.applied_index),
-        "behind_ms": 0 if is_leader else memory.behind_ms(replica.partition, replica.applied_index),
+        "behind_ms": memory.behind_ms(replica.partition, replica.applied_index) if can_be_stale else 0,
     }
 
 

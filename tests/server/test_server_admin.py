@@ -176,6 +176,16 @@ def test_staleness_counts_from_when_the_leader_had_what_the_follower_lacks() -> 
     assert behind(61.5, 13, 13) == 0
 
 
+def test_a_replica_that_is_still_arriving_is_not_stale() -> None:
+    memory, leader = LagMemory(), replica("leader", 1, 10)
+    leader.learners.append("n4")
+    seen = snapshots(n1=leader, n2=replica("follower", 1, 1), n4=replica("follower", 1, 1))
+    partitions_of(seen, {}, memory, 0.0)
+    [drawn] = partitions_of(seen, {}, memory, 1.0)
+    behind = {one["node"]: one["behind_ms"] for one in drawn["replicas"]}
+    assert (behind["n2"], behind["n4"]) == (1000, 0)
+
+
 def test_a_button_becomes_rules_for_the_nodes_that_must_know() -> None:
     killed = rules_for({"action": "kill", "target": "n2"}, PLACES)
     assert [rule.machine.kill for rule in killed["n2"]] == [True]
