@@ -29,7 +29,7 @@ EXIT_CANNOT = 3
 PROJECT_PREFIX = "trizone-"
 # tests/compose is collected only where this is set: it needs an engine.
 SWITCH = "TRIZONE_COMPOSE_TESTS"
-SCENARIOS = ("container-kill", "disconnect-az", "container-pause")
+SCENARIOS = ("container-kill", "disconnect-az", "container-pause", "grow-and-shrink")
 
 
 class CannotRun(Exception):
