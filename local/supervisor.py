@@ -113,14 +113,14 @@ class Supervisor:
     def _try_to_start(self, names: Sequence[str], started: list[ProcessRecord]) -> None:
         """Start nodes that the cluster may be able to do without. A failure is only a warning."""
         for name in [name for name in names if name in self.node_names]:
-            was_running = self._table.find(name) is not None
             try:
-                self.start_one(name)
+                if self.start_one(name):
+                    started += self._table.live([name])
+                else:
+                    self._say(f"{self.title(name)} is already running")
             except CommandError as error:
                 self._say(f"warning: {error}")
                 self._say(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
-            if not was_running:
-                started += self._table.live([name])
 
     def start_one(self, name: str, *options: str, timeout_s: float = START_TIMEOUT_S) -> bool:
         """Start the process called `name` and wait until it answers; False when it runs already.

@@ -24,7 +24,7 @@ from runtime.clock import SystemClock
 POLL_S = 0.2
 # Long enough for an election, or for a node to restart.
 OBSTACLE_S_MAX = 15.0
-_BAR_COLUMNS = 24
+_BAR_COLUMNS = 16
 _TITLES: dict[Goal, str] = {"joined": "moving replicas to", "drained": "draining", "removed": "removing"}
 
 
@@ -82,5 +82,7 @@ def wait_for(surveyor: Surveyor, node_id: str, goal: Goal, stops: StopRequests) 
             before = state
             wait_for_end([], POLL_S, stops.wake)
             if stops.take():
-                note(f"stopped waiting; the cluster continues {title}, and `{list_command}` shows the progress")
-                raise InterruptedByUser
+                break
+    # After the bars are gone, because erasing them would erase this line too.
+    note(f"stopped waiting; the cluster continues {title}, and `{list_command}` shows the progress")
+    raise InterruptedByUser
