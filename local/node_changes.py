@@ -82,6 +82,8 @@ def _node_obstacle(survey: Survey, node_id: str, goal: Goal) -> str:
         return f"node {node_id} is not a member of the cluster"
     if node.state != {"joined": pb.NODE_JOINING, "drained": pb.NODE_DRAINING, "removed": pb.NODE_LEAVING}[goal]:
         return f"node {node_id} is now {nodes.state_name(survey.layout, node)}"
+    if goal == "joined" and node.full:
+        return f"the disk of node {node_id} is too full to receive replicas"
     if goal == "joined":
         return "" if node_id in survey.statuses else f"node {node_id} is not responding"
     if node.az in balance.zones_in_need(survey.layout):

@@ -154,7 +154,8 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
 
 
 def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:
-    joined = plan.joining()
+    # A node that had no room for any replica keeps waiting for its share.
+    joined = [node_id for node_id in plan.joining() if plan.loads[node_id] or not plan.nodes[node_id].full]
     if not joined or plan.receivers or next(_candidates(plan), None) is not None:
         return []
     eligible = {

@@ -19,7 +19,7 @@ from wire.levels import MEMBERSHIP_LEVEL
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
 LEAVING_PATIENCE_S: Final = 5.0
-# Nodes report sizes and free space only once they know of a change. The first moves wait this long for all of them.
+# Nodes report sizes and free space only once they know of a change. New moves wait this long for each of them.
 SIZES_PATIENCE_S: Final = 2.0
 # A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
 RESERVE_BYTES: Final = 256 << 20
@@ -33,7 +33,7 @@ class Planner:
         self._leaders_az = leaders_az
         self._planned_at: float | None = None
         self._silent_s: dict[str, float] = {}
-        self._changing_s = 0.0
+        self._uninformed_s: dict[str, float] = {}
 
     def commands(
         self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
@@ -46,14 +46,15 @@ class Planner:
         heard = {report.node_id: report for report in reports}
         silent = [node.id for node in catalog.nodes if node.id not in heard]
         self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
-        self._changing_s = self._changing_s + step_s if nodes.is_changing(catalog) else 0.0
+        is_changing = nodes.is_changing(catalog)
+        uninformed = [node_id for node_id, report in heard.items() if is_changing and not report.HasField("free_bytes")]
+        self._uninformed_s = {node_id: self._uninformed_s.get(node_id, 0.0) + step_s for node_id in uninformed}
         sizes = {one: size for report in heard.values() for one, size in report.partition_bytes.items()}
         changes = [*self._losses(catalog), *_reported_changes(catalog, heard), *_disk_changes(catalog, heard, sizes)]
         commands = [pb.CatalogCommand(change_node=change) for change in changes]
         if commands := [command for command in commands if not refusal(catalog, command)]:
             return commands
-        is_informed = all(report.HasField("free_bytes") for report in heard.values())
-        if nodes.is_changing(catalog) and not is_informed and self._changing_s < SIZES_PATIENCE_S:
+        if any(seconds < SIZES_PATIENCE_S for seconds in self._uninformed_s.values()):
             return []
         return balance.next_commands(catalog, heard.keys() & connected, sizes, self._leaders_az)
 

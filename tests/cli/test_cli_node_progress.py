@@ -78,6 +78,9 @@ def test_a_dead_newcomer_a_cancelled_drain_and_an_empty_az_are_named() -> None:
     assert progress(survey_of(layout), "n1", "drained", ALL).obstacle == "node n1 is now active"
     layout.nodes[3].state = pb.NODE_JOINING
     assert progress(survey_of(layout, silent=["n4"]), "n4", "joined", set()).obstacle == "node n4 is not responding"
+    layout.nodes[3].full = True
+    assert "too full to receive replicas" in progress(survey_of(layout), "n4", "joined", set()).obstacle
+    layout.nodes[3].full = False
     layout.nodes[0].state, layout.nodes[3].lost = pb.NODE_LEAVING, True
     survey = survey_of(layout, silent=["n4"])
     assert progress(survey, "n1", "removed", ALL).obstacle.startswith("az-a needs another node")

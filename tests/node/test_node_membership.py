@@ -98,6 +98,16 @@ class TestPlanner:
         leader.run(10, n2=sizes, n4={"free_bytes": 2 << 30})
         assert cluster.state_of("n1") == "drained"
 
+    def test_a_node_that_starts_slowly_on_a_small_disk_keeps_waiting_for_its_share(self) -> None:
+        leader = Leader(cluster := ChangingCatalog())
+        cluster.add("a")
+        leader.run(10, {"n4"})
+        leader.run(1)
+        leader.run(10, n4={"free_bytes": RESERVE_BYTES})
+        assert (cluster.moved, cluster.state_of("n4")) == ([], "joining")
+        leader.run(10, n4={"free_bytes": 1 << 30})
+        assert (cluster.loads()["n4"], cluster.state_of("n4")) == (3, "active")
+
     @pytest.mark.parametrize(("free_bytes", "moves"), [(RESERVE_BYTES, 1), (RESERVE_BYTES - 1, 0)])
     def test_a_copy_is_cancelled_before_it_fills_the_disk(self, free_bytes: int, moves: int) -> None:
         cluster, planner = ChangingCatalog("abca"), Planner(REPLACE_AFTER_S, "")
@@ -181,12 +191,12 @@ class TestDirectory:
 
 
 @pytest.mark.integration
-def test_sizes_are_estimated_from_table_files_without_the_log(tmp_path: Path) -> None:
+def test_sizes_are_estimated_from_table_files_without_the_log_and_the_outbox(tmp_path: Path) -> None:
     rng = random.Random(1)
     for group_id, count in ((1, 100), (2, 900)):
         with closing(RocksStore(tmp_path)) as store:
             for _ in range(count):
-                for family in (Family.DATA, Family.LOG):
+                for family in (Family.DATA, Family.LOG, Family.OUTBOX):
                     store.put(family, keyspace.group_range(group_id)[0] + rng.randbytes(8), rng.randbytes(1000))
             store.write_batch()
     with closing(RocksStore(tmp_path)) as store:
