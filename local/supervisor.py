@@ -173,6 +173,9 @@ class Supervisor:
         is_router = name in self.router_names
         if added := self._members.added_node(name):
             options = (*self._options_of(added), *options)
+        elif is_router and self._members.removed_nodes:
+            # It may have been down while all the nodes that it knew were replaced.
+            options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
         config = self._folder.settings_for_routers() if is_router else self._folder.settings_path
         # It is held until its pid file exists, so that `down` finds it even if this command is killed.
         child = start(

@@ -84,6 +84,7 @@ class NodeChanges:
         while reason := self._unrest():
             await self._fill_zones()
             await self._wait(reason)
+        self._guide_routers()
 
     async def _make(self, change: NodeChange) -> None:
         draw = self._draw
@@ -166,6 +167,16 @@ class NodeChanges:
             machine.crash(power_loss=True)
         for router in cluster.routers.values():
             router.crash()
+        self._guide_routers()
+
+    def _guide_routers(self) -> None:
+        """Restart with --join each router that was away while all the nodes that it knew were replaced."""
+        machines = self._cluster.machines
+        for router in self._cluster.routers.values():
+            known = {node.id for node in router.remembered_nodes.nodes} or set(self._knobs.nodes)
+            if known.isdisjoint(machines):
+                router.seeds = [machine.address for machine in machines.values()]
+                router.crash()
 
     async def _fill_zones(self) -> None:
         for az in _FOUNDING_ZONES:

@@ -155,6 +155,11 @@ def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> 
         port = free_http_port(data, 2, ports_of([folder.settings(), folder.founding_settings()]))
         unjoined = NodeSettings(id="n7", az="az-a", port=port, metrics_port=port + 1, data="nodes/n7/store")
         folder.write_members(folder.members().with_node(unjoined))
+        # As if the router had been down all that time.
+        remembered = list(data.glob("*.nodes.json"))
+        assert remembered
+        for path in remembered:
+            path.unlink()
         trizone(data, "up", "--detach")
         assert {name: row["up"] for name, row in nodes_of(data).items()} == dict.fromkeys(
             ["n4", "n5", "n6", "n7"], True
