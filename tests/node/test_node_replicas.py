@@ -344,3 +344,12 @@ def test_a_copy_is_limited_to_a_speed_that_is_higher_while_a_voter_is_down(is_re
     cluster.until(lambda: "n4" in progress(), "the copy has started")
     cluster.run(2.0)
     assert progress()["n4"][0] == pytest.approx(2 * bytes_per_s, abs=1000)
+
+
+def test_the_room_for_stream_records_stays_the_same_when_replicas_come_and_go(cluster: MovingCluster) -> None:
+    """If it shrank, a move would make the node reject writes to its other partitions."""
+    room = cluster.host("n1").replicas.history_bytes_max
+    cluster.move("n1", "n2", "n4")
+    wait_on(cluster, "n1", "n2", "n4")
+    assert len(cluster.host("n4").replicas) < len(cluster.host("n1").replicas)
+    assert [cluster.host(node).replicas.history_bytes_max for node in ("n3", "n4")] == [room, room]
