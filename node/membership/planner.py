@@ -98,6 +98,9 @@ def _disk_changes(
             is_full = heard[node.id].free_bytes < (RESERVE_BYTES if node.id in receivers else to_start)
             if is_full != node.full:
                 yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FULL if is_full else pb.MARK_NODE_NOT_FULL)
+        elif node.full and not nodes.is_changing(catalog):
+            # Nodes have stopped reporting their disks, so the mark would become outdated.
+            yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_NOT_FULL)
 
 
 def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:

@@ -108,6 +108,12 @@ class TestPlanner:
         leader.run(10, n4={"free_bytes": 1 << 30})
         assert (cluster.loads()["n4"], cluster.state_of("n4")) == (3, "active")
 
+    def test_no_node_stays_marked_as_full_once_nothing_has_to_move(self) -> None:
+        leader = Leader(cluster := ChangingCatalog())
+        cluster.change("n2", pb.MARK_NODE_FULL)
+        leader.run(1)
+        assert not any(node.full for node in cluster.catalog.nodes)
+
     @pytest.mark.parametrize(("free_bytes", "moves"), [(RESERVE_BYTES, 1), (RESERVE_BYTES - 1, 0)])
     def test_a_copy_is_cancelled_before_it_fills_the_disk(self, free_bytes: int, moves: int) -> None:
         cluster, planner = ChangingCatalog("abca"), Planner(REPLACE_AFTER_S, "")
