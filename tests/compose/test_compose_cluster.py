@@ -170,8 +170,8 @@ def test_an_end_that_nobody_asked_for_is_told_once(containers: ComposeTarget) ->
 def test_the_image_knows_the_streams_service(containers: ComposeTarget) -> None:
     with HttpConnection(*containers.http_address("r1")) as connection:
         answer = connection.call("DynamoDBStreams_20120810.ListStreams", {})
-    # Not built yet: refused, and no failure of the router.
-    assert (answer.status, answer.error[0]) == (400, "UnknownOperationException")
+    assert answer.status == 200
+    assert "Streams" in answer.json
 
 
 def test_containers_are_unprivileged_and_read_only(containers: ComposeTarget) -> None:
