@@ -133,6 +133,7 @@ def test_health_fails_where_nothing_serves(tmp_path: Path, config: Path, name: s
 
 
 def test_health_of_nobody_names_who_is_there(tmp_path: Path, config: Path) -> None:
+    config.write_text(UNREACHABLE)
     main.init(config=config, data=tmp_path / "shared")
     with pytest.raises(CommandError) as refused:
         main.health("n9", data=tmp_path / "shared")
