@@ -21,6 +21,7 @@ from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from runtime.memory import process_memory_bytes
+from topology.arguments import address_argument
 from topology.nodes import NAME
 from topology.settings import (
     MIB,
@@ -59,14 +60,6 @@ class StartOptions:
     enrollment: Enrollment | None = None
 
 
-def _address(text: str) -> str:
-    try:
-        split_address(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    return text
-
-
 def _name(text: str) -> str:
     if not NAME.fullmatch(text):
         raise argparse.ArgumentTypeError(f"{text!r} must be 1 to 32 characters of a-z, 0-9 and -")
@@ -97,7 +90,12 @@ def _parser() -> argparse.ArgumentParser:
     joining = parser.add_argument_group("options of a node that is not in cluster.yaml, remembered in its directory")
     joining.add_argument("--data", type=Path, metavar="DIR", help="data directory of this node")
     joining.add_argument(
-        "--join", type=_address, action="append", default=[], metavar="HOST:PORT", help="any running node (repeatable)"
+        "--join",
+        type=address_argument,
+        action="append",
+        default=[],
+        metavar="HOST:PORT",
+        help="any running node (repeatable)",
     )
     joining.add_argument("--az", type=_name, help="availability zone of this node")
     joining.add_argument("--host", type=_host, help="host that others connect to (default: this machine's address)")

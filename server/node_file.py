@@ -18,6 +18,7 @@ from router.routing.discovery import NodeSources
 from runtime.files import write_whole
 from runtime.logs import get_logger
 from runtime.threads import Threads
+from topology.arguments import address_argument
 from topology.settings import split_address
 from wire import catalog_pb2
 
@@ -95,17 +96,9 @@ def add_node_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--join",
-        type=_address,
+        type=address_argument,
         action="append",
         default=[],
         metavar="HOST:PORT",
         help="address of a node to ask for the current nodes if the known ones are unreachable; can be repeated",
     )
-
-
-def _address(text: str) -> str:
-    try:
-        split_address(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    return text
