@@ -151,6 +151,18 @@ kms:
   # archive_after_ms: 604800000     # a table is archived after its key has been unusable for this long
   # day_ms: 86400000                # length of a day in the built-in KMS's deletion windows and rotation periods
 
+# A cache for AWS's DAX clients (docs/guides/dax.md). This section, even if empty, starts it, as does `trizone up --dax`.
+# dax:
+#   nodes:                          # by default, d1 to d3 with one in each AZ
+#     - {id: d1, az: az-a, host: 127.0.0.1, port: 8111, peer_port: 7301, metrics_port: 7401}
+#   name: trizone                   # the cluster's name in the DAX API
+#   item_ttl_ms: 300000             # 0: items never expire
+#   query_ttl_ms: 300000            # 0: results of Query and Scan are not cached
+#   item_cache_bytes: 469762048     # per cache node
+#   query_cache_bytes: 67108864
+#   attribute_lists_max: 100000     # distinct sets of top-level attribute names
+#   role: ""                        # role whose permissions apply to tables; if empty, those of the caller
+
 # Allows `trizone fault` and chaos runs to inject faults into nodes (docs/guides/breaking.md). Never enable it on a
 # cluster that holds important data.
 fault_injection:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from chaos.targets.base import Target, TargetError
 from local.errors import CommandError
 from local.faults import FaultClient
-from topology.settings import join_address
+from topology.addresses import join_address
 from wire import faults_pb2
 
 

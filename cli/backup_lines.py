@@ -10,10 +10,11 @@ from datetime import datetime
 
 from local.console_api import Json
 from runtime.listening import reachable_host
+from topology.addresses import is_loopback
 from topology.archive_settings import S3_SCHEME
 from topology.problems import Problem, backup_problems, by_kind, failed_jobs
 from topology.problems import table_of as table_of
-from topology.settings import ClusterSettings, is_loopback
+from topology.settings import ClusterSettings
 
 
 def local_time(time_ms: int | None) -> str:

@@ -25,8 +25,9 @@ from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 from local.survey import current_settings
 from runtime.listening import reachable_host
+from topology.addresses import join_address
 from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, join_address
+from topology.settings import ClusterSettings
 from wire import fault_rules
 from wire import faults_pb2 as pb
 

@@ -44,8 +44,9 @@ from local.status_text import (
     summary,
     trouble_lines,
 )
+from topology.addresses import is_loopback
 from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, is_loopback
+from topology.settings import ClusterSettings
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 

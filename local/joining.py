@@ -19,8 +19,8 @@ from local.membership import check_az
 from local.processes import module_command
 from local.root_key import refuse_inside
 from runtime.root_key import VARIABLE, root_key_path
+from topology.addresses import split_address
 from topology.certificates import certificates_in, remembered_directory
-from topology.settings import split_address
 from wire import catalog_pb2, data_pb2
 from wire.channels import Channels
 from wire.services import ADMIN_STATUS

@@ -12,8 +12,9 @@ from collections.abc import Sequence
 from pydantic import BaseModel, ConfigDict
 
 from topology import balance
+from topology.addresses import split_address
 from topology.nodes import is_serving
-from topology.settings import ClusterSettings, NodeSettings, RouterSettings, split_address
+from topology.settings import ClusterSettings, NodeSettings, RouterSettings
 from wire import catalog_pb2 as pb
 
 

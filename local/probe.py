@@ -14,10 +14,11 @@ from dataclasses import dataclass, replace
 import grpc
 
 from runtime.listening import reachable_host
+from topology.addresses import join_address
 from topology.certificates import operator_certificates
 from topology.condition import full_disks
 from topology.progress import newest_layout
-from topology.settings import ClusterSettings, NodeSettings, RouterSettings, join_address
+from topology.settings import ClusterSettings, NodeSettings, RouterSettings
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.channels import Channels, node_reply

@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from local.errors import EXIT_USAGE, CommandError
+from topology.addresses import join_address
 from topology.sections import Section
 from topology.security_settings import SecuritySettings
-from topology.settings import ClusterSettings, join_address
+from topology.settings import ClusterSettings
 
 # Inside the data directory, for the files that `--secure` creates.
 SECURITY_DIRECTORY: Final = "security"

@@ -21,8 +21,9 @@ from local.secure_settings import is_secured, with_security
 from local.security import last_security, prepare_files, require_files, require_stopped
 from local.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
+from topology.addresses import is_loopback
 from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, FaultInjectionSettings, is_loopback
+from topology.settings import ClusterSettings, FaultInjectionSettings
 
 FINISH_TIMEOUT_S = 3.0
 FINISH_POLL_S = 0.2

@@ -21,18 +21,11 @@ from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from runtime.memory import process_memory_bytes
+from topology.addresses import join_address, split_address
 from topology.arguments import address_argument
 from topology.certificates import certificates_of, remembered_directory
 from topology.nodes import NAME
-from topology.settings import (
-    MIB,
-    ClusterSettings,
-    NodeSettings,
-    SettingsError,
-    join_address,
-    load_settings,
-    split_address,
-)
+from topology.settings import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
 from wire.tls import Certificates
 from wire.tls_roles import NODE
 

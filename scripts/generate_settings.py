@@ -47,7 +47,9 @@ def _file(**sections: Any) -> dict[str, Any]:
     named = {section: [{"name": "a", "target": "a.py:handler"}] for section in ("functions", "failure_destinations")}
     regions = {"own": "a", "token": "t" * 32, "others": [{"name": "b", "routers": ["b:8100"]}]}
     links = [{"name": "a", "host": "10.0.0.1", "http_port": 8443, "client_ca_file": "ca.pem"}]
-    return {"nodes": nodes, "routers": routers, "regions": regions, "private_links": links, **named} | sections
+    dax = {"nodes": [{"id": "d1", "az": "az-a", "port": 8111, "peer_port": 7301, "metrics_port": 7401}]}
+    others = {"regions": regions, "private_links": links, "dax": dax, **named}
+    return {"nodes": nodes, "routers": routers, **others} | sections
 
 
 def _refusals(document: Mapping[str, Any]) -> list[str]:

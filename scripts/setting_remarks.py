@@ -190,6 +190,28 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "DynamoDB it is seven days.",
         "kms.day_ms": "Length of a day in the deletion windows and rotation periods of the built-in KMS. Shorten it "
         "to test them.",
+        "dax.name": "Name of the cache cluster in the DAX API and in its ARN.",
+        "dax.nodes": "The cache nodes. If the `dax` section is present and omits this key, they are `d1` to `d3`, on "
+        "ports 8111 to 8113.",
+        "dax.item_ttl_ms": "Time to live in the item cache, unless a parameter group sets it. If 0, items never "
+        "expire.",
+        "dax.query_ttl_ms": "Time to live in the query cache, unless a parameter group sets it. If 0, results are not "
+        "cached.",
+        "dax.item_cache_bytes": "Memory for the item cache of each node, including the overhead of its entries.",
+        "dax.query_cache_bytes": "Memory for the query cache of each node, including the overhead of its entries.",
+        "dax.attribute_lists_max": "Maximum number of distinct sets of top-level attribute names. DAX never forgets "
+        "one.",
+        "dax.role": "Role in the access file whose permissions the cache uses for tables, as on AWS. If empty, it "
+        "uses those of the caller.",
+        "dax.nodes.id": "Name of the cache node in commands, logs and metrics.",
+        "dax.nodes.az": "Availability zone of the cache node.",
+        "dax.nodes.host": "Host that clients and other processes connect to.",
+        "dax.nodes.port": "Port for DAX clients.",
+        "dax.nodes.peer_port": "gRPC port, used by other cache nodes, routers and the `trizone` command.",
+        "dax.nodes.metrics_port": "Port for Prometheus metrics.",
+        "dax.nodes.listen_host": "Address to listen on, if different from `host`.",
+        "dax.nodes.advertised_address": "IP address that clients are told to connect to, if they cannot reach `host`.",
+        "dax.nodes.advertised_port": "Port that clients are told to connect to. If 0, it is `port`.",
         "fault_injection.enabled": "Allow `trizone fault` and the console to inject faults into nodes. Never enable "
         "it on a cluster that holds important data.",
         "logging.level": "Minimum severity of logged messages.",

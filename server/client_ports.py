@@ -27,8 +27,9 @@ from router.rpc.standard_services import Health
 from runtime.clock import SystemClock
 from server.core import RouterCore, region_hello
 from services.jobs.feature import RestHandler
+from topology.addresses import join_address
 from topology.security_settings import PrivateLink
-from topology.settings import ClusterSettings, RouterSettings, join_address
+from topology.settings import ClusterSettings, RouterSettings
 from wire import api_pb2
 from wire.tls import Certificates, ServerTls
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from topology.settings import split_address
+from topology.addresses import split_address
 
 
 def address_argument(text: str) -> str:

@@ -19,6 +19,8 @@ KMS_DELETION: Final = "kms-deletion"
 KMS_KEY: Final = "kms-key"
 KMS_ALIAS: Final = "kms-alias"
 KMS_DELETED_KEY: Final = "kms-deleted-key"
+# Never active: the records of DAX.
+DAX_LEADERSHIP: Final = "dax-leadership"
 
 # They read the archive, and say in `spec["source"]` what.
 READERS: Final = (RESTORE, EXPORT)

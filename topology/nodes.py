@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from topology.addresses import is_loopback, split_address
 from topology.placement import REPLICAS
-from topology.settings import is_loopback, split_address
 from wire import catalog_pb2 as pb
 
 NODES_MAX: Final = 1024

@@ -53,14 +53,15 @@ def check(settings: ClusterSettings) -> list[Finding]:
 
 def _unique_ids(settings: ClusterSettings) -> Iterator[Finding]:
     seen: dict[str, str] = {}
-    members = [("nodes", number, node.id) for number, node in enumerate(settings.nodes)]
-    members += [("routers", number, router.id) for number, router in enumerate(settings.routers)]
-    for section, number, name in members:
+    members: list[tuple[Path, str]] = [(("nodes", number), node.id) for number, node in enumerate(settings.nodes)]
+    members += [(("routers", number), router.id) for number, router in enumerate(settings.routers)]
+    members += [(("dax", "nodes", number), node.id) for number, node in enumerate(settings.dax.nodes)]
+    for path, name in members:
         if name in seen:
-            # Logs, pid files and `trizone stop NAME` know nodes and routers by one name space.
-            yield Finding((section, number, "id"), f"{name!r} is already the id of {seen[name]}")
+            # Logs, pid files and `trizone stop NAME` have one name space for all kinds of process.
+            yield Finding((*path, "id"), f"{name!r} is already the id of {seen[name]}")
         else:
-            seen[name] = f"{section}[{number}]"
+            seen[name] = render_path(path)
 
 
 def _unique_names(settings: ClusterSettings) -> Iterator[Finding]:
@@ -124,6 +125,9 @@ def _unique_ports(settings: ClusterSettings) -> Iterator[Finding]:
         uses.append((("private_links", number, "http_port"), link.host, link.http_port))
         if link.grpc_port:
             uses.append((("private_links", number, "grpc_port"), link.host, link.grpc_port))
+    for number, cache_node in enumerate(settings.dax.nodes):
+        for key in ("port", "peer_port", "metrics_port"):
+            uses.append((("dax", "nodes", number, key), cache_node.host, getattr(cache_node, key)))
     seen: dict[tuple[str, int], Path] = {}
     for path, host, port in uses:
         first = seen.setdefault((host, port), path)

@@ -8,8 +8,6 @@ Units are in the names: `_ms` milliseconds, `_us` microseconds, `_bytes` bytes.
 
 from __future__ import annotations
 
-import ipaddress
-import re
 from typing import Annotated, Any, Literal
 
 from pydantic import (
@@ -25,7 +23,9 @@ from pydantic_core import ErrorDetails, PydanticCustomError
 
 from runtime.spelling import did_you_mean
 from topology import relations
+from topology.addresses import Host, Identifier, ListenHost, Port, join_address
 from topology.archive_settings import ArchiveSettings, S3Settings
+from topology.dax_settings import CacheNodeSettings, DaxSettings, built_in_cache_nodes
 from topology.function_settings import DestinationSettings, FunctionSettings, KinesisSettings
 from topology.reasons import reason_of
 from topology.region_settings import OtherRegion, RegionSettings
@@ -35,12 +35,6 @@ from topology.yaml_lines import Document, InvalidFile, Path, Problem, parse
 
 MIB = 1024 * 1024
 
-# The name of a node, a router or an AZ: part of file names, log fields, metric labels and the wire.
-Identifier = Annotated[str, StringConstraints(pattern=r"^[a-z0-9-]{1,32}$")]
-Host = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9.:_-]{1,253}$")]
-# Empty: the same as the host that others dial.
-ListenHost = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9.:_-]{0,253}$")]
-Port = Annotated[int, Field(ge=1, le=65535)]
 Milliseconds = Annotated[int, Field(ge=1, le=600_000)]
 REPLICA_DELAY_MS_MAX = 600_000
 # Less than operation_ms can be: who waits for the answer must get it.
@@ -271,6 +265,7 @@ class ClusterSettings(Section):
     security: SecuritySettings = SecuritySettings()
     kms: KmsSettings = KmsSettings()
     private_links: Annotated[tuple[PrivateLink, ...], Field(max_length=64)] = ()
+    dax: DaxSettings = DaxSettings()
     fault_injection: FaultInjectionSettings = FaultInjectionSettings()
     logging: LoggingSettings = LoggingSettings()
 
@@ -278,7 +273,7 @@ class ClusterSettings(Section):
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Older programs read the resolved file until an upgrade is finished, and refuse keys that they do not know."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
-        newer += ["security", "kms", "private_links"]
+        newer += ["security", "kms", "private_links", "dax"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
 
@@ -315,6 +310,10 @@ class ClusterSettings(Section):
         """The URL of a router's console."""
         return f"{self.scheme}://{join_address(router.http_host, router.metrics_port)}/"
 
+    def dax_endpoint_of(self, node: CacheNodeSettings) -> str:
+        """The URL of a cache node for DAX clients."""
+        return f"{'daxs' if self.security.certificates else 'dax'}://{node.client_address}"
+
     def links_of(self, router_id: str) -> tuple[PrivateLink, ...]:
         """The private links that a router serves."""
         return tuple(link for link in self.private_links if (link.router or self.routers[0].id) == router_id)
@@ -340,6 +339,7 @@ LISTS: dict[str, type[BaseModel]] = {
     "failure_destinations": DestinationSettings,
     "regions.others": OtherRegion,
     "private_links": PrivateLink,
+    "dax.nodes": CacheNodeSettings,
 }
 
 
@@ -351,27 +351,6 @@ def _missing(kind: str, name: str) -> Any:
     raise KeyError(f"no {kind} with id {name!r} in the settings")
 
 
-def join_address(host: str, port: int) -> str:
-    """`host:port`, with an IPv6 host in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def split_address(address: str) -> tuple[str, int]:
-    """The host and port of `host:port`. Raises ValueError if it is malformed."""
-    found = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]{1,253})):([0-9]{1,5})", address)
-    if found is None or not 0 < int(found[3]) < 1 << 16:
-        raise ValueError(f"invalid address {address!r}; expected HOST:PORT")
-    return found[1] or found[2], int(found[3])
-
-
-def is_loopback(host: str) -> bool:
-    """Can only this machine reach a server that listens on `host`? A name but `localhost` may be anything: no."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
-
-
 def _with_built_in_processes(given: dict[str, Any]) -> dict[str, Any]:
     """Fill in `nodes` and `routers` where the file omits them or leaves them empty, as in the shipped cluster.yaml."""
     nodes, routers = given.get("nodes"), given.get("routers")
@@ -380,14 +359,24 @@ def _with_built_in_processes(given: dict[str, Any]) -> dict[str, Any]:
             NodeSettings(id=f"n{number}", az=f"az-{letter}", port=7100 + number, metrics_port=7200 + number)
             for number, letter in enumerate("abc", start=1)
         )
+    try:
+        # The user's nodes may have other AZs. A router in an AZ without nodes would have no local replicas.
+        azs = [NodeSettings.model_validate(node).az for node in nodes] or ["az-a"]
+    except (ValidationError, TypeError):
+        azs = ["az-a"]  # the mistake in `nodes` is reported by the caller
     if routers is None:
-        try:
-            # The user's nodes may have other AZs. A router in an AZ without nodes would have no local replicas.
-            az = NodeSettings.model_validate(nodes[0]).az
-        except (ValidationError, LookupError, TypeError):
-            az = "az-a"  # the mistake in `nodes` is reported by the caller
-        routers = (RouterSettings(id="r1", az=az, http_port=8000, grpc_port=8100, metrics_port=7211),)
-    return given | {"nodes": nodes, "routers": routers}
+        routers = (RouterSettings(id="r1", az=azs[0], http_port=8000, grpc_port=8100, metrics_port=7211),)
+    return given | {"nodes": nodes, "routers": routers, "dax": _with_built_in_cache_nodes(given.get("dax", False), azs)}
+
+
+def _with_built_in_cache_nodes(section: Any, azs: list[str]) -> Any:
+    """`dax:` by itself, or `dax: true`, asks for the built-in cache nodes. `dax: false` asks for none."""
+    if section is False:
+        return {}
+    section = {} if section is None or section is True else section
+    if isinstance(section, dict) and section.get("nodes") is None:
+        return section | {"nodes": built_in_cache_nodes(azs)}
+    return section
 
 
 def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) -> ClusterSettings:
@@ -407,7 +396,7 @@ def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) 
         problem = Problem(document.line_of(()), (), "expected a mapping of settings, such as `nodes: ...`")
         raise SettingsError(source, [problem])
     # An empty section (`limits:` with every line commented out) means its defaults.
-    optional = _SECTIONS | {"functions", "failure_destinations", "private_links"}
+    optional = (_SECTIONS - {"dax"}) | {"functions", "failure_destinations", "private_links"}
     value = {key: part for key, part in document.value.items() if part is not None or key not in optional}
     problems = list(document.problems)
     settings: ClusterSettings | None = None

@@ -41,6 +41,11 @@ METHOD_ROLES: Final[Mapping[str, tuple[str, ...]]] = {
     "/trizone.v1.Faults/ClearRules": (ROUTER, OPERATOR),
     "/trizone.v1.Faults/Describe": (ROUTER, OPERATOR),
     "/trizone.v1.Regions/Pipe": (ROUTER,),
+    # Cache nodes have the role of a router, because they contain one.
+    "/trizone.v1.Dax/Pipe": (ROUTER,),
+    "/trizone.v1.Dax/Status": (ROUTER, OPERATOR),
+    "/trizone.v1.Dax/Flush": (ROUTER, OPERATOR),
+    "/trizone.v1.Dax/Reload": (ROUTER, OPERATOR),
     # SDK sessions are authenticated by their signature.
     "/trizone.api.v1.Database/Session": _ANYONE,
     "/grpc.health.v1.Health/Check": _ANYONE,

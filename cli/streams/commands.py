@@ -37,7 +37,8 @@ from local.survey import Surveyor, operator_for
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
-from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN, join_address
+from topology.addresses import join_address
+from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN
 from topology.stream_readers import partial_read_warning, unread_partitions
 from wire import catalog_pb2 as pb
 

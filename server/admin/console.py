@@ -51,9 +51,10 @@ from server.core import RouterCore
 from services.global_tables.status import SET_TIMEOUT_S
 from services.triggers.mappings import Mappings
 from services.triggers.names import Names
+from topology.addresses import is_loopback
 from topology.certificates import certificates_of
 from topology.progress import retired_nodes
-from topology.settings import ClusterSettings, is_loopback
+from topology.settings import ClusterSettings
 from wire.tls_roles import ROUTER
 
 log = get_logger()

@@ -16,7 +16,7 @@ from layouts import layout_of, survey_of
 from local.folder import SHIPPED_CONFIG
 from node.membership.home import Home, Record
 from topology import balance, nodes
-from topology.settings import split_address
+from topology.addresses import split_address
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.unit
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
     *("access", "dynamo", "node", "replication", "router", "runtime", "server", "services", "topology", "wire"),
-    *("archive", "chaos", "cli", "deploy", "histories", "load", "local", "scripts", "simulation"),
+    *("archive", "chaos", "cli", "dax", "deploy", "histories", "load", "local", "scripts", "simulation"),
 )
 DOCUMENTS = sorted(
     [ROOT / "README.md", ROOT / "CHANGELOG.md"]

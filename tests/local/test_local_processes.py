@@ -32,7 +32,8 @@ from local.processes import (
 from local.signals import StopRequests
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
-from topology.settings import NodeSettings, RouterSettings, is_loopback
+from topology.addresses import is_loopback
+from topology.settings import NodeSettings, RouterSettings
 
 pytestmark = pytest.mark.integration
 

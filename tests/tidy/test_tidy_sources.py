@@ -21,7 +21,7 @@ pytestmark = pytest.mark.unit
 ROOT = Path(__file__).parents[2]
 # Top-level packages: those that may use no banned call, and the others.
 PRODUCT = ("archive", "cli", "client", "dynamo", "histories", "local", "node", "replication", "router", "runtime")
-PRODUCT += ("access", "server", "services", "topology", "wire")
+PRODUCT += ("access", "dax", "server", "services", "topology", "wire")
 PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "reports", "scripts", "simulation", "trizone_server")
 MODULE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70

@@ -1,0 +1,1 @@
+"""DAX: a cache cluster that AWS's DAX clients can use."""

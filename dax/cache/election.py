@@ -1,0 +1,106 @@
+"""Decides whether a node leads or follows.
+
+Any node may take over at any time, by a conditional write of the record. Waiting first only avoids needless changes.
+Invariant: a new leader serves nothing until its predecessor's lease has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from dax.cache.leader import Leader
+from dax.cache.links import LEASE_WAIT_S, Dial, Link
+from dax.cache.record import Record, RecordStore
+from dax.cache.replica import Replica
+from dax.cache.state import NodeState
+from dynamo.errors import DynamoError
+from runtime.logs import get_logger
+
+log = get_logger()
+
+RETRY_S: Final = 0.1
+# How long a node tries to reach the leader before it takes over.
+PATIENCE_S: Final = 0.3
+# Patience doubles whenever the node is deposed, so that two nodes that cannot reach each other rarely swap roles.
+PATIENCE_S_MAX: Final = 5.0
+# A node with an empty cache waits longer, to let a member take over.
+OUTSIDER_PATIENCE_S: Final = 0.5
+
+
+class Election:
+    """`write_s` is the longest time for which a node keeps trying a write."""
+
+    def __init__(self, state: NodeState, store: RecordStore, dial: Dial, write_s: float) -> None:
+        self._state = state
+        self._store = store
+        self._dial = dial
+        self._write_s = write_s
+        self._now_s = state.clock.monotonic
+        self._leader: Leader | None = None
+        self._replica: Replica | None = None
+        self._patience_s = PATIENCE_S
+        # Since when this node has been without the leader of this epoch.
+        self._alone = (-1, 0.0)
+
+    async def run(self) -> None:
+        """Lead or follow until cancelled."""
+        while True:
+            with suppress(DynamoError):
+                await self._take_part(await self._store.read())
+            await asyncio.sleep(RETRY_S)
+
+    async def accept(self, link: Link) -> None:
+        """Serve a link that another node has opened, if this node is the leader."""
+        if self._leader is not None:
+            await self._leader.serve(link)
+
+    def leave(self) -> None:
+        """Called just before `run` is cancelled."""
+        if self._replica is not None:
+            self._replica.leave()
+
+    async def resign(self) -> None:
+        """Called after `run` has been cancelled. Raises DynamoError."""
+        if self._leader is not None:
+            await self._leader.resign()
+
+    async def _take_part(self, record: Record) -> None:
+        if record.epoch != self._alone[0]:
+            self._alone = record.epoch, self._now_s()
+        if record.leader in self._state.peers and await self._follow(record):
+            self._alone, self._patience_s = (record.epoch, self._now_s()), PATIENCE_S
+        elif self._now_s() - self._alone[1] >= self._wait_s(record):
+            await self._take_over(record)
+
+    def _wait_s(self, record: Record) -> float:
+        is_outsider = bool(record.members) and self._state.member not in record.members
+        return (self._patience_s if record.leader else 0.0) + (OUTSIDER_PATIENCE_S if is_outsider else 0.0)
+
+    async def _follow(self, record: Record) -> bool:
+        self._replica = Replica(self._state, record, self._dial(record.leader))
+        try:
+            return await self._replica.run()
+        finally:
+            self._replica = None
+
+    async def _take_over(self, previous: Record) -> None:
+        state = self._state
+        members = tuple(name for name in previous.members if name != state.member)
+        record = Record(previous.revision + 1, previous.epoch + 1, state.node_id, members, is_settled=False)
+        if not await self._store.write(record):
+            return
+        starts_s = self._now_s() + (LEASE_WAIT_S if previous.leader else 0.0)
+        if state.member not in previous.members:
+            state.leave_membership()
+            if not previous.is_settled:
+                # This node does not know which writes were in progress.
+                state.doubts.add_all(starts_s + self._write_s)
+        # The old lease does not entitle this node to act as the leader.
+        state.caches.lease_until_s = 0.0
+        log.info("dax_leading", epoch=record.epoch)
+        self._leader = Leader(state, self._store, record, starts_s)
+        await self._leader.run()
+        log.warning("dax_deposed", epoch=record.epoch)
+        self._leader, self._patience_s = None, min(2 * self._patience_s, PATIENCE_S_MAX)

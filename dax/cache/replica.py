@@ -1,0 +1,110 @@
+"""A node's time as the replica of one leader, over one link.
+
+Invariant: messages are applied in the leader's order, so a lease is granted only after all earlier invalidations.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+from dax.cache.links import HEARTBEAT_S, LEASE_WAIT_S, Link
+from dax.cache.record import Record
+from dax.cache.session import Session
+from dax.cache.state import NodeState
+from wire.dax_pb2 import DaxEntry, DaxGrant, DaxHello, DaxInvalidation, DaxMessage, DaxPing, DaxWelcome
+
+# A leader that grants no lease for this long is given up. A new leader first waits for its predecessor's lease.
+SILENCE_S: Final = LEASE_WAIT_S + 3 * HEARTBEAT_S
+
+
+class Replica:
+    """Follows the leader that `record` names."""
+
+    def __init__(self, state: NodeState, record: Record, link: Link) -> None:
+        self._state = state
+        self._record = record
+        self._link = link
+        self._now_s = state.clock.monotonic
+        self._session = Session(lambda request: link.send(DaxMessage(request=request)))
+        self._granted_s = 0.0
+        self._leased_s = self._now_s()
+        self._had_lease = False
+
+    async def run(self) -> bool:
+        """Follow until the link ends or the leader stops granting leases. Returns whether it granted any."""
+        state, record = self._state, self._record
+        hello = DaxHello(cluster_id=state.cluster_id, node_id=state.node_id, epoch=record.epoch, member=state.member)
+        self._link.send(DaxMessage(hello=hello))
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                pings = tasks.create_task(self._ping())
+                await self._link.run(self._take)
+                pings.cancel()
+        finally:
+            self._link.close()
+            state.detach()
+        return self._had_lease
+
+    def leave(self) -> None:
+        """Give up the lease, so that writes need not wait for its end."""
+        self._state.leave_membership()
+        self._link.send(DaxMessage(goodbye=True))
+        self._link.close()
+
+    async def _ping(self) -> None:
+        while (now_s := self._now_s()) < self._leased_s + SILENCE_S:
+            ping = DaxPing(sent_s=now_s, granted_s=self._granted_s, is_draining=self._state.is_draining)
+            self._link.send(DaxMessage(ping=ping))
+            await asyncio.sleep(HEARTBEAT_S)
+        self._link.close()
+
+    def _take(self, message: DaxMessage) -> None:
+        kind = message.WhichOneof("kind")
+        if kind == "invalidation":
+            self._invalidate(message.invalidation)
+        elif kind == "update":
+            for key in message.update.settled:
+                self._state.doubts.remove(key)
+            self._store(message.update.entries)
+        elif kind == "reply":
+            self._store(message.reply.entries)
+            self._session.take_reply(message.reply)
+        elif kind == "grant":
+            self._take_grant(message.grant)
+        elif kind == "welcome":
+            self._take_welcome(message.welcome)
+
+    def _take_welcome(self, welcome: DaxWelcome) -> None:
+        state = self._state
+        if welcome.member != state.member:
+            state.leave_membership()
+            state.member = welcome.member
+        if welcome.doubt_all_s:
+            state.doubts.add_all(self._now_s() + welcome.doubt_all_s)
+        self._invalidate(welcome.invalidation)
+        state.attach(self._session, self._record.leader, self._record.epoch)
+
+    def _take_grant(self, grant: DaxGrant) -> None:
+        self._granted_s = grant.granted_s
+        self._state.live_nodes = tuple(grant.live_nodes)
+        if grant.lease_s:
+            self._leased_s, self._had_lease = self._now_s(), True
+            self._state.extend_lease(grant.sent_s + grant.lease_s)
+
+    def _invalidate(self, invalidation: DaxInvalidation) -> None:
+        state = self._state
+        if invalidation.is_flush:
+            state.caches.clear()
+        for key in invalidation.keys:
+            state.caches.of(key).drop(key)
+        # If the leader fails, any of these writes may still reach the table.
+        state.doubts.add(invalidation.keys, self._now_s())
+        self._link.send(DaxMessage(acknowledged=invalidation.sequence))
+
+    def _store(self, entries: Iterable[DaxEntry]) -> None:
+        now_s = self._now_s()
+        for entry in entries:
+            if not entry.is_being_written:
+                self._state.caches.of(entry.key).put(entry.key, entry.value, now_s - entry.age_s)
