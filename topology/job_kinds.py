@@ -21,6 +21,7 @@ KMS_ALIAS: Final = "kms-alias"
 KMS_DELETED_KEY: Final = "kms-deleted-key"
 # Never active: the records of DAX.
 DAX_LEADERSHIP: Final = "dax-leadership"
+DAX_CONFIGURATION: Final = "dax-configuration"
 
 # They read the archive, and say in `spec["source"]` what.
 READERS: Final = (RESTORE, EXPORT)

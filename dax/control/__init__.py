@@ -1,0 +1,1 @@
+"""The management API of DAX (the `dax` client of boto3), which routers serve."""
