@@ -11,12 +11,11 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 import grpc
 import grpc.aio
-from prometheus_client import CollectorRegistry, ProcessCollector, make_wsgi_app
+from prometheus_client import CollectorRegistry, ProcessCollector
 
 from node.background.compaction import keep_compacting
 from node.background.expiry import ExpirySweeper
@@ -58,16 +57,14 @@ from runtime import compiled, logs
 from runtime.clock import Clock, SystemClock
 from runtime.files import write_whole
 from runtime.garbage import end_start_up
-from runtime.listening import bind_each
 from runtime.pacing import Pacer
 from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner
-from runtime.wsgi import Application, ThreadedServer, requiring_role
 from topology.catalog import bootstrap_catalog
 from wire import replication_pb2, services
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
-from wire.tls import ServerTls
+from wire.metrics_port import serve_metrics
 
 log = logs.get_logger()
 
@@ -260,31 +257,6 @@ class NodeProcess:
     def _read_gauges(self) -> Families:
         return read_host(self.host, self.links, self.faults.effects() if self.faults is not None else ())
 
-    def _server_tls(self, alpn: str) -> ServerTls | None:
-        return self.start.certificates.server(alpn, "required") if self.start.certificates is not None else None
-
-    def _serve_metrics(self) -> Callable[[], None]:
-        """Start the metrics endpoint, and return a function that stops it."""
-        port = self.start.node.metrics_port
-        servers = []
-        application: Application = make_wsgi_app(self.registry)
-        tls = self._server_tls("http/1.1")
-        if tls is not None:
-            application = requiring_role(application)
-
-        def bind(host: str) -> None:
-            server = ThreadedServer(host, port, application, tls=tls)
-            server.start()
-            servers.append(server)
-
-        bind_each(self.start.node.bind_host, port, bind)
-
-        def stop() -> None:
-            for server in servers:
-                server.stop()
-
-        return stop
-
     async def serve(self) -> None:
         """Run until SIGTERM or SIGINT, or until the cluster has removed this node."""
         if not self.host.directory.is_removed:
@@ -299,14 +271,17 @@ class NodeProcess:
 
     async def _serve(self) -> None:
         node, settings, owner = self.start.node, self.start.settings, self._tasks
-        server = PipeServer(tls=self._server_tls("h2"))
+        certificates = self.start.certificates
+        server = PipeServer(tls=certificates.server("h2", "required") if certificates is not None else None)
         server.add_generic_rpc_handlers(self._handlers())
         services.listen(server, node.bind_host, node.port)
         await server.start()
         self.registry.register(HostCollector(self._read_gauges, asyncio.get_running_loop().call_soon_threadsafe))
         self.registry.register(StoreCollector(self.store))
         ProcessCollector(registry=self.registry)
-        stop_metrics = self._serve_metrics()
+        stop_metrics = serve_metrics(
+            self.registry, self.start.node.bind_host, self.start.node.metrics_port, certificates
+        )
         self.host.directory.on_changed = self._follow_directory
         self._follow_directory()
         owner.start("tables", self.tables.run())

@@ -199,3 +199,5 @@ COUNTED_TABLES_MAX = 4_096
 STREAMS_MAX = 5000
 # Stream records that are written as JSON before the event loop goes on: about a millisecond.
 STREAM_RECORDS_A_SLICE = 200
+# How long the event loop waits for its turn while a thread reads a large body. Python's default is ten times that.
+THREAD_SWITCH_INTERVAL_S: Final = 0.0005

@@ -16,22 +16,12 @@ from router.access.files import UnusableFile
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from server.admin.console import Identity
-from server.node_file import NodeOptions, add_node_options
+from server.cluster_files import add_process_options, load_cluster
+from server.node_file import NodeOptions
 from server.router_process import run
-from topology.settings import ClusterSettings, SettingsError, load_settings
+from topology.settings import SettingsError
 
-CLUSTER_ID_FILE = "cluster-id"
 TAKE_OVER_OPTION = "--take-over"
-
-
-def load_cluster(config: Path, router_id: str) -> tuple[ClusterSettings, str]:
-    """Settings and cluster id. Raises OSError, SettingsError, KeyError, ValueError with texts for people."""
-    settings = load_settings(config.read_bytes(), config.name)
-    settings.router(router_id)
-    cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
-    if not cluster_id:
-        raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")
-    return settings, cluster_id
 
 
 def _fault_token(folder: Path, *, is_enabled: bool) -> str:
@@ -48,19 +38,13 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="python -m router", description="Run a Trizone router, which serves the DynamoDB API."
     )
-    parser.add_argument(
-        "--config",
-        type=Path,
-        required=True,
-        help="path of the resolved cluster.yaml; the cluster-id file must be in the same directory",
-    )
-    parser.add_argument("--id", required=True, help="ID of this router in cluster.yaml")
-    add_node_options(parser)
+    add_process_options(parser, "router")
     # For `trizone upgrade`, not for people: connect, say so on this file descriptor, take the ports when they are free.
     parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments)
     try:
-        settings, cluster_id = load_cluster(options.config, options.id)
+        settings, cluster_id = load_cluster(options.config)
+        settings.router(options.id)
     except (OSError, SettingsError, ValueError, KeyError) as error:
         sys.stderr.write(f"router {options.id}: {error.args[0] if isinstance(error, KeyError) else error}\n")
         return 1

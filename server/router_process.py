@@ -28,7 +28,6 @@ from runtime.clock import SystemClock
 from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.logs import get_logger
 from runtime.memory import process_memory_bytes
-from runtime.offload import Offload
 from runtime.open_files import allow_open_files
 from runtime.tasks import TaskOwner
 from server import features, take_over
@@ -45,8 +44,6 @@ log = get_logger()
 # The collector's default of 700 objects makes it run several times a millisecond under load, to find nothing: requests
 # make no cycles.
 _GC_THRESHOLDS = (50_000, 20, 50)
-# How long the event loop waits for its turn while a thread reads a large body. Python's default is ten times that.
-_SWITCH_INTERVAL_S = 0.0005
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,11 +79,7 @@ def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner, node_
         memory_bytes=memory_bytes,
         node_sources=node_sources,
     )
-    loop = asyncio.get_running_loop()
-    large = LargeCalls(
-        counting=Offload(loop, "bodies-counted", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
-        reading=Offload(loop, "bodies-read", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
-    )
+    large = LargeCalls.on_threads(asyncio.get_running_loop())
     core.operations.read_in_threads(large)
     rest = features.rest_api(core.cluster, identity.folder, tasks)
     answering = partial(_answering, core)
@@ -192,7 +185,7 @@ async def run(
     try:
         stop_admin = await _begin(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)
-        sys.setswitchinterval(_SWITCH_INTERVAL_S)
+        sys.setswitchinterval(limits.THREAD_SWITCH_INTERVAL_S)
         log.info(
             "router_started",
             form=compiled.form(),

@@ -22,10 +22,10 @@ from runtime import logs
 from runtime.clock import SystemClock
 from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.tasks import TaskOwner
+from server.cluster_files import load_cluster
 from server.core import build_core
 from server.features import job_kinds
 from server.node_file import NodeOptions, add_node_options
-from server.router_main import load_cluster
 from services.jobs.context import Context
 from services.jobs.worker import Worker
 from topology.settings import ClusterSettings
@@ -83,7 +83,8 @@ def main() -> int:
     component = f"worker:{options.router_id}"
     logs.configure(component=component)
     try:
-        settings, cluster_id = load_cluster(options.config or options.folder / "cluster.yaml", options.router_id)
+        settings, cluster_id = load_cluster(options.config or options.folder / "cluster.yaml")
+        settings.router(options.router_id)
         logs.configure(component=component, level=settings.logging.level)
         if settings.security.certificates:
             tune_allocator_for_tls()

@@ -279,8 +279,9 @@ class ClusterSettings(Section):
 
     @property
     def zones(self) -> dict[str, str]:
-        """AZ of every node and router by id."""
-        return {node.id: node.az for node in self.nodes} | {router.id: router.az for router in self.routers}
+        """AZ of every node, router and cache node by id."""
+        zones = {node.id: node.az for node in self.nodes} | {router.id: router.az for router in self.routers}
+        return zones | {node.id: node.az for node in self.dax.nodes}
 
     @property
     def leaders_az(self) -> str:
@@ -325,6 +326,10 @@ class ClusterSettings(Section):
     def node(self, node_id: str) -> NodeSettings:
         """The node with this id. Raises KeyError."""
         return next((node for node in self.nodes if node.id == node_id), None) or _missing("node", node_id)
+
+    def az_of(self, router_id: str) -> str:
+        """The AZ of a process that routes requests: a router or a cache node. Raises KeyError."""
+        return next((one.az for one in self.dax.nodes if one.id == router_id), "") or self.router(router_id).az
 
     def router(self, router_id: str) -> RouterSettings:
         """The router with this id. Raises KeyError."""

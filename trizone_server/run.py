@@ -16,7 +16,7 @@ from trizone_server import path
 
 # structlog and grpcio import these wherever they are installed. The servers use none, and they take 8 MB.
 UNUSED_BY_SERVERS = ("rich", "colorama", "grpc_tools")
-SERVERS = ("node", "router", "services")
+SERVERS = ("node", "router", "services", "dax")
 # Imports leave little garbage, so looking for it only slows the start. runtime.garbage sets the lasting thresholds.
 GC_THRESHOLD_AT_START = 200_000
 

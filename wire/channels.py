@@ -17,6 +17,7 @@ from wire.http2.client import TLS_ERROR
 from wire.services import CHANNEL_OPTIONS
 from wire.tls import Certificates
 from wire.tls_calls import TlsChannel
+from wire.tls_roles import NODE
 
 _REASONS: Final = {grpc.StatusCode.UNAVAILABLE: "no connection", grpc.StatusCode.DEADLINE_EXCEEDED: "timed out"}
 
@@ -24,10 +25,12 @@ _REASONS: Final = {grpc.StatusCode.UNAVAILABLE: "no connection", grpc.StatusCode
 class BlockingChannel:
     """A thread-safe channel for unary calls to one server. It never retries a call."""
 
-    def __init__(self, address: str, certificates: Certificates | None = None) -> None:
-        """With `certificates`, it uses mutual TLS, and the server must be a node."""
+    def __init__(self, address: str, certificates: Certificates | None = None, server_role: str = NODE) -> None:
+        """With `certificates`, it uses mutual TLS, and the server must have `server_role`."""
         self.address = address
-        self._channel = _PlainChannel(address) if certificates is None else TlsChannel(address, certificates)
+        self._channel = (
+            _PlainChannel(address) if certificates is None else TlsChannel(address, certificates, server_role)
+        )
 
     def start(self, path: str, request: Message, reply_type: type[Message], timeout_s: float, **options: Any) -> Any:
         """Start a call with gRPC's `metadata` or `wait_for_ready`. Returns a future with `code` and `details`."""
@@ -68,8 +71,11 @@ class _PlainChannel:
 class Channels(dict[str, BlockingChannel]):
     """Channels to several servers, by name."""
 
-    def __init__(self, addresses: Mapping[str, str], certificates: Certificates | None = None) -> None:
+    def __init__(
+        self, addresses: Mapping[str, str], certificates: Certificates | None = None, server_role: str = NODE
+    ) -> None:
         self._certificates = certificates
+        self._server_role = server_role
         self.set_addresses(addresses)
 
     def set_addresses(self, addresses: Mapping[str, str]) -> None:
@@ -77,7 +83,8 @@ class Channels(dict[str, BlockingChannel]):
         for name in [name for name, channel in self.items() if channel.address != addresses.get(name)]:
             self.pop(name).close()
         for name, address in addresses.items():
-            self[name] = self.pop(name) if name in self else BlockingChannel(address, self._certificates)
+            kept = self.pop(name, None)
+            self[name] = kept or BlockingChannel(address, self._certificates, self._server_role)
 
     def start(self, path: str, request: Message, reply_type: type[Message], timeout_s: float) -> dict[str, Any]:
         """Start the same call on every server, and return the futures by name."""

@@ -20,6 +20,7 @@ from google.protobuf.message import DecodeError, Message
 from wire.http2.client import rpc_error
 from wire.http2.unary import UnaryChannel
 from wire.tls import CertificateProblem, Certificates
+from wire.tls_roles import NODE
 
 _starting = threading.Lock()
 
@@ -46,13 +47,13 @@ class TlsCall(Future[Any]):
 class TlsChannel:
     """A thread-safe channel to one node. The call after a lost connection makes a new one."""
 
-    def __init__(self, address: str, certificates: Certificates) -> None:
+    def __init__(self, address: str, certificates: Certificates, server_role: str = NODE) -> None:
         with _starting:
             self._loop = _start_loop()
         # Loading the files must not use up the first call's timeout. That call reports a problem with them.
         with suppress(CertificateProblem):
             certificates.client_context("h2")
-        self._channel = UnaryChannel(address, certificates)
+        self._channel = UnaryChannel(address, certificates, server_role)
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(

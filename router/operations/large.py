@@ -7,6 +7,7 @@ only.
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import re
 from collections.abc import Callable
@@ -238,6 +239,14 @@ class LargeCalls:
         self._reading = reading
         # What the operation in the thread wants done on the loop, in order.
         self._effects: list[Callable[[], None]] = []
+
+    @staticmethod
+    def on_threads(loop: asyncio.AbstractEventLoop) -> LargeCalls:
+        """With threads that start on first use."""
+        return LargeCalls(
+            counting=Offload(loop, "bodies-counted", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
+            reading=Offload(loop, "bodies-read", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
+        )
 
     @property
     def is_here(self) -> bool:

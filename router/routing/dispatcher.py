@@ -69,9 +69,9 @@ class Dispatcher:
         self._rng = rng
         self._tasks = tasks
         self._operation_s = settings.timeouts.operation_ms / 1000
-        own = settings.router(router_id)
+        az = settings.az_of(router_id)
         self._hello = data_pb2.RouterHello(
-            router_id=router_id, cluster_id=cluster_id, az=own.az, process_id=rng.randbytes(8), level=LEVEL
+            router_id=router_id, cluster_id=cluster_id, az=az, process_id=rng.randbytes(8), level=LEVEL
         )
         self._batch_sender = BatchSender(clock.monotonic, shares_cores=settings.partitions.shares_cores)
         self._links: dict[str, NodeLink] = {}
@@ -90,7 +90,7 @@ class Dispatcher:
         self.acknowledges_catalog = True
         self.state = RoutingState(
             streams=self._queues,
-            own_az=own.az,
+            own_az=az,
             node_ids=tuple(self._nodes.addresses),
             in_flight_max=settings.limits.operations_in_flight_max,
             next_id=self._ids.__next__,

@@ -125,6 +125,16 @@ def test_defaults_are_the_documented_ones() -> None:
         "security": {"encryption": "requested", "root_key_file": "", "access_file": "", "certificates": ""},
         "private_links": (),
         "kms": KmsSettings().model_dump(),
+        "dax": {
+            "name": "trizone",
+            "nodes": (),
+            "item_ttl_ms": 300_000,
+            "query_ttl_ms": 300_000,
+            "item_cache_bytes": 469762048,
+            "query_cache_bytes": 67108864,
+            "attribute_lists_max": 100_000,
+            "role": "",
+        },
         "fault_injection": {"enabled": False},
         "logging": {"level": "info"},
     }

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 import grpc
@@ -16,6 +17,7 @@ from h2.exceptions import ProtocolError
 
 from wire.http2.client import PipeCall, PipeChannel, rpc_error
 from wire.tls import CertificateProblem, Certificates
+from wire.tls_roles import NODE
 
 # An attempt to connect outlasts the call that began it. The kernel's own would be repeated ever more seldom.
 CONNECT_S_MAX: Final = 2.0
@@ -23,9 +25,10 @@ _RECONNECT_PAUSE_S: Final = 0.05
 
 
 class UnaryChannel:
-    def __init__(self, address: str, certificates: Certificates | None = None) -> None:
-        """With `certificates`, the server must be a node."""
-        self._channel = PipeChannel(address, CONNECT_S_MAX, certificates)
+    def __init__(self, address: str, certificates: Certificates | None = None, server_role: str = NODE) -> None:
+        """With `certificates`, the server must have `server_role`."""
+        self._open = partial(PipeChannel, address, CONNECT_S_MAX, certificates, server_role)
+        self._channel = self._open()
 
     async def close(self) -> None:
         await self._channel.close()
@@ -59,7 +62,7 @@ class UnaryChannel:
 
     def _current(self) -> PipeChannel:
         if self._channel.is_lost:
-            self._channel = PipeChannel(self._channel.address, CONNECT_S_MAX, self._channel.certificates)
+            self._channel = self._open()
         return self._channel
 
     async def _wait_for_connection(self) -> None:

@@ -1,0 +1,32 @@
+"""The options and files from which routers, workers and cache nodes learn about their cluster."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from server.node_file import add_node_options
+from topology.settings import ClusterSettings, load_settings
+
+CLUSTER_ID_FILE = "cluster-id"
+
+
+def add_process_options(parser: argparse.ArgumentParser, kind: str) -> None:
+    """Add --config, --id, --state and --join."""
+    parser.add_argument(
+        "--config",
+        type=Path,
+        required=True,
+        help="path of the resolved cluster.yaml; the cluster-id file must be in the same directory",
+    )
+    parser.add_argument("--id", required=True, help=f"ID of this {kind} in cluster.yaml")
+    add_node_options(parser)
+
+
+def load_cluster(config: Path) -> tuple[ClusterSettings, str]:
+    """The settings and the cluster id. Raises OSError, SettingsError and ValueError with messages for users."""
+    settings = load_settings(config.read_bytes(), config.name)
+    cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
+    if not cluster_id:
+        raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")
+    return settings, cluster_id

@@ -1,0 +1,127 @@
+"""The process of a cache node: wiring, start and stop.
+
+Invariant: it stops in the order that lets requests finish: first the client port, then its part in the cache cluster,
+then the streams to the storage nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import signal
+import sys
+from contextlib import AsyncExitStack
+from pathlib import Path
+from typing import Final
+
+from prometheus_client import CollectorRegistry, ProcessCollector
+
+from archive.locations import stores_of
+from dax.cache.links import Link
+from dax.cache.node import CacheNode
+from dax.cache.pipes import DialedLink
+from dax.cache.record import StoredRecord
+from dax.peer_service import PeerService
+from router import limits
+from router.access.files import AccessFiles
+from router.operations.large import LargeCalls
+from router.routing.discovery import NodeSources
+from runtime import compiled
+from runtime.clock import SystemClock
+from runtime.garbage import end_start_up, tune_allocator_for_tls
+from runtime.logs import get_logger
+from runtime.memory import process_memory_bytes
+from runtime.open_files import allow_open_files
+from runtime.tasks import TaskOwner
+from server.core import RouterCore, build_core
+from topology.dax_settings import CacheNodeSettings
+from topology.settings import ClusterSettings
+from wire import services
+from wire.dax_pb2 import DaxStatus
+from wire.http2.server import PipeServer
+from wire.metrics_port import serve_metrics
+
+log = get_logger()
+
+_GC_THRESHOLDS: Final = (50_000, 20, 50)
+# Other cache nodes, routers and commands.
+_PEER_CONNECTIONS_MAX: Final = 256
+
+
+async def run(
+    settings: ClusterSettings, own: CacheNodeSettings, cluster_id: str, folder: Path, node_sources: NodeSources
+) -> int:
+    """Serve until SIGTERM or SIGINT, and return the exit status. Raises OSError and UnusableFile."""
+    loop, stopping = asyncio.get_running_loop(), asyncio.Event()
+    failures: list[BaseException] = []
+
+    def failed(error: BaseException) -> None:
+        failures.append(error)
+        stopping.set()
+
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stopping.set)
+    allow_open_files(settings.limits.connections_max + _PEER_CONNECTIONS_MAX + limits.OTHER_OPEN_FILES)
+    async with AsyncExitStack() as stack:
+        tasks = TaskOwner(failed)
+        stack.push_async_callback(tasks.close)
+        core = build_core(
+            settings,
+            own.id,
+            cluster_id,
+            tasks,
+            clock=SystemClock(),
+            rng=random.SystemRandom(),
+            stores=stores_of(settings, folder),
+            memory_bytes=settings.limits.router_memory_bytes or process_memory_bytes(settings.processes_on(own.host)),
+            is_worker=True,
+            node_sources=node_sources,
+        )
+        await _start(settings, own, core, tasks, stack)
+        end_start_up(_GC_THRESHOLDS)
+        sys.setswitchinterval(limits.THREAD_SWITCH_INTERVAL_S)
+        log.info("cache_node_started", form=compiled.form(), host=own.host, port=own.port, peer_port=own.peer_port)
+        await stopping.wait()
+        log.info("cache_node_stopping")
+    log.info("cache_node_stopped")
+    return 1 if failures else 0
+
+
+async def _start(
+    settings: ClusterSettings, own: CacheNodeSettings, core: RouterCore, tasks: TaskOwner, stack: AsyncExitStack
+) -> None:
+    """Start the parts of the node, and add what stops each of them to `stack`."""
+    cluster, certificates = core.cluster, core.dispatcher.certificates
+    access = AccessFiles(settings.security.access_file, ()) if settings.security.access_file else None
+    if certificates is not None:
+        certificates.check(own.host)
+        tune_allocator_for_tls()
+    large = LargeCalls.on_threads(asyncio.get_running_loop())
+    stack.push_async_callback(asyncio.to_thread, large.close)
+    core.operations.read_in_threads(large)
+
+    def dial(node_id: str) -> Link:
+        return DialedLink(settings.dax.node(node_id).peer_address, certificates)
+
+    def add_counts(status: DaxStatus) -> None:
+        pass
+
+    node = CacheNode(settings, own.id, cluster.cluster_id, cluster.clock, StoredRecord(cluster.jobs), dial)
+    service = PeerService(node, cluster.jobs, settings.dax, add_counts)
+    tls = certificates.server("h2", "required") if certificates is not None else None
+    peers = PipeServer(tls=tls, connections_max=_PEER_CONNECTIONS_MAX)
+    peers.add_generic_rpc_handlers(service.handlers())
+    services.listen(peers, own.bind_host, own.peer_port)
+    stack.push_async_callback(peers.stop, None)
+    await peers.start()
+    registry = CollectorRegistry()
+    ProcessCollector(registry=registry)
+    stack.push_async_callback(asyncio.to_thread, serve_metrics(registry, own.bind_host, own.metrics_port, certificates))
+
+    core.dispatcher.start()
+    stack.callback(core.dispatcher.close)
+    tasks.start("parameters", service.watch_parameters())
+    if access is not None:
+        tasks.start("access-files", access.watch())
+    stack.push_async_callback(asyncio.wait, [tasks.start("cache-cluster", node.run())])
+    stack.callback(node.stop)
