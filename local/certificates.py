@@ -81,6 +81,7 @@ def hosts_of(settings: ClusterSettings, role: str) -> list[str]:
     elif role == ROUTER:
         hosts = [router.http_host for router in settings.routers]
         hosts += [link.host for link in settings.private_links if not link.cert_file]
+        hosts += [host for node in settings.dax.nodes for host in (node.host, node.advertised_address) if host]
     else:
         return []
     return [*_LOOPBACK, *map(reachable_host, hosts)]

@@ -125,7 +125,7 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 def member_command(module: str, settings_path: Path, name: str, *options: str) -> list[str]:
-    """How a node or router process is started, with `options` besides the usual ones."""
+    """How a node, router or cache node is started, with `options` besides the usual ones."""
     return module_command(module, "--config", str(settings_path), "--id", name, *options)
 
 

@@ -10,7 +10,7 @@ from pathlib import PurePath
 from typing import Final
 
 from local.errors import EXIT_USAGE, CommandError
-from local.resolve import NODE_PORTS, ROUTER_PORTS, link_ports
+from local.resolve import CACHE_NODE_PORTS, NODE_PORTS, ROUTER_PORTS, link_ports
 from local.secure_settings import SECURITY_DIRECTORY
 from topology.region_settings import REGION_NAME, REGION_NAME_RULE, OtherRegion
 from topology.settings import ClusterSettings
@@ -55,6 +55,7 @@ def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
     for settings in clusters:
         ports |= {getattr(node, key) for node in settings.nodes for key in NODE_PORTS}
         ports |= {getattr(router, key) for router in settings.routers for key in ROUTER_PORTS}
+        ports |= {getattr(node, key) for node in settings.dax.nodes for key in CACHE_NODE_PORTS}
         ports |= link_ports(settings)
     return ports
 

@@ -23,6 +23,7 @@ HTTP_PORT = "http_port"
 GRPC_PORT = "port"
 NODE_PORTS = (GRPC_PORT, "metrics_port")
 ROUTER_PORTS = (HTTP_PORT, "grpc_port", "metrics_port")
+CACHE_NODE_PORTS = ("port", "peer_port", "metrics_port")
 # From a router's HTTP port to that of its door for the SDK, where the file names none.
 SDK_PORT_DISTANCE = 100
 
@@ -147,6 +148,7 @@ def resolve(
     # Clients know the ports of a cluster of which anything runs.
     keeps = keeps_ports or is_beside or bool(running)
     router_number = {router.id: number for number, router in enumerate(wanted.routers)}
+    cache_nodes = {node.id for node in wanted.dax.nodes}
     for use, host in asked:
         known = previous.ports.get(use.name) if previous is not None else None
         if use.member in running and known is not None:
@@ -154,12 +156,16 @@ def resolve(
         elif use.key == HTTP_PORT:
             given = _http_port(use, known, http_port, router_number[use.member])
             _require_free(use, host, given, is_free, commands)
-        elif use.key == GRPC_PORT and known is not None:
+        elif use.member in cache_nodes and running and known is not None:
+            given = known.given
+            _require_free_for_cache(use, host, given, is_free, commands)
+        elif use.member not in cache_nodes and use.key == GRPC_PORT and known is not None:
             given = _known_grpc_port(use, known, folder)
             _require_free(use, host, given, is_free, commands)
         else:
             # A busy metrics port is replaced, and a new folder's gRPC port, which nobody remembers yet.
-            candidates = () if is_beside and previous is None else _candidates(use, known, keeps=keeps)
+            is_new = known is None if use.member in cache_nodes else previous is None
+            candidates = () if is_beside and is_new else _candidates(use, known, keeps=keeps)
             free = (
                 port for port in candidates if (hosts[use.member], port) not in given_before and is_free(host, port)
             )
@@ -204,6 +210,9 @@ def _asked(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
     for router in settings.routers:
         grpc_port = router.grpc_port or min(router.http_port + SDK_PORT_DISTANCE, 65535)
         yield PortUse(router.id, "grpc_port", grpc_port, 0), router.bind_host
+    for cache_node in settings.dax.nodes:
+        for key in CACHE_NODE_PORTS:
+            yield PortUse(cache_node.id, key, getattr(cache_node, key), 0), cache_node.bind_host
 
 
 def _check_fit(previous: ClusterSettings, wanted: ClusterSettings, folder: Path) -> None:
@@ -266,9 +275,19 @@ def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands:
     )
 
 
+def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree, commands: Commands) -> None:
+    """Processes that are running know the cache node by this port."""
+    if not is_free(host, port):
+        raise CommandError(
+            f"port {port} of cache node {use.member} is in use by another process",
+            hint=f"stop that process, or run `{commands.down}` so that the next start can choose another port",
+        )
+
+
 def _hosts(settings: ClusterSettings) -> dict[str, str]:
     """By member, the host that others dial."""
     hosts: dict[str, str] = {node.id: node.host for node in settings.nodes}
+    hosts |= {node.id: node.host for node in settings.dax.nodes}
     return hosts | {router.id: router.http_host for router in settings.routers}
 
 
@@ -322,7 +341,9 @@ def with_ports(settings: ClusterSettings, ports: Mapping[str, int]) -> ClusterSe
 
     nodes = tuple(one.model_copy(update=named(one.id, NODE_PORTS)) for one in settings.nodes)
     routers = tuple(one.model_copy(update=named(one.id, ROUTER_PORTS)) for one in settings.routers)
-    return settings.model_copy(update={"nodes": nodes, "routers": routers})
+    cache_nodes = tuple(one.model_copy(update=named(one.id, CACHE_NODE_PORTS)) for one in settings.dax.nodes)
+    dax = settings.dax.model_copy(update={"nodes": cache_nodes})
+    return settings.model_copy(update={"nodes": nodes, "routers": routers, "dax": dax})
 
 
 def _with_folders(settings: ClusterSettings, folder: Path) -> ClusterSettings:

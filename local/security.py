@@ -74,7 +74,8 @@ def require_stopped(folder: ClusterFolder, settings: ClusterSettings, running: C
 def require_files(settings: ClusterSettings, names: Collection[str]) -> None:
     """Raises CommandError unless the processes `names` have the files that they need in order to start."""
     routers = [router for router in settings.routers if router.id in names]
-    if routers and settings.security.access_file:
+    cache_nodes = [node for node in settings.dax.nodes if node.id in names]
+    if (routers or cache_nodes) and settings.security.access_file:
         read_accounts(settings)
     for node in local_nodes(settings):
         if node.id in names:
@@ -85,6 +86,8 @@ def require_files(settings: ClusterSettings, names: Collection[str]) -> None:
         _require_certificate(settings, certificates_of(settings, ROUTER, router.id), router.http_host)
         for link in settings.links_of(router.id):
             require_link_files(link)
+    for cache_node in cache_nodes:
+        _require_certificate(settings, certificates_of(settings, ROUTER, cache_node.id), cache_node.host)
 
 
 def _require_certificate(settings: ClusterSettings, certificates: Certificates | None, host: str) -> None:

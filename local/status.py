@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+from local.cache_nodes import CacheNodeAnswer
 from local.members import local_nodes
 from local.probe import NodeAnswer, RouterAnswer
 from topology import balance, progress
@@ -97,6 +98,20 @@ class RouterRow:
 
 
 @dataclass(frozen=True, slots=True)
+class CacheNodeRow:
+    id: str
+    az: str
+    endpoint: str
+    up: bool
+    caching: bool
+    # Why it is not caching.
+    reason: str
+    pid: int | None
+    # leader or replica; empty if it is not caching.
+    role: str
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterStatus:
     """Everything `trizone status` shows."""
 
@@ -111,6 +126,7 @@ class ClusterStatus:
     # The number of moves that have not started yet.
     planned_moves: int = 0
     zones_in_need: tuple[str, ...] = ()
+    cache_nodes: tuple[CacheNodeRow, ...] = ()
     # The newest that a node reported. It is not part of the JSON.
     layout: catalog_pb2.Catalog | None = None
 
@@ -165,6 +181,8 @@ class ClusterStatus:
         """The whole status as JSON values."""
         values = asdict(replace(self, layout=None))
         del values["layout"]
+        if not self.cache_nodes:
+            del values["cache_nodes"]
         return {"healthy": self.healthy, **values}
 
 
@@ -174,6 +192,7 @@ def collect(
     nodes: Sequence[NodeAnswer],
     routers: Sequence[RouterAnswer],
     pids: Mapping[str, int],
+    cache_nodes: Sequence[CacheNodeAnswer] = (),
 ) -> ClusterStatus:
     """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
     statuses = [answer.status for answer in nodes if answer.status is not None]
@@ -218,7 +237,23 @@ def collect(
         moves=tuple(progress.moves_in_progress(catalog, statuses)),
         planned_moves=len(balance.planned_moves(catalog)),
         zones_in_need=tuple(balance.zones_in_need(catalog)),
+        cache_nodes=tuple(_cache_node_row(settings, answer, pids.get(answer.node_id)) for answer in cache_nodes),
         layout=layout,
+    )
+
+
+def _cache_node_row(settings: ClusterSettings, answer: CacheNodeAnswer, pid: int | None) -> CacheNodeRow:
+    node, status = settings.dax.node(answer.node_id), answer.status
+    role = "leader" if status is not None and status.leader_id == node.id else "replica"
+    return CacheNodeRow(
+        id=node.id,
+        az=node.az,
+        endpoint=settings.dax_endpoint_of(node),
+        up=status is not None,
+        caching=not answer.problem,
+        reason=f"not running ({answer.problem})" if status is None and pid is None else answer.problem,
+        pid=pid,
+        role="" if answer.problem else role,
     )
 
 

@@ -12,10 +12,11 @@ import math
 import os
 import select
 import signal
-import subprocess
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
+from local.cache_nodes import ask_cache_nodes
+from local.children import Children
 from local.errors import CommandError, InterruptedByUser, unknown_name
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
@@ -25,12 +26,10 @@ from local.probe import NodeProbe, ask_cluster, ask_routers
 from local.processes import (
     ProcessRecord,
     ProcessTable,
-    exit_text,
     identify,
     last_lines,
     member_command,
     release,
-    send,
     start,
     wait_for_end,
 )
@@ -49,9 +48,6 @@ START_TIMEOUT_S = 60.0
 LOOK_INTERVAL_S = 0.1
 # How often the foreground looks for processes that others started (`trizone start`). Ends wake it at once.
 WATCH_INTERVAL_S = 1.0
-# A process gets its own drain time and this to end; then SIGKILL.
-STOP_MARGIN_S = 2.0
-KILL_TIMEOUT_S = 10.0
 LOG_LINES_SHOWN = 12
 
 Say = Callable[[str], None]
@@ -70,7 +66,9 @@ class Supervisor:
         self._say = say
         self._die_with_parent = die_with_parent
         self._table = ProcessTable(folder.run_path)
-        self._children: dict[int, subprocess.Popen[bytes]] = {}
+        self._children = Children(
+            self._table, stops, settings.timeouts.drain_ms, lambda name, event: say(f"{self.title(name)} {event}")
+        )
         self._clock = SystemClock()
         self._reload()
 
@@ -82,6 +80,7 @@ class Supervisor:
         # The current members that run on this machine.
         self.node_names = [node.id for node in self._settings.nodes if node.id not in remote]
         self.router_names = [router.id for router in self._settings.routers]
+        self.cache_node_names = [node.id for node in self._settings.dax.nodes]
 
     # --- up
 
@@ -104,6 +103,8 @@ class Supervisor:
             self._start_missing(self.router_names, started)
             self._await_leaders(started, deadline, is_new=not intact)
             self._await_routers(started, deadline)
+            self._start_missing(self.cache_node_names, started)
+            self._await_cache_nodes(started, deadline, self.cache_node_names)
             self._try_to_start(unjoined, started)
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
@@ -163,6 +164,7 @@ class Supervisor:
             routers = [name for name in missing if name in self.router_names]
             if routers:
                 self._await_routers(started, deadline, routers)
+            self._await_cache_nodes(started, deadline, missing)
         except BaseException:
             self._stop_in_order(started)
             raise
@@ -185,23 +187,23 @@ class Supervisor:
 
     def _spawn(self, name: str, started: list[ProcessRecord], *options: str, pass_fds: Sequence[int] = ()) -> None:
         title = self.title(name)
-        is_router = name in self.router_names
+        role = "router" if name in self.router_names else "dax" if name in self.cache_node_names else "node"
         if added := self._members.added_node(name):
             options = (*self._options_of(added), *options)
-        elif is_router and self._members.removed_nodes:
+        elif role != "node" and self._members.removed_nodes:
             # It may have been down while all the nodes that it knew were replaced.
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
-        config = self._folder.settings_for_routers() if is_router else self._folder.settings_path
+        config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_path
         # It is held until its pid file exists, so that `down` finds it even if this command is killed.
         child = start(
-            member_command("router" if is_router else "node", config, name, *options),
+            member_command(role, config, name, *options),
             self._folder.log_path(name),
             die_with_parent=self._die_with_parent,
             pass_fds=pass_fds,
             held=True,
             environment={ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))},
         )
-        self._children[child.pid] = child
+        self._children.add(child)
         record = identify(name, child.pid)
         if record is None:
             raise self._ended_early(ProcessRecord(name, child.pid, 0.0))
@@ -240,10 +242,10 @@ class Supervisor:
                 self._pause(started, deadline, f"router {name} cannot reach any node")
             if not os.read(ready, 1):
                 raise self._ended_early(started[0])
-            self._stop(old)
+            self._children.stop(old)
             self._await_routers(started, deadline, [name])
         except BaseException:
-            self._stop(started)
+            self._children.stop(started)
             for record in old:
                 if record.is_alive:
                     self._table.add(record)
@@ -292,6 +294,19 @@ class Supervisor:
                 missing = ", ".join(f"router {router.id}: {ready[router.id].reason}" for router in waiting)
                 self._pause(started, deadline, missing)
 
+    def _await_cache_nodes(self, started: Sequence[ProcessRecord], deadline: float, names: Collection[str]) -> None:
+        """Wait for those of `names` that are cache nodes."""
+        waiting = [node for node in self._settings.dax.nodes if node.id in names]
+        while waiting:
+            answers = ask_cache_nodes(waiting, self._folder.cluster_id(), self._certificates)
+            problems = {answer.node_id: answer.problem for answer in answers if answer.problem}
+            for node in waiting:
+                if node.id not in problems:
+                    self._say(f"cache node {node.id} is serving {self._settings.dax_endpoint_of(node)}")
+            waiting = [node for node in waiting if node.id in problems]
+            if waiting:
+                self._pause(started, deadline, ", ".join(f"cache node {name}: {why}" for name, why in problems.items()))
+
     def _pause(self, started: Sequence[ProcessRecord], deadline: float, missing: str) -> None:
         """Until something may have changed. Raises when a process ended, the user stops it, or the time is over."""
         members = [record for record in started if record.name not in self._members.removed_nodes]
@@ -323,8 +338,9 @@ class Supervisor:
     def _ended_early(self, record: ProcessRecord) -> CommandError:
         path = self._folder.log_path(record.name)
         lines = "".join(f"\n  {line}" for line in last_lines(path, LOG_LINES_SHOWN)) or "\n  (its log is empty)"
+        status = self._children.exit_status(record)
         return CommandError(
-            f"{self.title(record.name)} {self._exit_status(record)} while starting. Its last log lines:{lines}",
+            f"{self.title(record.name)} {status} while starting. Its last log lines:{lines}",
             hint=f"see the full log in {path}",
         )
 
@@ -361,14 +377,14 @@ class Supervisor:
         return bool(current)
 
     def _report_end(self, record: ProcessRecord) -> None:
-        status = self._exit_status(record)
+        status = self._children.exit_status(record)
         if status.endswith(("exited", " status 0", "SIGTERM")) and self._notice_removal(record.name):
             return
         if record.name in self.router_names:
             # `router remove` holds the lock from before the router stops until it is recorded as removed.
             with contextlib.suppress(OSError), self._folder.changing_members():
                 self._reload()
-        if record.name not in (*self.node_names, *self.router_names):
+        if record.name not in self._names:
             self._say(f"{record.name} was removed from the cluster and has exited")
             return
         self._say(f"{self.title(record.name)} (pid {record.pid}) {status}")
@@ -380,15 +396,10 @@ class Supervisor:
         again = f"{TRIZONE} start {record.name}{self._folder.option}"
         self._say(f"the cluster continues without it; restart it with `{again}`")
 
-    def _exit_status(self, record: ProcessRecord) -> str:
-        child = self._children.get(record.pid)
-        # Only a parent is told.
-        return "exited" if child is None else exit_text(child, KILL_TIMEOUT_S)
-
     # --- down
 
     def stop_all(self, but: Collection[str] = ()) -> int:
-        """Stop routers, then nodes; returns how many processes were running."""
+        """Stop routers and cache nodes, then nodes; returns how many processes were running."""
         live = [record for record in self._live() if record.name not in but]
         self._stop_in_order(live)
         return len(live)
@@ -400,63 +411,24 @@ class Supervisor:
         if record is None:
             return False
         if number == signal.SIGKILL:
-            self._kill([record], "killed")
+            self._children.kill([record])
         else:
-            self._stop([record])
+            self._children.stop([record])
         return True
 
     def kill_some(self, names: Sequence[str]) -> int:
         """SIGKILL those of `names` that run, at the same moment, and wait for their end; how many these were."""
         records = self._table.live(names)
-        self._kill(records, "killed")
+        self._children.kill(records)
         return len(records)
 
     def _stop_in_order(self, records: Sequence[ProcessRecord]) -> None:
-        # Routers first: clients get their last answers from nodes that still run.
+        # Nodes last: clients get their last responses from them, and the cache nodes' leader resigns through them.
+        first = {*self.router_names, *self.cache_node_names}
         try:
-            self._stop([record for record in records if record.name in self.router_names])
+            self._children.stop([record for record in records if record.name in first])
         finally:
-            self._stop([record for record in records if record.name not in self.router_names])
-
-    def _stop(self, records: Sequence[ProcessRecord]) -> None:
-        """SIGTERM, time to drain, then SIGKILL; a further Ctrl-C ends the waiting."""
-        # Of the signals so far one is why we are here.
-        self._stops.take()
-        left = [record for record in records if send(record, signal.SIGTERM) or self._forget(record)]
-        drain_s = self._settings.timeouts.drain_ms / 1000 + STOP_MARGIN_S
-        deadline = self._clock.monotonic() + drain_s
-        impatient = False
-        while left and not impatient and self._clock.monotonic() < deadline:
-            for record in wait_for_end(left, deadline - self._clock.monotonic(), self._stops.wake):
-                left.remove(record)
-                self._forget(record)
-                self._say(f"{self.title(record.name)} stopped")
-            impatient = self._stops.take()
-        if left:
-            self._kill(left, "killed immediately" if impatient else f"did not stop within {drain_s:g} s and was killed")
-
-    def _kill(self, records: Sequence[ProcessRecord], how: str) -> None:
-        left = [record for record in records if send(record, signal.SIGKILL) or self._forget(record)]
-        deadline = self._clock.monotonic() + KILL_TIMEOUT_S
-        while left:
-            for record in wait_for_end(left, max(0.0, deadline - self._clock.monotonic())):
-                left.remove(record)
-                self._forget(record)
-                self._say(f"{self.title(record.name)} {how}")
-            if left and self._clock.monotonic() >= deadline:
-                names = ", ".join(f"{record.name} (pid {record.pid})" for record in left)
-                raise CommandError(f"still running after SIGKILL: {names}", hint="check for an unresponsive disk")
-
-    def _forget(self, record: ProcessRecord) -> bool:
-        """Remove its pid file and reap it if it is our child. False, for use in a condition."""
-        # A pid file that stays names a process that has ended: nobody takes it for a live one.
-        with contextlib.suppress(OSError):
-            self._table.remove(record)
-        child = self._children.pop(record.pid, None)
-        if child is not None:
-            with child:
-                child.wait()
-        return False
+            self._children.stop([record for record in records if record.name not in first])
 
     # --- status
 
@@ -464,11 +436,12 @@ class Supervisor:
         """Ask every process now."""
         pids = {record.name: record.pid for record in self._live()}
         cluster_id = self._folder.cluster_id()
-        return collect(self._settings, cluster_id, *ask_cluster(self._settings, cluster_id), pids)
+        cache_nodes = ask_cache_nodes(self._settings.dax.nodes, cluster_id, self._certificates)
+        return collect(self._settings, cluster_id, *ask_cluster(self._settings, cluster_id), pids, cache_nodes)
 
     @property
     def _names(self) -> list[str]:
-        return [*self.node_names, *self.router_names]
+        return [*self.node_names, *self.router_names, *self.cache_node_names]
 
     def _live(self) -> list[ProcessRecord]:
         """The running processes, including removed nodes that have not exited yet."""
@@ -480,7 +453,9 @@ class Supervisor:
         return frozenset(record.name for record in self._live())
 
     def title(self, name: str) -> str:
-        """`node n1` or `router r1`. Raises CommandError for a name that is neither."""
+        """`node n1`, `router r1` or `cache node d1`. Raises CommandError for any other name."""
+        if name in self.cache_node_names:
+            return f"cache node {name}"
         if name in self.router_names or name in self._members.removed_routers:
             return f"router {name}"
         if name in self.node_names or name in self._members.removed_nodes:

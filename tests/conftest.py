@@ -109,6 +109,20 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
 
 
 @pytest.fixture(scope="session")
+def dax_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    """One cluster with three cache nodes (d1 to d3) for every DAX test that does no harm."""
+    from local.harness.cluster import LocalCluster
+
+    cluster = LocalCluster(tmp_path_factory.mktemp("dax"), dax=3)
+    try:
+        cluster.start()
+        cluster.wait_whole()
+        yield cluster
+    finally:
+        cluster.close()
+
+
+@pytest.fixture(scope="session")
 def npm_packages() -> Callable[[Path], Path]:
     """Gives the folder with the installed packages of a folder's lock file; skips the test without them."""
     from npm_packages import NoPackages, installed_packages
@@ -148,7 +162,16 @@ def new_table(dynamodb: Any) -> Callable[..., str]:
 
     `new_table()` has the partition key `pk` (S); `new_table("N", "B")` also a sort key `sk`, of these types.
     """
+    return _table_maker(dynamodb)
 
+
+@pytest.fixture(scope="session")
+def new_dax_table(dax_cluster: LocalCluster) -> Callable[..., str]:
+    """Like `new_table`, in `dax_cluster`."""
+    return _table_maker(dax_cluster.dynamodb())
+
+
+def _table_maker(dynamodb: Any) -> Callable[..., str]:
     def make(partition_type: str = "S", sort_type: str = "") -> str:
         name = f"table-{next(_table_numbers)}"
         attributes = [("pk", partition_type, "HASH"), ("sk", sort_type, "RANGE")][: 2 if sort_type else 1]

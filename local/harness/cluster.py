@@ -27,7 +27,15 @@ from local import membership
 from local.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.folder import ClusterFolder, read_settings
 from local.harness.http import HttpConnection
-from local.harness.settings import HOST, Overrides, Secure, free_http_port, settings_text, with_security
+from local.harness.settings import (
+    HOST,
+    Overrides,
+    Secure,
+    free_http_port,
+    settings_text,
+    with_cache_nodes,
+    with_security,
+)
 from local.harness.waiting import wait_until
 from local.node_changes import is_settled
 from local.probe import NodeProbe
@@ -66,6 +74,7 @@ class LocalCluster:
         *,
         nodes: int = 3,
         routers: int = 1,
+        dax: int = 0,
         overrides: Overrides | None = None,
         data_folders: Mapping[str, Path] | None = None,
         secure: Secure = False,
@@ -74,6 +83,7 @@ class LocalCluster:
     ) -> None:
         """Nothing runs yet; `folder` must not be another cluster's. The rest: local.harness.settings.settings_text.
 
+        `dax` is the number of cache nodes (d1, d2, ...).
         `access` is YAML with the users, roles and policies of a secure cluster's first access file.
         """
         self.data = folder / "data"
@@ -85,6 +95,7 @@ class LocalCluster:
         files = security_folder or self.data.resolve() / SECURITY_DIRECTORY
         self.access_file = files / "access.yaml"
         overrides = with_security(overrides or {}, secure, self.access_file, files / "certificates")
+        overrides = with_cache_nodes(overrides, dax)
         text = settings_text(nodes=nodes, routers=routers, overrides=overrides, data_folders=data_folders or {})
         self._config.write_text(text, encoding="utf-8")
         self._folder = ClusterFolder(self.data)
@@ -277,6 +288,11 @@ class LocalCluster:
         """r1, r2, ..."""
         return [router.id for router in self.settings.routers]
 
+    @property
+    def cache_node_names(self) -> list[str]:
+        """d1, d2, ..."""
+        return [node.id for node in self.settings.dax.nodes]
+
     def status(self) -> ClusterStatus:
         """What the processes say now."""
         return self.supervisor.status()
@@ -306,7 +322,8 @@ class LocalCluster:
                 status.healthy
                 and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
                 and all(router.ready for router in status.routers)
-                and all(node.routers == len(status.routers) for node in status.nodes)
+                and all(cache_node.caching for cache_node in status.cache_nodes)
+                and all(node.routers == len(status.routers) + len(status.cache_nodes) for node in status.nodes)
                 and all(replica.lag is not None and replica.lag <= lag_entries_max for replica in replicas)
                 and all(replica.role != "rebuilding" for replica in replicas)
             )
@@ -334,6 +351,14 @@ class LocalCluster:
         """Leader by partition, "" for none; 0 is the catalog."""
         return {partition.id: partition.leader for partition in self.status().partitions}
 
+    def dax_leader(self, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
+        """Wait until a cache node leads the cache cluster, and return its name."""
+
+        def look() -> str | None:
+            return next((node.id for node in self.status().cache_nodes if node.role == "leader"), None)
+
+        return wait_until(look, timeout_s=timeout_s, what="the cache nodes have a leader")
+
     def log_events(self, name: str) -> list[dict[str, Any]]:
         """The events in a process's log. Raises ValueError for a line that is not an event.
 
@@ -357,6 +382,11 @@ class LocalCluster:
     def endpoint(self, router: int = 0) -> str:
         """The URL of a router."""
         return self.settings.endpoint_of(self.settings.routers[router])
+
+    def dax_endpoint(self, name: str | None = None) -> str:
+        """The dax:// or daxs:// URL of a cache node, by default of the first."""
+        settings = self.settings
+        return settings.dax_endpoint_of(settings.dax.node(name) if name else settings.dax.nodes[0])
 
     @property
     def ca_file(self) -> Path | None:

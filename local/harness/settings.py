@@ -13,6 +13,7 @@ from typing import Literal
 import yaml
 
 from local.ports import is_free, spare_ports
+from local.resolve import CACHE_NODE_PORTS
 
 HOST = "127.0.0.1"
 ZONES = ("az-a", "az-b", "az-c")
@@ -70,6 +71,19 @@ def with_leaders_spread(document: Mapping[str, object]) -> dict[str, object]:
     if not isinstance(partitions, Mapping):
         return dict(document)  # whoever loads it says what is wrong
     return {**document, "partitions": {"leaders": "spread", **partitions}}
+
+
+def with_cache_nodes(overrides: Overrides, count: int) -> Overrides:
+    """The same sections with `count` cache nodes, spread over the AZs, unless `dax.nodes` is overridden."""
+    if not count:
+        return overrides
+    ports = iter(range(_FILE_PORT + 200, _FILE_PORT + 300))
+    nodes = [
+        {"id": f"d{number + 1}", "az": ZONES[number % len(ZONES)]} | {key: next(ports) for key in CACHE_NODE_PORTS}
+        for number in range(count)
+    ]
+    given = overrides.get("dax")
+    return {**overrides, "dax": {"nodes": nodes, **(given if isinstance(given, Mapping) else {})}}
 
 
 def with_security(overrides: Overrides, secure: Secure, access_file: Path, certificates: Path) -> Overrides:

@@ -1,0 +1,51 @@
+"""Asks a cluster's cache nodes for their status.
+
+Called by `trizone status`, `health` and the supervisor. Invariant: each node yields a status or the reason why there is
+none, within the given time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import dataclass
+
+from local.probe import PROBE_TIMEOUT_S
+from runtime.listening import reachable_host
+from topology.addresses import join_address
+from topology.dax_settings import CacheNodeSettings
+from wire import dax_admin
+from wire.dax_pb2 import DaxStatus
+from wire.services import DAX_STATUS
+from wire.tls import Certificates
+
+
+@dataclass(frozen=True, slots=True)
+class CacheNodeAnswer:
+    """What a cache node reported, or why it did not respond."""
+
+    node_id: str
+    status: DaxStatus | None
+    reason: str = ""
+
+    @property
+    def problem(self) -> str:
+        """Why the node is not caching; empty if it is."""
+        if self.status is None:
+            return self.reason
+        if self.status.is_caching:
+            return ""
+        return f"waiting for leader {self.status.leader_id}" if self.status.leader_id else "waiting for a leader"
+
+
+def ask_cache_nodes(
+    nodes: Sequence[CacheNodeSettings], cluster_id: str, certificates: Certificates | None
+) -> list[CacheNodeAnswer]:
+    """Query all of them at once. The result is in the order of `nodes`."""
+    addresses = {node.id: join_address(reachable_host(node.host), node.peer_port) for node in nodes}
+    with closing(dax_admin.cache_node_channels(addresses, certificates)) as channels:
+        replies = dax_admin.ask_cache_nodes(channels, DAX_STATUS, cluster_id, PROBE_TIMEOUT_S)
+    return [
+        CacheNodeAnswer(name, None, reply) if isinstance(reply, str) else CacheNodeAnswer(name, reply)
+        for name, reply in replies.items()
+    ]
