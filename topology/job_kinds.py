@@ -21,6 +21,8 @@ KMS_ALIAS: Final = "kms-alias"
 KMS_DELETED_KEY: Final = "kms-deleted-key"
 # Never active: the records of DAX.
 DAX_LEADERSHIP: Final = "dax-leadership"
+DAX_ATTRIBUTE_LIST: Final = "dax-attribute-list"
+DAX_ATTRIBUTE_LIST_COUNT: Final = "dax-attribute-list-count"
 DAX_CONFIGURATION: Final = "dax-configuration"
 
 # They read the archive, and say in `spec["source"]` what.
