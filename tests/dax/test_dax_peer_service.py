@@ -1,0 +1,110 @@
+"""Cache nodes that are connected by real gRPC streams, in one process."""
+
+import asyncio
+import socket
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import grpc
+import pytest
+import yaml
+
+from dax.cache.node import CacheNode
+from dax.cache.pipes import DialedLink
+from dax.cache.record import Record
+from dax.peer_service import PeerService
+from runtime.clock import SystemClock
+from topology.settings import load_settings
+from wire import services
+from wire.dax_pb2 import DaxAdminRequest, DaxStatus
+from wire.http2.server import PipeServer
+from wire.http2.unary import UnaryChannel
+
+pytestmark = pytest.mark.integration
+
+
+class Records:
+    record = Record()
+
+    async def read(self):
+        return self.record
+
+    async def write(self, record):
+        follows = record.revision == self.record.revision + 1
+        self.record = record if follows else self.record
+        return follows
+
+
+@asynccontextmanager
+async def two_nodes():
+    """The leader, the replica, and the replica's peer address."""
+    servers, records = [PipeServer(), PipeServer()], Records()
+    ports = [server.add_insecure_port("127.0.0.1:0") for server in servers]
+    listed = [
+        {"id": f"d{n}", "az": "az-a", "port": 1 + n, "peer_port": port, "metrics_port": 11 + n}
+        for n, port in enumerate(ports)
+    ]
+    settings = load_settings(yaml.safe_dump({"dax": {"nodes": listed}}), "cluster.yaml")
+
+    def dial(node_id):
+        return DialedLink(settings.dax.node(node_id).peer_address, None)
+
+    async with AsyncExitStack() as stack, asyncio.timeout(30):
+        nodes = []
+        for own, server in zip(settings.dax.nodes, servers, strict=True):
+            node = CacheNode(settings, own.id, "ours", SystemClock(), records, dial)
+            server.add_generic_rpc_handlers(PeerService(node, None, settings.dax, lambda _: None).handlers())
+            await server.start()
+            stack.push_async_callback(server.stop, None)
+            stack.push_async_callback(asyncio.wait, [asyncio.create_task(node.run())])
+            stack.callback(node.stop)
+            await node.state.lease_extended.wait()
+            nodes.append(node)
+        yield *nodes, settings.dax.nodes[1].peer_address
+
+
+async def call(address, path, cluster_id):
+    channel = UnaryChannel(address)
+    method = channel.unary_unary(
+        path, request_serializer=DaxAdminRequest.SerializeToString, response_deserializer=DaxStatus.FromString
+    )
+    try:
+        return await method(DaxAdminRequest(cluster_id=cluster_id), 10)
+    finally:
+        await channel.close()
+
+
+def test_values_larger_than_the_stream_window_cross_in_both_directions():
+    values = {b"i%d" % n: bytes([n]) * 400_000 for n in range(40)}
+
+    async def run():
+        async with two_nodes() as (leader, replica, _):
+            async with replica.writing(list(values)) as writing:
+                writing.written.update(values)
+            replica.caches.clear()
+            for node in (leader, replica):
+                async with node.reading(list(values)) as reading:
+                    assert reading.found == values
+
+    asyncio.run(run())
+
+
+def test_a_flush_at_a_replica_empties_the_leader_unless_it_is_meant_for_another_cluster():
+    async def run():
+        async with two_nodes() as (leader, _, address):
+            async with leader.writing([b"ia"]) as writing:
+                writing.written[b"ia"] = b"value"
+            with pytest.raises(grpc.aio.AioRpcError, match="belongs to another cluster"):
+                await call(address, services.DAX_FLUSH, "theirs")
+            assert len(leader.caches.items) == 1
+            status = await call(address, services.DAX_FLUSH, "ours")
+            assert (len(leader.caches.items), status.items.entries, status.leader_id) == (0, 0, "d0")
+
+    asyncio.run(run())
+
+
+def test_a_link_to_a_port_that_nobody_listens_on_ends_without_an_error():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        received = []
+        asyncio.run(DialedLink(f"127.0.0.1:{unused.getsockname()[1]}", None).run(received.append))
+    assert received == []

@@ -1,0 +1,54 @@
+"""The `dax` section of cluster.yaml."""
+
+import pytest
+import yaml
+
+from topology.settings import SettingsError, load_settings
+
+pytestmark = pytest.mark.unit
+
+NODE = "{id: c1, az: az-a, port: 9000, peer_port: 9001, metrics_port: 9002%s}"
+
+
+@pytest.mark.parametrize("text", ["dax:", "dax: {}", "dax: true", "dax: {item_ttl_ms: 5}", "dax: {nodes: }"])
+def test_the_section_by_itself_gives_one_cache_node_in_each_zone(text):
+    settings = load_settings(text, "cluster.yaml")
+    assert [(node.id, node.az) for node in settings.dax.nodes] == [("d1", "az-a"), ("d2", "az-b"), ("d3", "az-c")]
+    assert settings.dax_endpoint_of(settings.dax.nodes[0]) == "dax://127.0.0.1:8111"
+
+
+@pytest.mark.parametrize("text", ["", "dax: false", "dax: {nodes: []}", "dax: {nodes: [], item_ttl_ms: 5}"])
+def test_a_cluster_without_cache_nodes_has_none_after_its_settings_are_written_and_read(text):
+    written = yaml.safe_dump(load_settings(text, "cluster.yaml").model_dump(mode="json"))
+    assert load_settings(written, "cluster.yaml").dax.nodes == ()
+    assert ("dax:" in written) == ("item_ttl_ms" in text)
+
+
+def test_the_built_in_cache_nodes_use_the_zones_of_the_storage_nodes():
+    nodes = [{"id": f"n{n}", "az": az, "port": 100 + n, "metrics_port": 200 + n} for n, az in enumerate("xxyzw")]
+    settings = load_settings(yaml.safe_dump({"nodes": nodes, "dax": None}), "cluster.yaml")
+    assert [node.az for node in settings.dax.nodes] == ["x", "y", "z"]
+
+
+def test_clients_get_the_advertised_address_and_the_scheme_of_tls():
+    node = NODE % ", advertised_address: '::1', advertised_port: 80"
+    settings = load_settings(f"security: {{certificates: certs}}\ndax: {{nodes: [{node}]}}", "cluster.yaml")
+    assert settings.dax_endpoint_of(settings.dax.node("c1")) == "daxs://[::1]:80"
+
+
+@pytest.mark.parametrize(
+    ("section", "said"),
+    [
+        ("maybe", "dax: "),
+        ("{item_ttl: 5}", 'did you mean "item_ttl_ms"'),
+        (f"{{nodes: [{NODE % ', advertised_address: cache.example'}]}}", "must be an IP address"),
+        (f"{{nodes: [{NODE % ', advertised_address: 0.0.0.0'}]}}", "must be an IP address"),
+        (f"{{nodes: [{NODE.replace('c1', 'r1') % ''}]}}", "dax.nodes[0].id: 'r1' is already the id of routers[0]"),
+        (f"{{nodes: [{NODE.replace('9001', '8000') % ''}]}}", "is already used by routers[0].http_port"),
+    ],
+)
+def test_a_mistake_is_reported_with_its_line_and_cause(section, said):
+    with pytest.raises(SettingsError) as caught:
+        load_settings(f"\ndax: {section}", "cluster.yaml")
+    assert str(caught.value).startswith("cluster.yaml:2: ")
+    assert said in str(caught.value)
