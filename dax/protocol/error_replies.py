@@ -1,0 +1,124 @@
+"""Turns a DynamoError into an error reply: a path of numeric codes, a message, and details that include the name.
+
+The first code tells clients whether to retry, and the others select the exception. Invariant: a client retries what an
+AWS SDK would retry over HTTP, as far as the codes can control that, but is never told to retry an ambiguous write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import cbor2
+import orjson
+
+from dax.protocol.calls import Call
+from dax.protocol.cbor import encode_sequence
+from dax.protocol.errors import UnknownMethodError
+from dax.protocol.keys import KeyAttributes
+from dax.protocol.replies import ListIds, PendingItems
+from dynamo.errors import DynamoError
+
+# First codes. The code 2 is not used: it makes the JavaScript client wait until the leader changes.
+_RETRY: Final = 1
+_DO_NOT_RETRY: Final = 3
+_CLIENT_FAULT: Final = 4
+
+_AUTHENTICATE_AGAIN: Final = (_CLIENT_FAULT, 23, 31, 33)
+_AUTHENTICATION_ERRORS: Final = frozenset(
+    {
+        "ExpiredTokenException",
+        "IncompleteSignatureException",
+        "InvalidSignatureException",
+        "MissingAuthenticationTokenException",
+        "UnrecognizedClientException",
+    }
+)
+_SERVICE_ERROR: Final = (37, 38)
+_DYNAMODB_ERROR: Final = (*_SERVICE_ERROR, 39)
+_NOT_IMPLEMENTED: Final = (*_SERVICE_ERROR, 44)
+_CODES: Final[dict[str, tuple[int, ...]]] = {
+    "AccessDeniedException": (*_SERVICE_ERROR, 42),
+    "ProvisionedThroughputExceededException": (*_DYNAMODB_ERROR, 40),
+    "ResourceNotFoundException": (*_DYNAMODB_ERROR, 41),
+    "ConditionalCheckFailedException": (*_DYNAMODB_ERROR, 43),
+    "ResourceInUseException": (*_DYNAMODB_ERROR, 45),
+    "ValidationException": (*_DYNAMODB_ERROR, 46),
+    "InternalServerError": (*_DYNAMODB_ERROR, 47),
+    "ItemCollectionSizeLimitExceededException": (*_DYNAMODB_ERROR, 48),
+    "LimitExceededException": (*_DYNAMODB_ERROR, 49),
+    "ThrottlingException": (*_DYNAMODB_ERROR, 50),
+    "TransactionConflictException": (*_DYNAMODB_ERROR, 57),
+    "TransactionCanceledException": (*_DYNAMODB_ERROR, 58),
+    "TransactionInProgressException": (*_DYNAMODB_ERROR, 59),
+    "IdempotentParameterMismatchException": (*_DYNAMODB_ERROR, 60),
+    "RequestLimitExceeded": (*_DYNAMODB_ERROR, 61),
+}
+# A number that no client knows, so that they use the name. Python fails on a path that ends early.
+_OTHER_ERROR: Final = (*_DYNAMODB_ERROR, 0)
+# Clients retry these with a backoff, which they choose by the codes or the name.
+_THROTTLING_ERRORS: Final = frozenset(
+    {"ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException"}
+)
+# Nothing was written, and the SDKs retry these although their status is 400.
+_TRANSIENT_ERRORS: Final = frozenset({"ReplicatedWriteConflictException", "TransactionInProgressException"})
+
+_PYTHON_USER_AGENT: Final = "DaxPythonClient"
+_REASONS: Final = "CancellationReasons"
+_ARRAY_OF_FOUR: Final = b"\x84"
+
+
+class Cancellation:
+    """The reasons of a cancelled transaction, with the items that its failed conditions asked for."""
+
+    def __init__(self, call: Call, error: DynamoError, schemas: Mapping[str, KeyAttributes]) -> None:
+        self._pending = PendingItems()
+        self.attribute_lists = self._pending.attribute_lists
+        self._fields: list[object] = []
+        for part, reason in zip(call.parts, _reasons(error), strict=False):
+            item = self._pending.add(schemas[part.table], reason["Item"]) if reason.get("Item") else None
+            self._fields += [reason["Code"], reason.get("Message"), item]
+
+    def encode(self, list_ids: ListIds) -> bytes:
+        """The `reasons` for `error_reply`, given an id for each of `attribute_lists`."""
+        return self._pending.encode(self._fields, list_ids)
+
+
+def error_reply(
+    error: DynamoError, *, request_id: str, user_agent: str, is_write: bool, reasons: bytes | None = None
+) -> bytes:
+    """The reply for an error. Without `reasons`, a cancelled transaction reports its reasons but no items.
+
+    The protocol has no place for the item of a failed condition outside a transaction, and no way to ask for it.
+    """
+    codes = error_codes(error, user_agent=user_agent, is_write=is_write)
+    details = [request_id, error.code, error.status]
+    if _REASONS not in error.members:
+        return encode_sequence([codes, error.message, details])
+    if reasons is None:
+        fields = [field for reason in _reasons(error) for field in (reason["Code"], reason.get("Message"), None)]
+        reasons = cbor2.dumps(fields)
+    return b"".join((encode_sequence([codes, error.message]), _ARRAY_OF_FOUR, encode_sequence(details), reasons))
+
+
+def unknown_method_reply(error: UnknownMethodError) -> bytes:
+    """The last reply on a connection whose client called an unknown method."""
+    return encode_sequence([(_CLIENT_FAULT, *_NOT_IMPLEMENTED), str(error), [None, "UnknownOperationException", 400]])
+
+
+def error_codes(error: DynamoError, *, user_agent: str, is_write: bool) -> tuple[int, ...]:
+    """The numeric codes of an error for this client."""
+    if error.code in _AUTHENTICATION_ERRORS:
+        return _AUTHENTICATE_AGAIN
+    path = _CODES.get(error.code, _OTHER_ERROR)
+    if error.code in _THROTTLING_ERRORS:
+        return (_CLIENT_FAULT, *path)
+    if error.status == 503 or error.code in _TRANSIENT_ERRORS or (error.status >= 500 and not is_write):
+        return (_RETRY, *path)
+    # Python retries every first code except 3, and JavaScript every one except 4.
+    return (_DO_NOT_RETRY if user_agent.startswith(_PYTHON_USER_AGENT) else _CLIENT_FAULT, *path)
+
+
+def _reasons(error: DynamoError) -> list[dict[str, Any]]:
+    reasons: list[dict[str, Any]] = orjson.loads(error.members.get(_REASONS, b"[]"))
+    return reasons

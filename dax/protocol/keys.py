@@ -1,0 +1,133 @@
+"""Converts primary keys and index keys between their bytes and DynamoDB JSON.
+
+Key bytes name neither attributes nor types, so they can be read only with the table's key schema. Invariant: two keys
+of a table have the same canonical bytes exactly if they name the same item, which makes these bytes a cache key.
+"""
+
+from __future__ import annotations
+
+from binascii import a2b_base64
+from typing import Final
+
+import cbor2
+
+from dax.protocol.cbor import Decoder, encode_sequence, expect
+from dax.protocol.errors import ProtocolError
+from dax.protocol.lexicographic import decode_lexicographic, encode_lexicographic
+from dax.protocol.numbers import number_item, number_text
+from dax.protocol.scanner import BYTES, NEGATIVE, TEXT, read_head
+from dax.protocol.values import base64_text, cbor_value, json_map
+from dynamo.errors import DynamoError
+from dynamo.keys import KeySchema, schema_mismatch
+from dynamo.numbers import normalize
+from dynamo.values import Item
+
+# The name and the type of each key attribute, partition key first.
+KeyAttributes = tuple[tuple[str, str], ...]
+
+# Stands for a number that DynamoDB refuses. Neither a CBOR item nor a lexicographic decimal starts with it.
+_INVALID_NUMBER: Final = b"\xff"
+# The smallest argument that needs a head of each length.
+_ARGUMENT_MIN: Final = {1: 0, 2: 24, 3: 1 << 8, 5: 1 << 16, 9: 1 << 32}
+# Above DynamoDB's limits on both parts of a key together. A longer key is invalid, so it is never in the cache.
+_KEY_BYTES_MAX: Final = 4096
+
+
+def key_attributes_of(schema: KeySchema) -> KeyAttributes:
+    """The key schema of a table in the form that this package takes."""
+    return tuple([(attribute.name, attribute.type) for attribute in schema.attributes])
+
+
+def decode_key(schema: KeyAttributes, key_bytes: bytes, decoder: Decoder | None = None) -> Item:
+    """The key attributes in `key_bytes`.
+
+    Raises ValidationException if they do not fit the schema. A correct client sends such bytes when it remembers the
+    schema of an earlier table with the same name.
+    """
+    name, kind = schema[0]
+    try:
+        if len(schema) == 1 and kind != "N":
+            return {name: {kind: _raw_text(kind, key_bytes)}}
+        partition, end = (decoder or Decoder()).first(key_bytes)
+        key = {name: {kind: _item_text(kind, partition)}}
+        if len(schema) == 2:
+            name, kind = schema[1]
+            key[name] = {kind: _raw_text(kind, key_bytes[end:])}
+        elif end != len(key_bytes):
+            raise schema_mismatch()
+    except (ProtocolError, UnicodeDecodeError) as error:
+        raise schema_mismatch() from error
+    return key
+
+
+def encode_key(schema: KeyAttributes, item: Item) -> bytes:
+    """The canonical key bytes of an item or a key. Raises ValidationException if it lacks a key attribute.
+
+    A key that DynamoDB refuses for its content gets bytes that no valid key has, so the engine can report the error.
+    """
+    encoded = b""
+    for position, (name, kind) in enumerate(schema):
+        text = item[name].get(kind) if name in item else None
+        if text is None:
+            raise schema_mismatch()
+        if kind == "N":
+            encoded += _number_bytes(text, is_sort_key=position == 1)
+        elif position == len(schema) - 1:
+            encoded += text.encode() if kind == "S" else a2b_base64(text)
+        else:
+            encoded += cbor2.dumps(text if kind == "S" else a2b_base64(text))
+    return encoded
+
+
+def canonical_key(schema: KeyAttributes, key_bytes: bytes) -> bytes:
+    """The bytes that `encode_key` gives for the key in `key_bytes`. May raise as `decode_key` does.
+
+    It is cheap enough for the event loop: bytes that are too long for any key are returned without being decoded.
+    """
+    kind = schema[0][1]
+    if (len(schema) == 1 and kind != "N") or len(key_bytes) > _KEY_BYTES_MAX:
+        return key_bytes
+    if (len(schema) == 1 or schema[1][1] != "N") and _has_canonical_partition_key(kind, key_bytes):
+        return key_bytes
+    return encode_key(schema, decode_key(schema, key_bytes))
+
+
+def decode_index_key(key_bytes: bytes, decoder: Decoder) -> Item:
+    """The ExclusiveStartKey of a request on an index."""
+    return json_map(expect(decoder.only(key_bytes), dict, "the start key of an index"))
+
+
+def encode_index_key(key: Item) -> bytes:
+    """The LastEvaluatedKey of a request on an index. The Go client reads only a map of indefinite length."""
+    members = [part for name, value in key.items() for part in (name, cbor_value(value))]
+    return b"\xbf" + encode_sequence(members) + b"\xff"
+
+
+def _has_canonical_partition_key(kind: str, key_bytes: bytes) -> bool:
+    """Whether the bytes start with a string or an integer in its shortest form."""
+    try:
+        major, argument, end = read_head(key_bytes, 0)
+    except ProtocolError:
+        return False
+    has_type = major <= NEGATIVE if kind == "N" else major == (TEXT if kind == "S" else BYTES)
+    return has_type and argument >= _ARGUMENT_MIN[end]
+
+
+def _item_text(kind: str, item: object) -> str:
+    if kind == "N":
+        return number_text(item)
+    return expect(item, str, "the key") if kind == "S" else base64_text(expect(item, bytes, "the key"))
+
+
+def _raw_text(kind: str, raw: bytes) -> str:
+    if kind == "N":
+        return decode_lexicographic(raw)
+    return raw.decode() if kind == "S" else base64_text(raw)
+
+
+def _number_bytes(text: str, *, is_sort_key: bool) -> bytes:
+    try:
+        canonical = normalize(text)
+    except DynamoError:
+        return _INVALID_NUMBER + text.encode()
+    return encode_lexicographic(canonical) if is_sort_key else cbor2.dumps(number_item(canonical))

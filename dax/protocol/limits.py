@@ -1,0 +1,32 @@
+"""The limits on what a client may send. Input beyond them closes the connection.
+
+They are wider than DynamoDB's limits, so that a request that is merely invalid gets DynamoDB's own error.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+# DynamoDB's limit on the body of a request.
+REQUEST_BYTES_MAX: Final = 16 * 1024 * 1024
+# Enough for authorizeConnection with a session token.
+UNAUTHENTICATED_BYTES_MAX: Final = 16 * 1024
+HELLO_BYTES_MAX: Final = 4096
+# A request of this size is decoded within a few milliseconds. Callers decode larger ones in a thread.
+INLINE_BYTES_MAX: Final = 8 * 1024
+
+# CBOR items in the arguments of a request, and again in all the byte strings among them that contain CBOR. This bounds
+# memory: an item of one byte becomes a dictionary. The largest HTTP request holds about as many values.
+ITEMS_MAX: Final = 2 * 1024 * 1024
+# The reader scans this many items in a few milliseconds.
+SCAN_STEP_ITEMS: Final = 8192
+# Arrays, maps and tags around an item. Each operator of an expression adds a level, and 4 KB of text hold 1,024.
+NESTING_LEVELS_MAX: Final = 1100
+# Integer map keys are below this, and all other keys are text, whose hashes are randomised. A client therefore cannot
+# choose keys that collide.
+INTEGER_KEYS_MAX: Final = 256
+# An integer, or the mantissa or exponent of a decimal. Converting it to text takes quadratic time.
+NUMBER_BITS_MAX: Final = 4096
+LEXICOGRAPHIC_BYTES_MAX: Final = 512
+# Keys, writes or tables of one batch or transaction. DynamoDB allows 100 at most.
+ACTIONS_MAX: Final = 10_000

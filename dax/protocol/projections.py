@@ -1,0 +1,72 @@
+"""Encodes a projected item as the protocol wants it: the value at the end of each path, by the path's position.
+
+The engine returns a nested item in which the selected elements of a list have closed up, so their indexes are lost.
+The client closes them up in the same way. It is therefore enough to assign the elements, in order, to any indexes whose
+paths can hold them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from dax.protocol.values import cbor_value
+from dynamo.values import AttributeValue, Item
+
+DocumentPath = tuple[str | int, ...]
+_Leaves = list[tuple[int, AttributeValue]]
+
+
+class _Node:
+    """The paths with a common prefix. `position` is that of the path that ends here, or -1."""
+
+    __slots__ = ("elements", "members", "position")
+
+    def __init__(self) -> None:
+        self.position = -1
+        self.members: dict[str, _Node] = {}
+        self.elements: dict[int, _Node] = {}
+
+
+class Projection:
+    """The paths of a ProjectionExpression that the engine has accepted."""
+
+    def __init__(self, paths: Sequence[DocumentPath]) -> None:
+        self._root = _Node()
+        for position, path in enumerate(paths):
+            node = self._root
+            for part in path:
+                if isinstance(part, str):
+                    node = node.members.setdefault(part, _Node())
+                else:
+                    node = node.elements.setdefault(part, _Node())
+            node.position = position
+
+    def encode(self, item: Item) -> dict[int, Any]:
+        """What cbor2 encodes for an item that the engine has projected with these paths."""
+        leaves = _leaves(self._root, {"M": item})
+        assert leaves is not None, "the item has parts that the projection does not name"
+        return {position: cbor_value(value) for position, value in leaves}
+
+
+def _leaves(node: _Node, value: AttributeValue) -> _Leaves | None:
+    """The parts of `value` by path, or None if the paths below `node` cannot have selected it."""
+    if node.position >= 0:
+        return [(node.position, value)]
+    leaves: _Leaves = []
+    if "M" in value:
+        for name, member in value["M"].items():
+            found = _leaves(node.members[name], member) if name in node.members else None
+            if found is None:
+                return None
+            leaves += found
+        return leaves
+    if "L" not in value:
+        return None
+    elements, taken = value["L"], 0
+    for index in sorted(node.elements):
+        found = _leaves(node.elements[index], elements[taken]) if taken < len(elements) else None
+        if found is not None:
+            leaves += found
+            taken += 1
+    return leaves if taken == len(elements) else None
