@@ -1,0 +1,232 @@
+"""The database as a cache node reaches it: through the router core in its own process.
+
+Invariants: requests are checked by the router's own operations, so errors and their order equal those over HTTP. A
+request that differs from the client's is never authorized in its place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import orjson
+
+from access.callers import UNRESTRICTED
+from dax.operations.sized_work import JSON_EXPANSION, run_inline, run_sized
+from dax.operations.tables import ItemKey, Json, TableCall, is_replaced, item_key
+from dax.protocol.limits import INLINE_BYTES_MAX
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError, resource_not_found, serialization, service_unavailable, validation
+from dynamo.json_pieces import loads as loads_in_pieces
+from dynamo.requests import validator_for
+from dynamo.values import Item
+from router.http.server import Dispatching
+from router.operations.call import NeedsCatalog, Services
+from router.operations.registry import CORE_OPERATIONS, target_of
+from router.operations.tables import denied, find_active, locate_table
+from router.routing.pending import Pending
+from runtime.threads import RunBlocking
+from services.jobs.client import AwaitedCall
+from topology.region_settings import RegionSettings
+from topology.tables import SYSTEM_REGION, TableInfo
+
+_CHECKS_MAX: Final = 4
+_INLINE_JSON_BYTES_MAX: Final = INLINE_BYTES_MAX * JSON_EXPANSION
+
+
+class _DiscardingPort:
+    """A SubmitPort that sends nothing."""
+
+    def submit(self, pending: Pending) -> None:
+        """Drop the operation."""
+
+    def new_deadline_s(self) -> float:
+        return 0.0
+
+    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
+        """Drop the callback."""
+
+
+class _DryCall(AwaitedCall):
+    """A call that may be run in a thread, because it ignores its response."""
+
+    def succeed(self, body: bytes) -> None:
+        """Ignore it."""
+
+
+def _router_call(call: TableCall, kind: type[AwaitedCall] = AwaitedCall) -> AwaitedCall:
+    try:
+        made = kind(target_of(call.operation), orjson.dumps(call.request), call.region)
+    except orjson.JSONEncodeError as error:
+        raise serialization() from error
+    made.caller = call.caller
+    return made
+
+
+def _table_names(request: Json) -> Iterator[str]:
+    if "TableName" in request:
+        yield request["TableName"]
+    yield from request.get("RequestItems", ())
+    for members in request.get("TransactItems", ()):
+        yield from (action["TableName"] for action in members.values())
+
+
+class RouterTables:
+    """Implements dax.operations.tables.Tables."""
+
+    def __init__(
+        self,
+        services: Services,
+        operations: Dispatching,
+        confirm: Callable[[], Awaitable[None]],
+        reaches_majority: Callable[[], bool],
+        regions: RegionSettings,
+        offload: RunBlocking = run_inline,
+    ) -> None:
+        """`operations` refuses the other clusters' `regions`. `confirm` reads the catalog strongly."""
+        self._services = services
+        self._dry_services = replace(
+            services,
+            port=_DiscardingPort(),
+            write_together=lambda _actions, _token, _ended: None,
+            read_together=lambda _actions, _ended: None,
+        )
+        self._operations = operations
+        self._confirm = confirm
+        self._reaches_majority = reaches_majority
+        self._other_regions = frozenset(other.name for other in regions.others)
+        self._offload = offload
+
+    def current(self, table: TableInfo) -> TableInfo | None:
+        return self._services.copy.tables.find(table.region, table.name)
+
+    def authorized_table(self, call: TableCall) -> TableInfo | None:
+        """The table of a single-table call, if the caller may run this operation on it whatever the request says.
+
+        It is None until a call has been authorized with the current catalog. The answer holds until that changes.
+        """
+        tables, caller, name = self._services.copy.tables, call.caller, call.request["TableName"]
+        if call.region == SYSTEM_REGION or call.region in self._other_regions or caller.recording is not None:
+            return None
+        # The authorizer caches a decision under this key only if no condition on the request or the time took part.
+        if caller is UNRESTRICTED or caller.decisions.get((call.operation, call.region, name, None)) == tables.version:
+            return tables.active.get((call.region, name))
+        return None
+
+    async def refresh(self) -> None:
+        """Bring the copy of the catalog up to date, if the database is available."""
+        if self._reaches_majority():
+            with suppress(DynamoError):
+                await self._confirm()
+
+    async def find(self, operation: str, name: str, region: str) -> TableInfo:
+        """The active table that a request names, even if its KMS key is unusable. Raises DynamoError."""
+        await self._check_region(region)
+        if (table := self._services.copy.tables.active.get((region, name))) is not None:
+            return table
+        validator_for("GetItem").validate({"TableName": name, "Key": {}})
+        place = locate_table(AwaitedCall(target_of(operation), b"", region), name)
+        if place not in self._services.copy.tables.active:
+            await self._confirm()
+        if (table := self._services.copy.tables.find(*place)) is None or not table.is_active:
+            raise resource_not_found()
+        return table
+
+    async def _check_region(self, region: str) -> None:
+        if region == SYSTEM_REGION or region in self._other_regions:
+            # Any operation gets the refusal.
+            await self.run(TableCall("DescribeLimits", {}, UNRESTRICTED, region))
+
+    async def check(self, call: TableCall) -> Mapping[str, TableInfo]:
+        await self._check_region(call.region)
+        dry = _router_call(call, _DryCall)
+        for _ in range(_CHECKS_MAX):
+            before = self._services.copy.tables
+            try:
+                tables = await run_sized(self._offload, len(dry.body) // JSON_EXPANSION, self._dry_run, call, dry)
+            except NeedsCatalog:
+                await self._confirm()
+                dry.catalog_confirmed = True
+                continue
+            # While a thread checks, a table can be replaced between its authorization and its lookup.
+            if all(before.by_id.get(table.table_id) is table for table in tables.values()):
+                return tables
+        raise service_unavailable()
+
+    def _dry_run(self, call: TableCall, dry: AwaitedCall) -> dict[str, TableInfo]:
+        """Run the router's operation up to the point where it sends something to a node."""
+        request = call.request
+        if (validated := validator_for(call.operation).validate(request)) is not request:
+            request.clear()
+            request.update(validated)
+        if call.caller is not UNRESTRICTED:
+            self._services.authorize(call.operation, dry, request)
+        # A copy, because operations remove members that they no longer need.
+        CORE_OPERATIONS.runs[call.operation](self._dry_services, dry, dict(request))
+        tables = {}
+        for name in _table_names(request):
+            if (table := find_active(self._services, dry, name)) is None:
+                raise denied(dry)
+            tables[name] = table
+        return tables
+
+    async def run(self, call: TableCall) -> Json:
+        if call.region == SYSTEM_REGION:
+            raise validation(f"{SYSTEM_REGION} is not a region")
+        made = _router_call(call)
+        self._operations.dispatch(made.target, made)
+        return await self._response(made)
+
+    async def _response(self, made: AwaitedCall) -> Json:
+        body = await made.answer
+        is_large = len(body) > _INLINE_JSON_BYTES_MAX
+        response: Json = await self._offload(loads_in_pieces, body) if is_large else orjson.loads(body)
+        return response
+
+    async def update_returning_item(self, call: TableCall) -> Json:
+        rewritten = replace(call, request=call.request | {"ReturnValues": "ALL_NEW"})
+        if call.caller is UNRESTRICTED:
+            return await self.run(rewritten)
+        made = _router_call(call)
+        if len(made.body) > _INLINE_JSON_BYTES_MAX:
+            return await self.run(call)
+        try:
+            self._services.authorize(call.operation, made, call.request)
+            # The table is looked up in the same turn of the event loop. The router must not retry with a newer one.
+            made.catalog_confirmed = True
+            self._services.run_native(call.operation, made, rewritten.request)
+            return await self._response(made)
+        except NeedsCatalog:
+            return await self.run(call)
+        except DynamoError as error:
+            if error.code != "ResourceNotFoundException":
+                raise
+            return await self.run(call)
+
+    async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:
+        if is_strong and not self._reaches_majority():
+            raise service_unavailable()
+        first = keys[0]
+        if len(keys) == 1:
+            request = {"TableName": first.table.name, "Key": first.attributes, "ConsistentRead": is_strong}
+            response = await self.run(TableCall("GetItem", request, UNRESTRICTED, first.table.region))
+            return {first.cache_key: response.get("Item")}
+        tables: dict[str, TableInfo] = {}
+        requested: Json = {}
+        for key in keys:
+            tables[arn := table_arn(key.table.region, key.table.name)] = key.table
+            requested.setdefault(arn, {"Keys": [], "ConsistentRead": is_strong})["Keys"].append(key.attributes)
+        response = await self.run(
+            TableCall("BatchGetItem", {"RequestItems": requested}, UNRESTRICTED, first.table.region)
+        )
+        if any(is_replaced(self, table) for table in tables.values()):
+            return {}
+        loaded: dict[bytes, Item | None] = dict.fromkeys(key.cache_key for key in keys)
+        for arn, items in response["Responses"].items():
+            loaded |= {item_key(tables[arn], item).cache_key: item for item in items}
+        for arn, unprocessed in response["UnprocessedKeys"].items():
+            for attributes in unprocessed["Keys"]:
+                del loaded[item_key(tables[arn], attributes).cache_key]
+        return loaded

@@ -1,0 +1,105 @@
+"""What the data operations need of the database, and the keys under which they cache its items."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final, Protocol, TypeVar
+
+from access.callers import Caller
+from dax.cache.lru import ITEM_PREFIX
+from dax.protocol.keys import encode_key, key_attributes_of
+from dynamo.errors import service_unavailable
+from dynamo.values import Item
+from topology.tables import TableInfo
+
+Json = dict[str, Any]
+T = TypeVar("T")
+
+ID_BYTES: Final = 8
+_READ_ATTEMPTS_MAX: Final = 3
+
+
+class TableReplaced(Exception):
+    """A table was deleted or recreated during a read, which must start again. Writes never raise it."""
+
+
+@dataclass(frozen=True, slots=True)
+class TableCall:
+    """A DynamoDB request as the client meant it."""
+
+    operation: str
+    request: Json
+    caller: Caller
+    region: str
+
+
+@dataclass(frozen=True, slots=True)
+class ItemKey:
+    """One item of one table."""
+
+    table: TableInfo
+    attributes: Item
+    cache_key: bytes
+
+    @property
+    def key_bytes(self) -> bytes:
+        """The key as the protocol encodes it."""
+        return self.cache_key[len(ITEM_PREFIX) + ID_BYTES :]
+
+
+def item_prefix(table: TableInfo) -> bytes:
+    """The start of a table's keys in the item cache. A recreated table has a new id, and so an empty cache."""
+    return ITEM_PREFIX + table.table_id.to_bytes(ID_BYTES, "big")
+
+
+def item_key(table: TableInfo, attributes: Item) -> ItemKey:
+    """`attributes` is a canonical key or item that fits the table."""
+    schema = table.key_schema
+    key = schema.key_of_item(attributes)
+    return ItemKey(table, key, item_prefix(table) + encode_key(key_attributes_of(schema), key))
+
+
+class Tables(Protocol):
+    """The database. Coroutines raise DynamoError."""
+
+    async def check(self, call: TableCall) -> Mapping[str, TableInfo]:
+        """Raise what a router would raise before it reads or writes, and make the request's values canonical.
+
+        Returns the tables that the caller was authorized for, by the names that the request gives them.
+        """
+        ...
+
+    async def run(self, call: TableCall) -> Json:
+        """Run the request as a router does, with its validation and authorization."""
+        ...
+
+    async def update_returning_item(self, call: TableCall) -> Json:
+        """Authorize a checked UpdateItem as it is, but run it with the ReturnValues ALL_NEW if possible."""
+        ...
+
+    async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:
+        """Read whole items without authorization, by the names of their tables. Returns them by cache key.
+
+        None means that there is no such item. Keys that a BatchGetItem would leave unprocessed are left out.
+        """
+        ...
+
+    def current(self, table: TableInfo) -> TableInfo | None:
+        """The table that has the same name now, in any state."""
+        ...
+
+
+def is_replaced(tables: Tables, table: TableInfo) -> bool:
+    """False proves that all earlier requests for this name went to this table, because ids are never reused."""
+    current = tables.current(table)
+    return current is None or current.table_id != table.table_id
+
+
+async def retrying_replaced(operation: Callable[[], Awaitable[T]]) -> T:
+    """The result of the first attempt that does not raise TableReplaced."""
+    for _ in range(_READ_ATTEMPTS_MAX):
+        with suppress(TableReplaced):
+            return await operation()
+    raise service_unavailable()
