@@ -90,10 +90,10 @@ def read_signature(
         raise _incomplete(
             "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term."
         )
-    _check_time(parts["Date"], parts.get("Expires"), now_ms)
+    check_time(parts["Date"], parts.get("Expires"), now_ms)
     names = parts["SignedHeaders"].split(";")
     _check_signed_headers(names, headers)
-    region = _check_scope(scope, parts["Date"], service)
+    region = check_scope(scope, parts["Date"], service)
     head = canonical_head(method.decode("latin-1"), path, query, [(name, headers.get(name, "")) for name in names])
     token = parts.get("Security-Token") or headers.get("x-amz-security-token", "")
     return Signature(access_key, region, scope, parts["Date"], tuple(names), token, head, parts["Signature"])
@@ -142,11 +142,13 @@ def _check_algorithm(algorithm: str) -> None:
         raise _incomplete(f"Unsupported AWS 'algorithm'. Use '{ALGORITHM}'.")
 
 
-def _check_time(signed_at: str, expires: str | None, now_ms: int) -> None:
+def check_time(signed_at: str, expires: str | None, now_ms: int, skew_ms_max: int = CLOCK_SKEW_MS_MAX) -> None:
+    """Raises DynamoError unless a signature of this time is current. `expires` is that of a presigned URL."""
     signed_ms = time_ms(signed_at)
     if signed_ms is None:
         raise _incomplete("Date must be in ISO-8601 'basic format'. See http://en.wikipedia.org/wiki/ISO_8601")
-    age_ms_max, age = CLOCK_SKEW_MS_MAX, "15 min."
+    skew = f"{skew_ms_max // 60_000} min."
+    age_ms_max, age = skew_ms_max, skew
     if expires is not None:
         if not re.fullmatch(r"[0-9]{1,6}", expires) or int(expires) > _PRESIGNED_S_MAX:
             raise _incomplete(f"X-Amz-Expires must be a number of seconds, at most {_PRESIGNED_S_MAX}.")
@@ -154,8 +156,8 @@ def _check_time(signed_at: str, expires: str | None, now_ms: int) -> None:
     if signed_ms < now_ms - age_ms_max:
         limit = f"{timestamp(now_ms - age_ms_max)} ({timestamp(now_ms)} - {age})"
         raise _invalid(f"Signature expired: {signed_at} is now earlier than {limit}")
-    if signed_ms > now_ms + CLOCK_SKEW_MS_MAX:
-        limit = f"{timestamp(now_ms + CLOCK_SKEW_MS_MAX)} ({timestamp(now_ms)} + 15 min.)"
+    if signed_ms > now_ms + skew_ms_max:
+        limit = f"{timestamp(now_ms + skew_ms_max)} ({timestamp(now_ms)} + {skew})"
         raise _invalid(f"Signature not yet current: {signed_at} is still later than {limit}")
 
 
@@ -170,8 +172,8 @@ def _check_signed_headers(names: Sequence[str], headers: Mapping[str, str]) -> N
         raise _invalid("'SignedHeaders' must name each header only once.")
 
 
-def _check_scope(scope: str, signed_at: str, service: str) -> str:
-    """Returns the region."""
+def check_scope(scope: str, signed_at: str, service: str) -> str:
+    """The region of a scope that has four parts. Raises DynamoError."""
     date, region, given_service, terminator = scope.split("/")
     faults = ""
     if not _REGION.fullmatch(region):

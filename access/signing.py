@@ -67,9 +67,14 @@ def signing_key(secret: str, scope: str) -> bytes:
     return key
 
 
+def string_to_sign(scope: str, signed_at: str, canonical_request: str) -> str:
+    """The text that a signature is computed from."""
+    return f"{ALGORITHM}\n{signed_at}\n{scope}\n{body_hash(canonical_request.encode('latin-1'))}"
+
+
 def signature_of(secret: str, scope: str, signed_at: str, canonical_request: str) -> str:
     """The signature in hexadecimal digits."""
-    text = f"{ALGORITHM}\n{signed_at}\n{scope}\n{body_hash(canonical_request.encode('latin-1'))}"
+    text = string_to_sign(scope, signed_at, canonical_request)
     return hmac.digest(signing_key(secret, scope), text.encode("latin-1"), "sha256").hex()
 
 

@@ -208,6 +208,18 @@ class Authorizer:
             if refusal is not None:
                 raise refusal
 
+    def require_cached(self, caller: Caller, need: Need) -> None:
+        """Like `require`, for a frequent need without condition keys on a resource that is not in the catalog."""
+        key = (need.action, need.resource)
+        if key not in caller.decisions:
+            self.require(caller, (need,))
+            if not self.depends_on_clock(caller):
+                _remember(caller, key, 0)
+
+    def depends_on_clock(self, caller: Caller) -> bool:
+        """Whether one of the caller's own policies has a condition on the time."""
+        return _mentions(caller, None).clock
+
     def allows(self, caller: Caller, need: Need, region: str) -> bool:
         """Whether the caller has a permission that its request can do without. The need is not recorded."""
         return (
