@@ -21,10 +21,13 @@ from dax.cache.links import Link
 from dax.cache.node import CacheNode
 from dax.cache.pipes import DialedLink
 from dax.cache.record import StoredRecord
+from dax.metrics import DaxCollector
 from dax.peer_service import PeerService
+from dax.serving.listener import DaxListener
 from router import limits
 from router.access.files import AccessFiles
 from router.operations.large import LargeCalls
+from router.regions.elsewhere import for_clients
 from router.routing.discovery import NodeSources
 from runtime import compiled
 from runtime.clock import SystemClock
@@ -104,9 +107,21 @@ async def _start(
         return DialedLink(settings.dax.node(node_id).peer_address, certificates)
 
     def add_counts(status: DaxStatus) -> None:
-        pass
+        status.connections, status.attribute_lists = listener.connections, listener.attribute_lists
 
     node = CacheNode(settings, own.id, cluster.cluster_id, cluster.clock, StoredRecord(cluster.jobs), dial)
+    listener = DaxListener(
+        settings,
+        own,
+        node,
+        cluster=cluster,
+        operations=for_clients(core.operations, settings.regions),
+        reaches_majority=lambda: core.dispatcher.reaches_majority,
+        memory=core.memory,
+        access=access,
+        certificates=certificates,
+        tasks=tasks,
+    )
     service = PeerService(node, cluster.jobs, settings.dax, add_counts)
     tls = certificates.server("h2", "required") if certificates is not None else None
     peers = PipeServer(tls=tls, connections_max=_PEER_CONNECTIONS_MAX)
@@ -116,6 +131,7 @@ async def _start(
     await peers.start()
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
+    registry.register(DaxCollector(listener.server, service.status))
     stack.push_async_callback(asyncio.to_thread, serve_metrics(registry, own.bind_host, own.metrics_port, certificates))
 
     core.dispatcher.start()
@@ -125,3 +141,5 @@ async def _start(
         tasks.start("access-files", access.watch())
     stack.push_async_callback(asyncio.wait, [tasks.start("cache-cluster", node.run())])
     stack.callback(node.stop)
+    await listener.start()
+    stack.push_async_callback(listener.stop, settings.timeouts.drain_ms)

@@ -1,0 +1,109 @@
+"""Who a connection's client is, and whose permissions its requests use.
+
+Invariant: a client keeps its credentials, not its permissions. A change of the access file applies to its next request.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from access.callers import UNRESTRICTED, Caller, Need
+from dax.protocol.methods import DATA_METHODS, Method
+from dax.protocol.session import Authorization
+from dax.serving.signatures import EMPTY_BODY_HASH, read_signature, region_of
+from dynamo.arns import ACCOUNT_ID
+from dynamo.errors import DynamoError
+from router.access.authorizer import Authorizer
+from router.access.gate import Gate, Login, Version
+from router.http.authorization import DEFAULT_REGION
+from topology.dax_settings import DaxSettings
+
+# Clients sign again after at most 225 s.
+AUTHORIZATION_S: Final = 300.0
+_ROLE_SESSION_NAME: Final = "DAX"
+
+
+class Permissions:
+    """Shared by all connections on a cluster with an access file."""
+
+    def __init__(self, settings: DaxSettings, gate: Gate, authorizer: Authorizer) -> None:
+        self.gate = gate
+        self._settings = settings
+        self._authorizer = authorizer
+        self._role: tuple[Version, Caller] | None = None
+
+    def table_caller(self, client: Caller, method: Method, region: str) -> Caller:
+        """Check that the client may call `method`, and return the caller that accesses tables. Raises DynamoError."""
+        arn = f"arn:aws:dax:{region}:{ACCOUNT_ID}:cache/{self._settings.name}"
+        self._authorizer.require_cached(client, Need(f"dax:{method.value}", arn))
+        uses_tables = method in DATA_METHODS or method is Method.DEFINE_KEY_SCHEMA
+        return self._role_caller() if uses_tables and self._settings.role else client
+
+    def is_lasting(self, client: Caller) -> bool:
+        """Whether the client's permissions for DAX's methods change only with the access file."""
+        return not self._authorizer.depends_on_clock(client)
+
+    def _role_caller(self) -> Caller:
+        version, name = self.gate.version, self._settings.role
+        if self._role is None or self._role[0] is not version:
+            if (role := version.accounts.roles.get(name)) is None:
+                raise DynamoError(
+                    "AccessDeniedException", f"The DAX cluster's role {name} (dax.role) is not in the access file"
+                )
+            self._role = version, Caller(role.session(_ROLE_SESSION_NAME), {"aws:securetransport": ("true",)})
+        return self._role[1]
+
+
+class Client:
+    """What one connection has proved. Without `permissions`, it needs to prove nothing."""
+
+    def __init__(self, permissions: Permissions | None, source_ip: str) -> None:
+        self.region = DEFAULT_REGION
+        self.user_agent = ""
+        self._permissions = permissions
+        self._source_ip = source_ip
+        self._login: Login | None = None
+        self._expires_s = 0.0
+        self._refusal = ("MissingAuthenticationTokenException", "Request is missing Authentication Token")
+
+    def refusal(self) -> DynamoError:
+        """The error for a request while the connection has no accepted credentials."""
+        return DynamoError(*self._refusal)
+
+    def authorize(self, authorization: Authorization, now_s: float) -> bool:
+        """Replace the credentials, and return whether they are accepted. If not, the next requests say why."""
+        if self._permissions is None:
+            self.region = region_of(authorization)
+            return True
+        gate, self._login = self._permissions.gate, None
+        try:
+            signature = read_signature(authorization, gate.clock.wall_ms())
+            self._login = gate.log_in(signature, EMPTY_BODY_HASH, self._source_ip)
+        except DynamoError as error:
+            self._refusal = error.code, error.message
+            return False
+        self.region, self._expires_s = signature.region, now_s + AUTHORIZATION_S
+        return True
+
+    def table_caller(self, method: Method, now_s: float) -> Caller:
+        """The caller that accesses tables for a request. Raises DynamoError if the client may not send it."""
+        if (permissions := self._permissions) is None:
+            return UNRESTRICTED
+        return permissions.table_caller(self._caller(permissions.gate, now_s), method, self.region)
+
+    def decisions_last_until_s(self, now_s: float) -> float:
+        """Until when `table_caller` returns the same, unless the access file changes. Raises DynamoError."""
+        if (permissions := self._permissions) is None:
+            return float("inf")
+        gate = permissions.gate
+        caller = self._caller(gate, now_s)
+        if caller.grant is None or not permissions.is_lasting(caller):
+            return now_s
+        return min(self._expires_s, now_s + (caller.grant.expires_ms - gate.clock.wall_ms()) / 1000)
+
+    def _caller(self, gate: Gate, now_s: float) -> Caller:
+        if self._login is None:
+            raise self.refusal()
+        if now_s >= self._expires_s:
+            raise DynamoError("ExpiredTokenException", "The authorization of this connection has expired")
+        return gate.caller_of(self._login)
