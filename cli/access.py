@@ -32,7 +32,7 @@ UserOption = Annotated[str, typer.Option("--user", metavar="NAME", help="User in
 def shell_lines(variables: Mapping[str, str]) -> list[str]:
     """Commands that set these variables, and unset those that another cluster may have left behind."""
     lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
-    stale = [name for name in ("AWS_SESSION_TOKEN", "TRIZONE_TLS") if name not in variables]
+    stale = [name for name in ("AWS_SESSION_TOKEN", "TRIZONE_TLS", "TRIZONE_DAX_ENDPOINT") if name not in variables]
     return [*lines, f"unset {' '.join(stale)}"] if stale else lines
 
 
@@ -40,6 +40,8 @@ def env(user: UserOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonO
     """Print the variables that connect the AWS CLI and SDKs to a cluster.
 
     Set them in your shell with eval "$(trizone env)". On a secure cluster, they include a secret access key.
+
+    If the cluster has cache nodes, TRIZONE_DAX_ENDPOINT is the URL to pass to a DAX client.
 
     Example: trizone env
     Example: trizone env --user alice

@@ -55,7 +55,7 @@ class _Cluster:
         folder = ClusterFolder(data)
         self.settings: ClusterSettings = current_settings(folder)
         self.nodes = {node.id: join_address(reachable_host(node.host), node.port) for node in self.settings.nodes}
-        self.routers = {router.id for router in self.settings.routers}
+        self.routers = set(self.settings.routing_zones)
         self._option = folder.option
         self._token = folder.fault_token()
         self._certificates = operator_certificates(folder.settings())
@@ -77,7 +77,7 @@ class _Cluster:
         if first == second or {first, second} <= self.routers:
             raise CommandError(
                 f"there is no link between {first} and {second}",
-                hint="specify two nodes, or a node and a router",
+                hint="specify two nodes, or a node and a router or cache node",
                 exit_code=EXIT_USAGE,
             )
         rules: Rules = {}
@@ -208,9 +208,8 @@ def az(
 def az_rules(settings: ClusterSettings, name: str, *, for_s: float) -> Rules:
     """What every node must be told so that AZ `name` is cut off. Raises CommandError for an AZ that is none."""
     nodes = {node.id: node.az for node in settings.nodes}
-    routers = {router.id: router.az for router in settings.routers}
     try:
-        return fault_rules.az_rules(name, nodes=nodes, routers=routers, for_s=for_s)
+        return fault_rules.az_rules(name, nodes=nodes, routers=settings.routing_zones, for_s=for_s)
     except KeyError as error:
         raise unknown_name("AZ", name, sorted(set(settings.zones.values()))) from error
 

@@ -12,7 +12,8 @@ from typing import Annotated
 import typer
 
 from cli.console import say
-from cli.options import SecureOption
+from cli.options import DaxOption, SecureOption
+from local.dax_choice import remember_dax, require_same_cache_nodes, with_dax
 from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, SHIPPED_CONFIG, ClusterFolder, read_settings, settings_to_start
 from local.invocation import TRIZONE
 from local.ports import spare_ports
@@ -31,6 +32,7 @@ def init(
         Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default=str(DEFAULT_FOLDER))
     ] = None,
     secure: SecureOption = None,
+    dax: DaxOption = None,
 ) -> None:
     """Create a commented cluster.yaml, or prepare a data directory for containers.
 
@@ -45,10 +47,10 @@ def init(
     Example: trizone init
     Example: trizone init --config deploy/cluster.yaml --data shared
     """
-    if config is None and data is None and secure is None and not DEFAULT_CONFIG.exists():
+    if config is None and data is None and secure is None and dax is None and not DEFAULT_CONFIG.exists():
         _write_config(DEFAULT_CONFIG)
     else:
-        _prepare(config or DEFAULT_CONFIG, data or DEFAULT_FOLDER, secure)
+        _prepare(config or DEFAULT_CONFIG, data or DEFAULT_FOLDER, secure, dax)
 
 
 def _write_config(path: Path) -> None:
@@ -60,13 +62,14 @@ def _write_config(path: Path) -> None:
     say(f"start the cluster with: {TRIZONE} up")
 
 
-def _prepare(config: Path, data: Path, secure: bool | None) -> None:
-    wanted = settings_to_start(config) if secure else read_settings(config)
+def _prepare(config: Path, data: Path, secure: bool | None, dax: bool | None) -> None:
+    wanted = settings_to_start(config) if secure or dax else read_settings(config)
     folder = ClusterFolder(data)
     folder.create()
     with folder.lock():
-        wanted = with_security(wanted, last_security(folder), folder.path, secure=secure)
-        require_stopped(folder, wanted, running_in(folder, wanted))
+        wanted = with_security(with_dax(folder, wanted, dax), last_security(folder), folder.path, secure=secure)
+        running = running_in(folder, wanted)
+        require_stopped(folder, wanted, running)
         resolved = resolve(
             wanted,
             folder=folder.path,
@@ -78,9 +81,11 @@ def _prepare(config: Path, data: Path, secure: bool | None) -> None:
             spare_ports=spare_ports(folder.path),
             cores=usable_cores(),
         )
+        require_same_cache_nodes(folder, resolved.settings, running)
         # Without --secure, the files may exist only where the processes run.
         if secure:
             prepare_files(resolved.settings, creates=True)
             require_files(resolved.settings, resolved.settings.zones)
         folder.remember(resolved)
+        remember_dax(folder, dax)
     say(f"wrote {folder.settings_path} and cluster-id for cluster {folder.cluster_id()}")

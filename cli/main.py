@@ -29,7 +29,7 @@ from cli.console import err, fall_silent, out, say, show
 from cli.faults import fault
 from cli.history import history
 from cli.init import init
-from cli.options import DataOption, JsonOption, NameArgument, SecureOption
+from cli.options import DataOption, DaxOption, JsonOption, NameArgument, SecureOption
 from cli.partitions import partition
 from cli.regions.commands import region
 from cli.regions.lifecycle import end_region, process_in, say_of, start_region, up_regions
@@ -39,6 +39,7 @@ from cli.streams.commands import stream
 from cli.tail import follow_file, tail_file
 from cli.transactions import transactions
 from cli.upgrade import upgrade
+from local.dax_choice import remember_dax, with_dax
 from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser, explain
 from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
 from local.invocation import TRIZONE
@@ -62,6 +63,7 @@ LAZY_COMMANDS = {
     "backup": "cli.backups.commands:app",
     "certs": "cli.certs:app",
     "chaos": "cli.chaos.commands:app",
+    "dax": "cli.dax:app",
     "doctor": "cli.inspection.doctor:doctor",
     "encryption": "cli.encryption:app",
     "export": "cli.transfer.export_command:export_table",
@@ -132,18 +134,20 @@ def up(
         str | None, typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster.")
     ] = None,
     secure: SecureOption = None,
+    dax: DaxOption = None,
 ) -> None:
     """Start a cluster, or its stopped processes, and supervise it until Ctrl-C.
 
     Example: trizone up                                  uses ./cluster.yaml
     Example: trizone up --data other --http-port 8001    a second cluster
     Example: trizone up --secure                         for a shared network
+    Example: trizone up --dax                            with a DAX cache
     Example: trizone up --fault-injection                for failure testing
     Example: trizone up --regions us-east-1,us-west-1    for global tables
     """
     folder = ClusterFolder(data)
     if regions is not None or folder.regions():
-        up_regions(folder, regions, config, http_port, detach=detach, faults=fault_injection, secure=secure)
+        up_regions(folder, regions, config, http_port, detach=detach, faults=fault_injection, secure=secure, dax=dax)
         return
     if root := folder.regions_root:
         # By another file, or on other ports, it would be cut off from the rest.
@@ -156,7 +160,7 @@ def up(
     is_own = folder.exists and (
         config.resolve() == folder.settings_path or (config == DEFAULT_CONFIG and not config.exists())
     )
-    wanted = folder.own_settings() if is_own else settings_to_start(config)
+    wanted = with_dax(folder, folder.own_settings() if is_own else settings_to_start(config), dax)
     if not is_own and not config.exists():
         say(f"{config} not found; using built-in settings (`{TRIZONE} init` writes them to a file you can edit)")
     for_one_run = fault_injection and not wanted.fault_injection.enabled
@@ -165,6 +169,7 @@ def up(
     folder.create()
     with folder.lock(), StopRequests() as stops:
         settings = _resolve(folder, wanted, None if is_own else config, http_port, for_one_run, secure)
+        remember_dax(folder, dax)
         warn_of_risks(settings, say)
         cluster = Supervisor(folder, settings, stops, say, die_with_parent=not detach)
         say(f"execution mode: {compiled.describe()}")
@@ -215,6 +220,8 @@ def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
     show(out, process_table(cluster.status()))
     show(out)
     show(out, f"endpoint  [bold]{endpoint}[/]", soft_wrap=True)
+    if settings.dax.nodes:
+        say(f"DAX       {settings.dax_endpoint_of(settings.dax.nodes[0])}")
     for line in link_lines(settings):
         say(line)
     monitor = settings.console_of(settings.routers[0])

@@ -18,7 +18,7 @@ NameArgument = Annotated[
     str,
     typer.Argument(
         metavar="NAME",
-        help="Node or router name, such as n1 or r1 (us-east-1/n1 if there are several regions).",
+        help="Process name, such as n1, r1 or d1 (us-east-1/n1 if there are several regions).",
         autocompletion=complete_process,
     ),
 ]
@@ -28,6 +28,14 @@ SecureOption = Annotated[
     typer.Option(
         "--secure/--no-secure",
         help="Enable TLS, access control and encryption at rest. A data directory stays secure until --no-secure.",
+        show_default=False,
+    ),
+]
+DaxOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--dax/--no-dax",
+        help="Add a DAX cache node in each AZ. A data directory keeps its cache nodes until --no-dax.",
         show_default=False,
     ),
 ]

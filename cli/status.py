@@ -17,6 +17,7 @@ from cli.backup_lines import warning_lines
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, NameArgument
 from cli.regions.lifecycle import process_in
+from local.cache_nodes import ask_cache_nodes
 from local.console_api import Json, Unanswered
 from local.encryption import ask_encryption, may_encrypt, summary_lines
 from local.errors import EXIT_FAILED, CommandError, unknown_name
@@ -30,6 +31,7 @@ from local.starting import running_in
 from local.status import ClusterStatus, collect
 from local.status_text import (
     advice_lines,
+    cache_lines,
     damage_lines,
     fault_lines,
     form_lines,
@@ -59,7 +61,8 @@ HAND_OVER_S = 0.2
 def _collected(folder: ClusterFolder, settings: ClusterSettings, answers: Answers) -> ClusterStatus:
     """The status according to the processes' responses. Notes the cluster's current nodes in the data directory."""
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
-    found = collect(settings, folder.cluster_id(), *answers, pids)
+    cache_nodes = ask_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
+    found = collect(settings, folder.cluster_id(), *answers, pids, cache_nodes)
     if found.layout is not None:
         folder.record_layout(found.layout)
     # The nodes go by the first router in cluster.yaml, even if it was removed.
@@ -90,9 +93,9 @@ def _encryption(
 
 
 def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Show the status of all nodes, routers, partitions and replicas.
+    """Show the status of all nodes, routers, cache nodes, partitions and replicas.
 
-    The exit code is 1 if clients cannot write to every partition.
+    The exit code is 1 if clients cannot write to every partition. Cache nodes do not affect it.
 
     The output also warns about failed triggers, backups, exports, imports and replication between regions.
 
@@ -150,24 +153,21 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     show(out, process_table(found))
     _require_own_certificate(folder, settings)
     show(out, partition_table(found))
-    for lines in (form_lines, leader_lines, move_lines, damage_lines, loss_lines, fault_lines):
+    for lines in (form_lines, leader_lines, move_lines, damage_lines, loss_lines, fault_lines, cache_lines):
         for line in lines(found):
             say(line)
     for line in (*notes, *history_lines(found, settings.streams.when_full), summary(found), *trouble_lines(found)):
         say(line)
     for line in advice_lines(found, settings.membership.replace_after_ms, folder.option):
         say(line)
-    if any(TLS_ERROR in one.reason for one in found.nodes) or any(TLS_ERROR in one.reason for one in found.routers):
+    reasons = [one.reason for rows in (found.nodes, found.routers, found.cache_nodes) for one in rows]
+    if any(TLS_ERROR in reason for reason in reasons):
         say(f"check the certificates with: {TRIZONE} certs show{folder.option}")
     # Elsewhere something else starts the processes.
     nodes = local_nodes(settings)
     if all(is_loopback(node.host) for node in nodes):
-        for line in next_lines(
-            found,
-            [*(node.id for node in nodes), *(one.id for one in settings.routers)],
-            folder.option,
-            folder.up_option,
-        ):
+        local = [one.id for members in (nodes, settings.routers, settings.dax.nodes) for one in members]
+        for line in next_lines(found, local, folder.option, folder.up_option):
             say(line)
 
 
@@ -178,17 +178,24 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
 
     A router is healthy if it can write to every partition. A node is healthy if it responds, even if others are down.
 
+    A cache node is healthy if it is caching.
+
     Example: trizone health n1
     """
     folder, name = process_in(ClusterFolder(data), name)
     settings = folder.settings()
     router = next((one for one in settings.routers if one.id == name), None)
+    cache_nodes = [one.model_copy(update={"host": one.bind_host}) for one in settings.dax.nodes if one.id == name]
     # Dialled where it is bound, not by its name: it serves although its network may be cut off.
     if router is not None:
         own = router.model_copy(update={"http_host": router.bind_host})
         _, (answer,) = ask_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
         if answer.reason:
             raise CommandError(f"{name} is unhealthy: {answer.reason}", hint=f"{TRIZONE} status{folder.option}")
+    elif cache_nodes:
+        (cache,) = ask_cache_nodes(cache_nodes, folder.cluster_id(), operator_certificates(settings))
+        if cache.problem:
+            raise CommandError(f"{name} is unhealthy: {cache.problem}", hint=f"{TRIZONE} status{folder.option}")
     else:
         _check_node(folder, settings, name)
     say(f"{name} is healthy")
@@ -209,7 +216,8 @@ def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> 
         raise CommandError(f"{name} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
     node = next((node for node in found.nodes if node.id == name), None)
     if node is None:
-        raise unknown_name("process", name, [*(one.id for one in found.nodes), *(one.id for one in found.routers)])
+        known = [one.id for members in (found.nodes, found.routers, settings.dax.nodes) for one in members]
+        raise unknown_name("process", name, known)
     if not node.up:
         reason = {answer.node_id: answer.reason for answer in answers}[name]
         note = f"; it is {node.state} and holds no replicas" if node.retired else ""

@@ -1,8 +1,8 @@
 """`trizone upgrade`: let every process run the program that this command belongs to, while clients go on.
 
 Added to the command by cli.main. One node after the other hands its leaderships over, stops, starts and catches up;
-then the routers. Invariants: nothing is stopped while another replica is missing or behind; until `finish` the
-processes write what the programs from before read, so that these can be started again.
+then the routers, then the cache nodes. Invariants: nothing is stopped while another replica is missing or behind; until
+`finish` the processes write what the programs from before read, so that these can be started again.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _SHOWN_MAX = 3
 upgrade = typer.Typer()
 
 
-def missing(status: ClusterStatus, lost: Collection[str] = ()) -> list[str]:
+def missing(status: ClusterStatus, lost: Collection[str] = (), *, with_cache_nodes: bool = False) -> list[str]:
     """What keeps a further node from being stopped without harm. The cluster no longer relies on `lost` nodes."""
     found = [f"node {node.id} is not responding" for node in status.nodes if not node.up and node.id not in lost]
     for partition in status.partitions:
@@ -50,6 +50,8 @@ def missing(status: ClusterStatus, lost: Collection[str] = ()) -> list[str]:
             # One that is being rebuilt counts for nothing, however much it has.
             if replica.lag is None or replica.lag > LAG_ENTRIES_MAX or replica.role == "rebuilding"
         ]
+    if with_cache_nodes:
+        found += [f"cache node {node.id} is not caching" for node in status.cache_nodes if not node.caching]
     return found
 
 
@@ -79,7 +81,7 @@ class RollingUpgrade:
         """
         running = self._cluster.running()
         nodes = [name for name in self._cluster.node_names if name in running or name not in self._lost]
-        for name in [*nodes, *self._cluster.router_names]:
+        for name in [*nodes, *self._cluster.router_names, *self._cluster.cache_node_names]:
             if name not in running:
                 raise CommandError(
                     f"{self._cluster.title(name)} is not running; a rolling upgrade requires all processes",
@@ -92,11 +94,16 @@ class RollingUpgrade:
         self._await_whole("timed out after restarting the last node")
         for name in self._cluster.router_names:
             self._cluster.replace_router(name)
+        # The leader goes last, so that there is only one failover.
+        for node in sorted(self._cluster.status().cache_nodes, key=lambda node: node.role == "leader"):
+            self._await_whole(f"timed out before restarting {node.id}", with_cache_nodes=True)
+            self._cluster.stop_one(node.id)
+            self._cluster.start_one(node.id)
 
-    def _await_whole(self, when: str) -> None:
+    def _await_whole(self, when: str, *, with_cache_nodes: bool = False) -> None:
         deadline = self._clock.monotonic() + CATCH_UP_TIMEOUT_S
         told = False
-        while found := missing(self._cluster.status(), self._lost):
+        while found := missing(self._cluster.status(), self._lost, with_cache_nodes=with_cache_nodes):
             if self._clock.monotonic() > deadline:
                 raise CommandError(
                     f"{when}: {', '.join(found[:_SHOWN_MAX])}", hint="retry when all replicas are up and have caught up"

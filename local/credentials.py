@@ -110,6 +110,7 @@ def client_environment(settings: ClusterSettings, user: str = "") -> dict[str, s
         "AWS_ENDPOINT_URL": settings.endpoint_of(settings.routers[0]),
         "AWS_CA_BUNDLE": str(ca_file_of(settings) or ""),
         "TRIZONE_TLS": "1" if settings.security.certificates else "",
+        "TRIZONE_DAX_ENDPOINT": settings.dax_endpoint_of(settings.dax.nodes[0]) if settings.dax.nodes else "",
         "AWS_REGION": region,
         "AWS_DEFAULT_REGION": region,
         "AWS_ACCESS_KEY_ID": credentials.access_key,

@@ -5,6 +5,7 @@
     fault-token    who has it may inject faults, where those are enabled
     settings-file  names the file that the last `up` was given
     root-key-path  names the root key file, if the environment of `up` did (local.root_key)
+    dax.enabled    exists from `--dax` until `--no-dax` (local.dax_choice)
     members.json   the nodes and routers that were added or removed since (local.members)
     routers.yaml   cluster.yaml with the current routers, which read it instead once one was added or removed
     nodes/<id>/    a node's data     logs/<name>.log     run/<name>.pid

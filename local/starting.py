@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from local.admin import Operator
+from local.dax_choice import require_same_cache_nodes
 from local.errors import CommandError
 from local.folder import ClusterFolder
 from local.invocation import Commands, shortest
@@ -35,8 +36,9 @@ def with_faults(settings: ClusterSettings) -> ClusterSettings:
 
 
 def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
-    """The names of its live processes."""
-    names = folder.members().applied_to(settings).zones
+    """The names of its live processes, including cache nodes that `settings` no longer has."""
+    names = set(folder.members().applied_to(settings).zones)
+    names |= {node.id for node in folder.founding_settings().dax.nodes} if folder.exists else set()
     return frozenset(record.name for record in ProcessTable(folder.run_path).live(names))
 
 
@@ -78,6 +80,7 @@ def resolve_here(
         commands=commands,
         keeps_ports=keeps_ports,
     )
+    require_same_cache_nodes(folder, resolved.settings, running)
     # Settings that name the wrong root key must not replace the ones that work.
     current_settings = members.applied_to(resolved.settings)
     require_root_key(folder, current_settings, current_settings.zones)
@@ -89,6 +92,7 @@ def resolve_here(
 def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
     """Say who else can change or break the cluster."""
     listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
+    listening += [f"{node.id} on {node.bind_host}" for node in settings.dax.nodes if not is_loopback(node.bind_host)]
     if listening and not settings.security.certificates:
         say(
             f"warning: other machines can reach nodes {', '.join(listening)}; gRPC is neither encrypted nor"
@@ -104,12 +108,14 @@ def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
 
 def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:
     """Start what is missing; if that is everything, an upgrade is finished with it."""
-    is_whole_start = not cluster.running()
-    cluster.up()
-    settings = folder.settings()
-    if is_whole_start:
+
+    def finish_upgrade() -> None:
+        settings = folder.settings()
         with Operator(settings.nodes, folder.commands, certificates=operator_certificates(settings)) as operator:
             finish_after_start(operator, say)
+
+    cluster.up(before_cache_nodes=None if cluster.running() else finish_upgrade)
+    settings = folder.settings()
     if settings.security.encryption == "all":
         say(
             f"the root key is {key_path(folder, settings)};"

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from rich.markup import escape
 
 from local.invocation import TRIZONE
-from local.status import ClusterStatus, NodeRow, RouterRow
+from local.status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
 from local.tables import FittedTable
 from runtime.compiled import COMPILED, INTERPRETED
 from topology import progress
@@ -21,7 +21,7 @@ HISTORY_WARNING_PERCENT = 80
 
 
 def process_table(status: ClusterStatus) -> FittedTable:
-    """Nodes and routers, one a line."""
+    """Nodes, routers and cache nodes, one a line."""
     table = FittedTable(
         *("process", "AZ", "address", "pid", "state", "leads", "peers"),
         title=f"cluster {escape(status.cluster)}",
@@ -38,7 +38,15 @@ def process_table(status: ClusterStatus) -> FittedTable:
         table.add_row(f"router {router.id}", router.az, router.endpoint, _text(router.pid), state, "", "")
         if router.grpc_address:
             table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
+    for cache in status.cache_nodes:
+        table.add_row(f"cache {cache.id}", cache.az, cache.endpoint, _text(cache.pid), _cache_state(cache), "", "")
     return table
+
+
+def _cache_state(node: CacheNodeRow) -> str:
+    if node.caching:
+        return f"[green]{node.role}[/]"
+    return f"[yellow]not caching[/]: {escape(node.reason)}" if node.up else f"[red]down[/]: {escape(node.reason)}"
 
 
 def _node_state(node: NodeRow) -> str:
@@ -96,6 +104,12 @@ def index_lag_table(status: ClusterStatus) -> FittedTable:
 def leader_lines(status: ClusterStatus) -> list[str]:
     """Why one AZ leads everything, where that is wanted."""
     return [f"leaders are preferred in {status.leaders_az} (partitions.leaders: one_az)"] if status.leaders_az else []
+
+
+def cache_lines(status: ClusterStatus) -> list[str]:
+    """How many cache nodes are caching. Nothing, in a cluster without DAX."""
+    caching = sum(node.caching for node in status.cache_nodes)
+    return [f"DAX: {caching} of {len(status.cache_nodes)} cache nodes caching"] if status.cache_nodes else []
 
 
 def form_lines(status: ClusterStatus) -> list[str]:
@@ -192,7 +206,8 @@ def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_op
     # Who has a pid and does not answer is paused or busy: starting it again does nothing.
     down = [node.id for node in status.nodes if not node.up and node.pid is None]
     down += [router.id for router in status.routers if not router.ready and router.pid is None]
-    if len(down) == len(status.nodes) + len(status.routers):
+    down += [node.id for node in status.cache_nodes if not node.up and node.pid is None]
+    if len(down) == len(status.nodes) + len(status.routers) + len(status.cache_nodes):
         return [f"next: {TRIZONE} up{up_option}"]
     retired = {node.id for node in status.nodes if node.retired}
     return [f"next: {TRIZONE} start {name}{option}" for name in down if name in local and name not in retired]

@@ -84,8 +84,10 @@ class Supervisor:
 
     # --- up
 
-    def up(self, timeout_s: float = START_TIMEOUT_S) -> None:
+    def up(self, timeout_s: float = START_TIMEOUT_S, before_cache_nodes: Callable[[], None] | None = None) -> None:
         """Start what is missing and wait until the cluster serves.
+
+        `before_cache_nodes` is called once the database serves. Cache nodes may need an upgrade to be finished first.
 
         Raises CommandError with the reason and the last log lines, or InterruptedByUser; what this call started is
         stopped again in both cases.
@@ -103,9 +105,11 @@ class Supervisor:
             self._start_missing(self.router_names, started)
             self._await_leaders(started, deadline, is_new=not intact)
             self._await_routers(started, deadline)
-            self._start_missing(self.cache_node_names, started)
-            self._await_cache_nodes(started, deadline, self.cache_node_names)
             self._try_to_start(unjoined, started)
+            if before_cache_nodes is not None:
+                before_cache_nodes()
+            self._start_missing(self.cache_node_names, started)
+            self._await_cache_nodes(started, self._clock.monotonic() + timeout_s, self.cache_node_names)
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
             if started:

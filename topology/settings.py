@@ -280,8 +280,12 @@ class ClusterSettings(Section):
     @property
     def zones(self) -> dict[str, str]:
         """AZ of every node, router and cache node by id."""
-        zones = {node.id: node.az for node in self.nodes} | {router.id: router.az for router in self.routers}
-        return zones | {node.id: node.az for node in self.dax.nodes}
+        return {node.id: node.az for node in self.nodes} | self.routing_zones
+
+    @property
+    def routing_zones(self) -> dict[str, str]:
+        """AZ of every router and cache node by id. Storage nodes see both as routers."""
+        return {router.id: router.az for router in self.routers} | {node.id: node.az for node in self.dax.nodes}
 
     @property
     def leaders_az(self) -> str:
@@ -320,8 +324,9 @@ class ClusterSettings(Section):
         return tuple(link for link in self.private_links if (link.router or self.routers[0].id) == router_id)
 
     def processes_on(self, host: str) -> int:
-        """How many nodes and routers share a machine, as far as their hosts say."""
-        return [*(node.host for node in self.nodes), *(router.http_host for router in self.routers)].count(host)
+        """How many nodes, routers and cache nodes share a machine, as far as their hosts say."""
+        hosts = [*(node.host for node in self.nodes), *(router.http_host for router in self.routers)]
+        return [*hosts, *(node.host for node in self.dax.nodes)].count(host)
 
     def node(self, node_id: str) -> NodeSettings:
         """The node with this id. Raises KeyError."""

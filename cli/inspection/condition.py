@@ -19,7 +19,10 @@ from local.invocation import TRIZONE
 from local.processes import ProcessTable
 from node.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
+from topology.dax_settings import CacheNodeSettings
 from topology.settings import ClusterSettings, NodeSettings, RouterSettings
+
+_Member = NodeSettings | RouterSettings | CacheNodeSettings
 
 
 def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
@@ -135,7 +138,7 @@ def port_finding(
     option: str,
 ) -> Finding:
     """Whether every process that does not run can have its ports; `is_new`: no folder remembers them yet."""
-    members: list[NodeSettings | RouterSettings] = [*settings.nodes, *settings.routers]
+    members: list[_Member] = [*settings.nodes, *settings.routers, *settings.dax.nodes]
     busy = [
         (member, key, port)
         for member in members
@@ -153,7 +156,7 @@ def port_finding(
     return problem("ports", f"in use by another program: {taken}", advice)
 
 
-def _ports(member: NodeSettings | RouterSettings) -> dict[str, int]:
+def _ports(member: _Member) -> dict[str, int]:
     """Every port of a process, by its key in the settings."""
-    fields = member.model_dump()
+    fields = member.model_dump(exclude={"advertised_port"})
     return {key: port for key, port in fields.items() if (key == "port" or key.endswith("_port")) and port}

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from cli.access import link_lines, show_access
 from cli.console import say
+from local.dax_choice import remember_dax, with_dax
 from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
 from local.invocation import TRIZONE, Commands
@@ -52,12 +53,14 @@ def up_regions(
     detach: bool,
     faults: bool,
     secure: bool | None,
+    dax: bool | None,
 ) -> None:
     """`trizone up` for the regions that are `asked`; None: those of the folder."""
     names = _names(root, asked, config)
     is_own = not config.exists() and (config == DEFAULT_CONFIG or config.resolve() == root.settings_path)
     kept = {name: folder for name, folder in root.regions().items() if is_own and folder.exists}
     wanted = {name: kept[name].own_settings() if name in kept else _wanted(name, config) for name in names}
+    wanted = {name: with_dax(root, one, dax) for name, one in wanted.items()}
     # The ports of private links are fixed, so only one region can have them.
     wanted |= {name: wanted[name].model_copy(update={"private_links": ()}) for name in names[1:]}
     commands = replace(root.commands, up=_up_command(names, config) + root.option)
@@ -69,6 +72,7 @@ def up_regions(
             root.region(name).create()
             root.region(name).remember(one, faults_for_one_run=faults and not wanted[name].fault_injection.enabled)
         root.remember_regions(names)
+        remember_dax(root, dax)
         if not kept:
             root.remember_source(config)
         warn_of_risks(resolved[names[0]].settings, say)
@@ -168,6 +172,8 @@ def _show(root: ClusterFolder, regions: list[ClusterSettings]) -> None:
         name, router = one.regions.own, one.routers[0]
         urls = f"endpoint {one.endpoint_of(router)}  console {one.console_of(router)}"
         say(f"{name:{width}}  {urls}  SDK {router.grpc_address}")
+        if one.dax.nodes:
+            say(f"{name:{width}}  DAX {one.dax_endpoint_of(one.dax.nodes[0])}")
         for line in link_lines(one):
             say(f"{name:{width}}  {line}")
     last = f"{regions[-1].regions.own}{root.option}"

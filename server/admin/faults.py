@@ -42,7 +42,7 @@ def places_of(settings: ClusterSettings, routing: PartitionMap | None, layout: C
         zones, addresses = dict(routing.azs), dict(routing.addresses)
     # A founding node's address in the settings takes precedence over the catalog's.
     addresses |= {node.id: node.address for node in settings.nodes if node.id in zones}
-    return Places(zones, {router.id: router.az for router in settings.routers}, addresses)
+    return Places(zones, settings.routing_zones, addresses)
 
 
 def rules_for(request: Mapping[str, Any], places: Places) -> Rules:
