@@ -18,7 +18,7 @@ from dax.protocol.methods import Method
 from dax.protocol.options import START_KEY, parameter, read_options
 from dax.protocol.reader import Frame
 
-_GO_USER_AGENT: Final = "DaxGo"
+_OPTIONAL_EXPRESSIONS: Final[tuple[str, ...]] = (CONDITION, FILTER, PROJECTION, UPDATE)
 _TRANSACTION_ACTIONS: Final = {2: "Put", 7: "Delete", 9: "Update", 12: "ConditionCheck"}
 
 
@@ -55,10 +55,7 @@ def decode_call(frame: Frame, user_agent: str = "") -> Call:
     """The call in the frame of a data method. Raises ProtocolError or DynamoError."""
     method = frame.method
     *arguments, sent_options = decode_scanned(frame.payload)
-    members = read_options(method, sent_options)
-    # The Go client sends this when its caller chose nothing, even with a projection or an index.
-    if members.get("Select") == "ALL_ATTRIBUTES" and user_agent.startswith(_GO_USER_AGENT):
-        del members["Select"]
+    members = read_options(method, sent_options, user_agent)
     read_parts = _PART_READERS.get(method)
     parts = read_parts(arguments) if read_parts else [_only_part(method, arguments, members)]
     list_ids = {list_id_of(item) for part in parts for _, item in part.entries if item is not None}
@@ -73,7 +70,7 @@ def decode_call(frame: Frame, user_agent: str = "") -> Call:
 
 def _only_part(method: Method, arguments: list[Any], members: dict[str, Any]) -> Part:
     """The part of a request on one table. The parameters that are still bytes move into it from `members`."""
-    expressions = {name: members.pop(name) for name in (CONDITION, FILTER, PROJECTION, UPDATE) if name in members}
+    expressions = {name: members.pop(name) for name in _OPTIONAL_EXPRESSIONS if name in members}
     entries: list[tuple[bytes, bytes | None]] = []
     if method is Method.QUERY:
         expressions.update(_expression(KEY_CONDITION, arguments[1]))

@@ -16,6 +16,7 @@ from dax.protocol.calls import Call
 from dax.protocol.cbor import encode_sequence
 from dax.protocol.errors import UnknownMethodError
 from dax.protocol.keys import KeyAttributes
+from dax.protocol.methods import GO_USER_AGENT, PYTHON_USER_AGENT
 from dax.protocol.replies import ListIds, PendingItems
 from dynamo.errors import DynamoError
 
@@ -38,7 +39,6 @@ _SERVICE_ERROR: Final = (37, 38)
 _DYNAMODB_ERROR: Final = (*_SERVICE_ERROR, 39)
 _NOT_IMPLEMENTED: Final = (*_SERVICE_ERROR, 44)
 _CODES: Final[dict[str, tuple[int, ...]]] = {
-    "AccessDeniedException": (*_SERVICE_ERROR, 42),
     "ProvisionedThroughputExceededException": (*_DYNAMODB_ERROR, 40),
     "ResourceNotFoundException": (*_DYNAMODB_ERROR, 41),
     "ConditionalCheckFailedException": (*_DYNAMODB_ERROR, 43),
@@ -54,7 +54,7 @@ _CODES: Final[dict[str, tuple[int, ...]]] = {
     "IdempotentParameterMismatchException": (*_DYNAMODB_ERROR, 60),
     "RequestLimitExceeded": (*_DYNAMODB_ERROR, 61),
 }
-# A number that no client knows, so that they use the name. Python fails on a path that ends early.
+# Ends with a number that no client knows, so that they use the name. Python fails on a path that ends early.
 _OTHER_ERROR: Final = (*_DYNAMODB_ERROR, 0)
 # Clients retry these with a backoff, which they choose by the codes or the name.
 _THROTTLING_ERRORS: Final = frozenset(
@@ -63,7 +63,6 @@ _THROTTLING_ERRORS: Final = frozenset(
 # Nothing was written, and the SDKs retry these although their status is 400.
 _TRANSIENT_ERRORS: Final = frozenset({"ReplicatedWriteConflictException", "TransactionInProgressException"})
 
-_PYTHON_USER_AGENT: Final = "DaxPythonClient"
 _REASONS: Final = "CancellationReasons"
 _ARRAY_OF_FOUR: Final = b"\x84"
 
@@ -91,8 +90,10 @@ def error_reply(
 
     The protocol has no place for the item of a failed condition outside a transaction, and no way to ask for it.
     """
-    codes = error_codes(error, user_agent=user_agent, is_write=is_write)
-    details = [request_id, error.code, error.status]
+    codes = _error_codes(error, user_agent=user_agent, is_write=is_write)
+    # Python retries the status 500 whatever the codes say, and could then apply an update twice.
+    hides_status = error.status == 500 and codes[0] == _DO_NOT_RETRY
+    details = [request_id, error.code, None if hides_status else error.status]
     if _REASONS not in error.members:
         return encode_sequence([codes, error.message, details])
     if reasons is None:
@@ -106,17 +107,18 @@ def unknown_method_reply(error: UnknownMethodError) -> bytes:
     return encode_sequence([(_CLIENT_FAULT, *_NOT_IMPLEMENTED), str(error), [None, "UnknownOperationException", 400]])
 
 
-def error_codes(error: DynamoError, *, user_agent: str, is_write: bool) -> tuple[int, ...]:
+def _error_codes(error: DynamoError, *, user_agent: str, is_write: bool) -> tuple[int, ...]:
     """The numeric codes of an error for this client."""
     if error.code in _AUTHENTICATION_ERRORS:
         return _AUTHENTICATE_AGAIN
-    path = _CODES.get(error.code, _OTHER_ERROR)
+    # Go reports an unknown path as "Unknown", but keeps the name of an error that has only a first code.
+    path = _CODES.get(error.code, () if user_agent.startswith(GO_USER_AGENT) else _OTHER_ERROR)
     if error.code in _THROTTLING_ERRORS:
         return (_CLIENT_FAULT, *path)
     if error.status == 503 or error.code in _TRANSIENT_ERRORS or (error.status >= 500 and not is_write):
         return (_RETRY, *path)
     # Python retries every first code except 3, and JavaScript every one except 4.
-    return (_DO_NOT_RETRY if user_agent.startswith(_PYTHON_USER_AGENT) else _CLIENT_FAULT, *path)
+    return (_DO_NOT_RETRY if user_agent.startswith(PYTHON_USER_AGENT) else _CLIENT_FAULT, *path)
 
 
 def _reasons(error: DynamoError) -> list[dict[str, Any]]:

@@ -15,7 +15,6 @@ from dax.protocol.cbor import Decoder, encode_sequence, expect
 from dax.protocol.errors import ProtocolError
 from dax.protocol.lexicographic import decode_lexicographic, encode_lexicographic
 from dax.protocol.numbers import number_item, number_text
-from dax.protocol.scanner import BYTES, NEGATIVE, TEXT, read_head
 from dax.protocol.values import base64_text, cbor_value, json_map
 from dynamo.errors import DynamoError
 from dynamo.keys import KeySchema, schema_mismatch
@@ -27,10 +26,6 @@ KeyAttributes = tuple[tuple[str, str], ...]
 
 # Stands for a number that DynamoDB refuses. Neither a CBOR item nor a lexicographic decimal starts with it.
 _INVALID_NUMBER: Final = b"\xff"
-# The smallest argument that needs a head of each length.
-_ARGUMENT_MIN: Final = {1: 0, 2: 24, 3: 1 << 8, 5: 1 << 16, 9: 1 << 32}
-# Above DynamoDB's limits on both parts of a key together. A longer key is invalid, so it is never in the cache.
-_KEY_BYTES_MAX: Final = 4096
 
 
 def key_attributes_of(schema: KeySchema) -> KeyAttributes:
@@ -79,19 +74,6 @@ def encode_key(schema: KeyAttributes, item: Item) -> bytes:
     return encoded
 
 
-def canonical_key(schema: KeyAttributes, key_bytes: bytes) -> bytes:
-    """The bytes that `encode_key` gives for the key in `key_bytes`. May raise as `decode_key` does.
-
-    It is cheap enough for the event loop: bytes that are too long for any key are returned without being decoded.
-    """
-    kind = schema[0][1]
-    if (len(schema) == 1 and kind != "N") or len(key_bytes) > _KEY_BYTES_MAX:
-        return key_bytes
-    if (len(schema) == 1 or schema[1][1] != "N") and _has_canonical_partition_key(kind, key_bytes):
-        return key_bytes
-    return encode_key(schema, decode_key(schema, key_bytes))
-
-
 def decode_index_key(key_bytes: bytes, decoder: Decoder) -> Item:
     """The ExclusiveStartKey of a request on an index."""
     return json_map(expect(decoder.only(key_bytes), dict, "the start key of an index"))
@@ -101,16 +83,6 @@ def encode_index_key(key: Item) -> bytes:
     """The LastEvaluatedKey of a request on an index. The Go client reads only a map of indefinite length."""
     members = [part for name, value in key.items() for part in (name, cbor_value(value))]
     return b"\xbf" + encode_sequence(members) + b"\xff"
-
-
-def _has_canonical_partition_key(kind: str, key_bytes: bytes) -> bool:
-    """Whether the bytes start with a string or an integer in its shortest form."""
-    try:
-        major, argument, end = read_head(key_bytes, 0)
-    except ProtocolError:
-        return False
-    has_type = major <= NEGATIVE if kind == "N" else major == (TEXT if kind == "S" else BYTES)
-    return has_type and argument >= _ARGUMENT_MIN[end]
 
 
 def _item_text(kind: str, item: object) -> str:

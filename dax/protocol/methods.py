@@ -1,4 +1,4 @@
-"""The methods that clients call, with their ids and argument counts."""
+"""The methods that clients call, with their ids and argument counts, and the clients' user agents."""
 
 from __future__ import annotations
 
@@ -29,6 +29,10 @@ class Method(Enum):
 
 
 SERVICE_ID: Final = 1
+
+# How the user agents start of the clients that need special treatment.
+GO_USER_AGENT: Final = "DaxGo"
+PYTHON_USER_AGENT: Final = "DaxPythonClient"
 
 # The method and the number of its arguments, by method id.
 SIGNATURES: Final[dict[int, tuple[Method, int]]] = {

@@ -10,7 +10,7 @@ from typing import Any, Final
 from dax.protocol.cbor import expect, name_of, optional
 from dax.protocol.errors import ProtocolError
 from dax.protocol.expressions import CONDITION, FILTER, PROJECTION, UPDATE
-from dax.protocol.methods import Method
+from dax.protocol.methods import GO_USER_AGENT, Method
 from dynamo.errors import validation
 
 START_KEY: Final = "ExclusiveStartKey"
@@ -67,7 +67,7 @@ _ACCEPTED: Final = {
 }
 
 
-def read_options(method: Method, item: object) -> dict[str, Any]:
+def read_options(method: Method, item: object, user_agent: str) -> dict[str, Any]:
     """The parameters by name, in a fixed order. Expressions and the start key are still bytes."""
     sent = optional(item, dict, "the optional parameters") or {}
     accepted = _ACCEPTED[method]
@@ -77,6 +77,8 @@ def read_options(method: Method, item: object) -> dict[str, Any]:
             raise validation(f"The DAX request parameter {number} is not supported by this version of Trizone")
         if _PARAMETERS[number] in accepted:
             options.update(parameter(_PARAMETERS[number], sent[number]))
+    if "Select" in options and _is_default_select(options, user_agent):
+        del options["Select"]
     return options
 
 
@@ -99,3 +101,13 @@ def parameter(name: str, item: object) -> dict[str, Any]:
     # The engine refuses an unknown number, and lists the values that it accepts.
     word = _ENUMERATIONS[name].get(number, str(number))
     return {} if word == "NONE" else {name: word}
+
+
+def _is_default_select(options: dict[str, Any], user_agent: str) -> bool:
+    select: str = options["Select"]
+    # The Go client sends this when its caller chose nothing, even with a projection or an index.
+    if select == "ALL_ATTRIBUTES" and user_agent.startswith(GO_USER_AGENT):
+        return True
+    if PROJECTION in options:
+        return select == "SPECIFIC_ATTRIBUTES"
+    return select == ("ALL_PROJECTED_ATTRIBUTES" if "IndexName" in options else "ALL_ATTRIBUTES")

@@ -37,7 +37,8 @@ class Placeholders:
     """The names and values of the expressions that share one pair of ExpressionAttribute maps."""
 
     def __init__(self) -> None:
-        self._values: dict[str, AttributeValue] = {}
+        # By their JSON. Equal values share one token object, so comparing their tokens takes constant time.
+        self._values: dict[str, tuple[Token, AttributeValue]] = {}
 
     def value_token(self, item: Any) -> Token:
         """The token of a decoded value. Equal values get the same token."""
@@ -47,8 +48,7 @@ class Placeholders:
             # The engine reports it, in the wording of the operation.
             value = json_value(item)
         identity = orjson.dumps(value).decode()
-        self._values[identity] = value
-        return VALUE, identity
+        return self._values.setdefault(identity, ((VALUE, identity), value))[0]
 
     def members(self, expressions: Mapping[str, list[Token]]) -> dict[str, Any]:
         """The request members for these expressions: their texts, and the names and values that they use."""
@@ -63,7 +63,7 @@ class Placeholders:
             kind, content = token
             if kind == VALUE:
                 texts[token] = next(value_placeholders)
-                values[texts[token]] = self._values[content]
+                values[texts[token]] = self._values[content][1]
             elif len(content) <= len(unused) and _IDENTIFIER.fullmatch(content) and content.upper() not in _KEYWORDS:
                 texts[token] = content
             else:

@@ -7,43 +7,22 @@ are pure, so a caller can run them in a thread for a payload above `limits.INLIN
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 from dax.protocol.calls import Call, Part, decode_call
 from dax.protocol.cbor import Decoder
+from dax.protocol.errors import ProtocolError
 from dax.protocol.expressions import expression_members
 from dax.protocol.items import decode_client_item
 from dax.protocol.keys import KeyAttributes, decode_index_key, decode_key
+from dax.protocol.limits import REQUEST_BYTES_MAX
 from dax.protocol.methods import Method
 from dax.protocol.options import START_KEY
-from dax.protocol.reader import Frame
-from dax.protocol.scanner import BYTES, read_head
 from dynamo.keys import schema_mismatch
 
-__all__ = ["Call", "Json", "decode_call", "json_request", "plain_get"]
+__all__ = ["Call", "Json", "decode_call", "json_request"]
 
 Json = dict[str, Any]
-
-# How clients encode no options, or only the defaults of ConsistentRead (02 f4) and ReturnConsumedCapacity (03 00).
-_DEFAULT_OPTIONS: Final = frozenset(
-    map(bytes.fromhex, ["f6", "a0", "bfff", "bf0300ff", "bf02f4ff", "bf02f40300ff", "bf030002f4ff"])
-)
-
-
-def plain_get(frame: Frame) -> tuple[str, bytes] | None:
-    """The table name and the key bytes of a GetItem that has only default options. None means: use `decode_call`."""
-    if frame.method is not Method.GET_ITEM:
-        return None
-    payload = frame.payload
-    major, length, table_start = read_head(payload, 0)
-    if major != BYTES or length < 0:
-        return None
-    table_end = table_start + length
-    major, length, key_start = read_head(payload, table_end)
-    if major != BYTES or length < 0 or payload[key_start + length :] not in _DEFAULT_OPTIONS:
-        return None
-    table = payload[table_start:table_end]
-    return (table.decode(), payload[key_start : key_start + length]) if table.isascii() else None
 
 
 def json_request(call: Call, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]]) -> Json:
@@ -70,6 +49,7 @@ class _Builder:
         self._schemas = schemas
         self._lists = lists
         self._decoder = Decoder()
+        self._name_characters = 0
 
     def single(self, part: Part, *, is_on_index: bool = False) -> Json:
         """A request on one table, or an action of a transaction."""
@@ -102,6 +82,10 @@ class _Builder:
         if item_bytes is None:
             return {"Key": key}
         attributes = decode_client_item(item_bytes, self._lists, self._decoder)
+        # A few bytes stand for a whole attribute list, so a small batch could otherwise expand to gigabytes of JSON.
+        self._name_characters += sum(map(len, attributes))
+        if self._name_characters > REQUEST_BYTES_MAX:
+            raise ProtocolError(f"the attribute names of the request's items exceed {REQUEST_BYTES_MAX} bytes")
         # The client took another attribute for the key, so it has the schema of an earlier table with this name.
         if any(name in attributes for name in key):
             raise schema_mismatch()

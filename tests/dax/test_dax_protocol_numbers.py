@@ -1,0 +1,156 @@
+"""Numbers, keys and values: every encoding of a number means the same, and invalid values get DynamoDB's errors."""
+
+from __future__ import annotations
+
+import random
+from decimal import Context, Decimal
+
+import cbor2
+import pytest
+from amazondax import LexDecimal
+
+from dax.protocol.cbor import Decoder
+from dax.protocol.errors import ProtocolError
+from dax.protocol.items import decode_item, encode_item, list_id_of
+from dax.protocol.keys import decode_key, encode_key
+from dax.protocol.lexicographic import decode_lexicographic, encode_lexicographic
+from dax.protocol.values import json_value
+from dynamo.errors import DynamoError
+from dynamo.numbers import normalize
+from dynamo.values import canonical_value
+
+pytestmark = pytest.mark.unit
+
+NUMBERS = (("pk", "N"), ("sk", "N"))
+# Both ends of the range, and both sides of each change of the header's length.
+EDGES = ["0", "1E-130", "9" * 38 + "E88", "1E60", "1E61", "1E-63", "1E-64", "1" + "0" * 37, "1" + "0" * 38, str(2**64)]
+
+
+def random_numbers(seed: int) -> list[str]:
+    rng = random.Random(seed)
+    numbers = EDGES + [f"-{edge}" for edge in EDGES]
+    for _ in range(500):
+        length = rng.choice([1, 2, 3, 4, 15, 37, 38])
+        digits = rng.choice("19") + "".join(rng.choices(rng.choice(["09", "0123456789"]), k=length - 1))
+        exponent = rng.choice([rng.randint(-3, 5), rng.randint(-129, 126)])
+        numbers.append(f"{rng.choice('+-')}0.{digits}E{exponent}")
+    return [normalize(number) for number in numbers]
+
+
+def padded(number: str, zeros: int) -> Decimal:
+    sign, digits, exponent = Decimal(number).as_tuple()
+    return Decimal((sign, digits + (0,) * zeros, exponent - zeros))
+
+
+def encodings(number: str) -> list[bytes]:
+    forms: list[object] = [padded(number, 0), padded(number, 3)]
+    if "." not in number:
+        forms.append(int(number))
+    if Decimal(repr(float(number))) == Decimal(number):
+        forms.append(float(number))
+    return [cbor2.dumps(form) for form in forms]
+
+
+@pytest.mark.parametrize(
+    ("number", "encoded"),
+    [
+        ("0", "80"),
+        ("3.14", "c1518020"),
+        ("3.141", "c151870000"),
+        ("1", "c11c0000"),
+        ("10", "c21c0010"),
+        ("100", "c31c0020"),
+        ("2.5", "c1418010"),
+        ("-1", "3ee3fff0"),
+        ("-3.5", "3ea57fe0"),
+        ("1E-70", "817fffffbb1c0000"),
+    ],
+)
+def test_recorded_lexicographic_decimals(number: str, encoded: str) -> None:
+    assert encode_lexicographic(normalize(number)).hex() == encoded
+    assert decode_lexicographic(bytes.fromhex(encoded)) == normalize(number)
+
+
+@pytest.mark.parametrize("encoded", ["", "00", "ff", "c1", "c11c", "c10000", "c11c000000", "c1ffc000", "81ff", "8000"])
+def test_malformed_lexicographic_decimals_are_refused(encoded: str) -> None:
+    with pytest.raises(ProtocolError):
+        decode_lexicographic(bytes.fromhex(encoded))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_byte_order_is_number_order(seed: int) -> None:
+    numbers = random_numbers(seed)
+    assert sorted(numbers, key=encode_lexicographic) == sorted(numbers, key=Decimal)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_all_encodings_of_a_number_give_the_same_value_and_key(seed: int) -> None:
+    for number in random_numbers(seed):
+        key = {"pk": {"N": number}, "sk": {"N": number}}
+        assert decode_key(NUMBERS, encode_key(NUMBERS, key)) == key
+        assert encode_key(NUMBERS, {name: {"N": str(padded(number, 2))} for name in key}) == encode_key(NUMBERS, key)
+        for zeros, encoded in enumerate(encodings(number)):
+            assert json_value(Decoder().only(encoded)) == {"N": number}
+            assert decode_key(NUMBERS[:1], encoded) == {"pk": {"N": number}}
+            assert (
+                decode_key(NUMBERS, encoded + LexDecimal.encode(padded(number, zeros), context=Context(prec=200)))
+                == key
+            )
+
+
+def test_the_python_client_reads_our_sort_keys() -> None:
+    for number in random_numbers(0):
+        assert LexDecimal.decode_all(encode_lexicographic(number)) == Decimal(number)
+
+
+def test_an_item_keeps_every_digit() -> None:
+    item = {f"n{at}": {"N": number} for at, number in enumerate(random_numbers(0))}
+    encoded = encode_item(2**53 - 1, list(item), item)
+    assert list_id_of(encoded) == 2**53 - 1
+    assert decode_item(encoded, list(item)) == item
+
+
+def test_an_invalid_number_has_key_bytes_of_its_own() -> None:
+    numbers = ["1", "1E126", "1E127", "1." + "0" * 37 + "1", "NaN"]
+    assert len({encode_key(NUMBERS, {"pk": {"N": a}, "sk": {"N": b}}) for a in numbers for b in numbers}) == 25
+
+
+@pytest.mark.parametrize("key", [b"", b"\x61a", b"\x01", b"\x01\x80\x00"])
+def test_key_bytes_of_another_schema_are_a_validation_error(key: bytes) -> None:
+    with pytest.raises(DynamoError, match="does not match the schema"):
+        decode_key(NUMBERS, key)
+
+
+def verdict(value: object, *, is_operand: bool = False) -> str:
+    try:
+        canonical_value(value, is_operand=is_operand)
+    except DynamoError as error:
+        return error.message
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("item", "value"),
+    [
+        (cbor2.CBORTag(3321, []), {"SS": []}),
+        (cbor2.CBORTag(3321, ["b", "a", "b"]), {"SS": ["b", "a", "b"]}),
+        (cbor2.CBORTag(3322, [1, 1.0]), {"NS": ["1", "1.0"]}),
+        (cbor2.CBORTag(3323, [b"a", b"a"]), {"BS": ["YQ==", "YQ=="]}),
+        (10**126, {"N": "1E126"}),
+        (10**38 + 1, {"N": str(10**38 + 1)}),
+        (cbor2.CBORTag(4, [-131, 1]), {"N": "1E-131"}),
+        (cbor2.CBORTag(4, [2**62, 1]), {"N": f"1E{2**62}"}),
+        (float("nan"), {"N": "nan"}),
+        ({"": 1}, {"M": {"": {"N": "1"}}}),
+    ],
+    ids=lambda value: str(value)[:30] if isinstance(value, dict) else "",
+)
+def test_an_invalid_value_gets_the_same_error_as_over_http(item: object, value: object) -> None:
+    assert verdict(json_value(Decoder().only(cbor2.dumps(item)))) == verdict(value) != ""
+
+
+@pytest.mark.parametrize("is_operand", [False, True])
+@pytest.mark.parametrize("levels", [31, 32, 33, 34, 1000])
+def test_deep_nesting_gets_the_same_verdict_as_over_http(levels: int, is_operand: bool) -> None:
+    value = json_value(Decoder().only(b"\x81" * levels + b"\x00"))
+    assert ("Nesting Levels" in verdict(value, is_operand=is_operand)) == (levels > 31 + is_operand)
