@@ -23,6 +23,7 @@ _NAMES: Final = {
         SourceVpce TagKeys TokenIssueTime UserAgent userid username ViaAWSMCPService ViaAWSService VpceAccount VpceOrgID
         VpceOrgPaths VpcSourceIp
     """,
+    "dax": "EnclosingOperation",
     "dynamodb": """
         Attributes EnclosingOperation FirstPartitionKeyValues FisActionId FisTargetArns FourthPartitionKeyValues
         FullTableScan LeadingKeys ReturnConsumedCapacity ReturnValues SecondPartitionKeyValues Select
@@ -34,7 +35,7 @@ _NAMES: Final = {
     "s3": "prefix ResourceAccount",
     "sts": "ExternalId RoleSessionName",
 }
-_COMPLETE: Final = ("aws:", "dynamodb:")
+_COMPLETE: Final = ("aws:", "dax:", "dynamodb:")
 _KNOWN: Final = {
     f"{service}:{name}".lower(): f"{service}:{name}" for service, names in _NAMES.items() for name in names.split()
 }

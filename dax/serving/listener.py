@@ -72,7 +72,9 @@ class DaxListener:
             gate = Gate(access, cluster.clock, is_tls=certificates is not None)
             permissions = Permissions(settings.dax, gate, cluster.authorizer)
         self.server = DaxServer(
-            responder=Responder(self._methods, self._endpoints, cluster.clock, cluster.services.new_uuid),
+            responder=Responder(
+                self._methods, self._endpoints, cluster.clock, cluster.services.new_uuid, cluster.offload
+            ),
             permissions=permissions,
             caches=node.caches,
             copy=cluster.copy,

@@ -5,13 +5,15 @@ Invariant: a client keeps its credentials, not its permissions. A change of the 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
-from access.callers import UNRESTRICTED, Caller, Need
+from access.callers import UNRESTRICTED, Caller
 from dax.protocol.methods import DATA_METHODS, Method
 from dax.protocol.session import Authorization
+from dax.serving.needs import needs_of, needs_that_imply
 from dax.serving.signatures import EMPTY_BODY_HASH, read_signature, region_of
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import cache_arn
 from dynamo.errors import DynamoError
 from router.access.authorizer import Authorizer
 from router.access.gate import Gate, Login, Version
@@ -32,16 +34,24 @@ class Permissions:
         self._authorizer = authorizer
         self._role: tuple[Version, Caller] | None = None
 
-    def table_caller(self, client: Caller, method: Method, region: str) -> Caller:
+    def table_caller(self, client: Caller, method: Method, region: str, actions: Iterable[str]) -> Caller:
         """Check that the client may call `method`, and return the caller that accesses tables. Raises DynamoError."""
-        arn = f"arn:aws:dax:{region}:{ACCOUNT_ID}:cache/{self._settings.name}"
-        self._authorizer.require_cached(client, Need(f"dax:{method.value}", arn))
+        arn = cache_arn(region, self._settings.name)
+        if not self._is_implied(client, method, arn, region):
+            for need in needs_of(method, arn, actions):
+                self._authorizer.require_cached(client, need)
         uses_tables = method in DATA_METHODS or method is Method.DEFINE_KEY_SCHEMA
         return self._role_caller() if uses_tables and self._settings.role else client
 
     def is_lasting(self, client: Caller) -> bool:
         """Whether the client's permissions for DAX's methods change only with the access file."""
         return not self._authorizer.depends_on_clock(client)
+
+    def _is_implied(self, client: Caller, method: Method, arn: str, region: str) -> bool:
+        authorizer = self._authorizer
+        if not any(authorizer.allows(client, need, region) for need in needs_that_imply(method, arn)):
+            return False
+        return not any(authorizer.denies_explicitly(client, need, region) for need in needs_of(method, arn))
 
     def _role_caller(self) -> Caller:
         version, name = self.gate.version, self._settings.role
@@ -60,6 +70,7 @@ class Client:
     def __init__(self, permissions: Permissions | None, source_ip: str) -> None:
         self.region = DEFAULT_REGION
         self.user_agent = ""
+        self.is_checked = permissions is not None
         self._permissions = permissions
         self._source_ip = source_ip
         self._login: Login | None = None
@@ -85,11 +96,14 @@ class Client:
         self.region, self._expires_s = signature.region, now_s + AUTHORIZATION_S
         return True
 
-    def table_caller(self, method: Method, now_s: float) -> Caller:
-        """The caller that accesses tables for a request. Raises DynamoError if the client may not send it."""
+    def table_caller(self, method: Method, now_s: float, actions: Iterable[str] = ()) -> Caller:
+        """The caller that accesses tables for a request. Raises DynamoError if the client may not send it.
+
+        `actions` are those of a transactWriteItems.
+        """
         if (permissions := self._permissions) is None:
             return UNRESTRICTED
-        return permissions.table_caller(self._caller(permissions.gate, now_s), method, self.region)
+        return permissions.table_caller(self._caller(permissions.gate, now_s), method, self.region, actions)
 
     def decisions_last_until_s(self, now_s: float) -> float:
         """Until when `table_caller` returns the same, unless the access file changes. Raises DynamoError."""

@@ -10,6 +10,8 @@ from typing import Final, NamedTuple, Protocol
 
 from access.callers import Caller
 from dax.operations.methods import CanceledTransaction
+from dax.operations.sized_work import run_inline, run_sized
+from dax.protocol.calls import decode_call
 from dax.protocol.error_replies import error_reply
 from dax.protocol.errors import ProtocolError
 from dax.protocol.methods import WRITES, Method
@@ -21,6 +23,7 @@ from dynamo.errors import DynamoError, internal_server_error, validation
 from router.counts import Counts
 from runtime.clock import Clock
 from runtime.logs import get_logger
+from runtime.threads import RunBlocking
 
 log = get_logger()
 
@@ -49,7 +52,12 @@ class Responder:
     """Shared by all connections."""
 
     def __init__(
-        self, methods: TableMethods, endpoints: Endpoints, clock: Clock, new_request_id: Callable[[], str]
+        self,
+        methods: TableMethods,
+        endpoints: Endpoints,
+        clock: Clock,
+        new_request_id: Callable[[], str],
+        offload: RunBlocking = run_inline,
     ) -> None:
         self.counts = Counts([method.value for method in Method])
         self.get_item_latency = self.counts.latency[_METRICS[Method.GET_ITEM]]
@@ -57,12 +65,14 @@ class Responder:
         self._endpoints = endpoints
         self._now_s = clock.monotonic
         self._new_request_id = new_request_id
+        self._offload = offload
 
     async def respond(self, frame: Frame, client: Client, local_ip: str) -> Response:
         """Run any method that has a reply."""
         began_s, was_malformed = self._now_s(), False
         try:
-            caller = client.table_caller(frame.method, began_s)
+            actions = await self._transaction_actions(frame) if client.is_checked else []
+            caller = client.table_caller(frame.method, began_s, actions)
             if frame.method is Method.ENDPOINTS:
                 reply = endpoints_reply(self._endpoints.listed(local_ip))
             else:
@@ -79,6 +89,12 @@ class Responder:
             code = ""
         self.counts.observe(_METRICS[frame.method], code, self._now_s() - began_s)
         return Response(reply, was_malformed)
+
+    async def _transaction_actions(self, frame: Frame) -> list[str]:
+        if frame.method is not Method.TRANSACT_WRITE_ITEMS:
+            return []
+        call = await run_sized(self._offload, len(frame.payload), decode_call, frame)
+        return [part.action for part in call.parts]
 
     def error_reply(self, error: DynamoError, client: Client, *, is_write: bool = False) -> bytes:
         """`is_write` says that the request may have changed a table."""

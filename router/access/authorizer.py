@@ -209,8 +209,8 @@ class Authorizer:
                 raise refusal
 
     def require_cached(self, caller: Caller, need: Need) -> None:
-        """Like `require`, for a frequent need without condition keys on a resource that is not in the catalog."""
-        key = (need.action, need.resource)
+        """Like `require`, for a frequent need on a resource that is not in the catalog."""
+        key = (need.action, need.resource, tuple(need.context.items()))
         if key not in caller.decisions:
             self.require(caller, (need,))
             if not self.depends_on_clock(caller):
@@ -226,6 +226,10 @@ class Authorizer:
             not caller.is_checked
             or self._evaluate(caller, need, facts_of(self._copy, need.resource), region).is_allowed
         )
+
+    def denies_explicitly(self, caller: Caller, need: Need, region: str) -> bool:
+        """Whether a Deny statement applies to a need on a resource that is not in the catalog."""
+        return self._evaluate(caller, need, Facts(), region).is_explicit
 
     def require_key(self, caller: Caller, actions: Iterable[str], key_arn: str, table_name: str) -> None:
         """Raises DynamoDB's error unless it may use a table's KMS key in these ways on behalf of the caller."""

@@ -1,0 +1,34 @@
+"""The `dax:` permissions that each method needs, as on AWS. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from access.callers import Need
+from dax.protocol.methods import DATA_METHODS, Method
+
+_TRANSACTION_ACTIONS: Final = ("Put", "Update", "Delete", "ConditionCheck")
+
+
+def needs_of(method: Method, arn: str, actions: Iterable[str] = ()) -> list[Need]:
+    """A transaction needs the permission for each of its `actions`, such as `Put`, and none of its own."""
+    if method is Method.TRANSACT_GET_ITEMS:
+        actions = ("Get",)
+    elif method is not Method.TRANSACT_WRITE_ITEMS:
+        return [Need(f"dax:{method.value}", arn)]
+    keys = {"dax:enclosingoperation": (method.value,)}
+    return [Need(f"dax:{action}Item", arn, keys) for action in dict.fromkeys(actions)]
+
+
+def needs_that_imply(method: Method, arn: str) -> list[Need]:
+    """Any one of these also allows a method that clients call by themselves, unless a policy denies that method.
+
+    The policies in AWS's documentation list only the data actions.
+    """
+    if method in DATA_METHODS:
+        return []
+    if method is Method.DEFINE_ATTRIBUTE_LIST_ID:
+        puts = (Method.PUT_ITEM, Method.BATCH_WRITE_ITEM, Method.TRANSACT_WRITE_ITEMS)
+        return [need for one in puts for need in needs_of(one, arn, ("Put",))]
+    return [need for one in Method if one in DATA_METHODS for need in needs_of(one, arn, _TRANSACTION_ACTIONS)]

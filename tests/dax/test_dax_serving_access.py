@@ -1,0 +1,250 @@
+"""Signatures and `dax:` permissions on the connections of a cluster with an access file."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import dax_raw as raw
+import pytest
+from dax_port import Port, dax_port
+
+from access.sessions import role_credentials
+from access.signing import Credentials
+from dax.protocol.limits import UNAUTHENTICATED_BYTES_MAX
+from dax.protocol.session import Authorization
+from dax.serving.limits import Timeouts
+from dax.serving.permissions import AUTHORIZATION_S
+from dax.serving.signatures import EMPTY_BODY_HASH, read_signature
+from dynamo.errors import DynamoError
+
+ALICE = Credentials("ALICE", "a" * 20)
+ARN = "arn:aws:dax:us-east-1:000000000000:cache/trizone"
+HIT, MISS = raw.get_item("table", b"key"), raw.get_item("table", b"other")
+CACHED = {0: b"cached"}
+NOW_MS = 1_800_000_000_000
+
+
+def access_text(*, secret: str = ALICE.secret, role: str = "cache", deny: str = "dax:Scan", **statement: Any) -> str:
+    """Alice and one role, which may both get items through the cache."""
+    allow = {"Effect": "Allow", "Action": "dax:GetItem", "Resource": ARN, **statement}
+    trust = {"Effect": "Allow", "Principal": {"Service": "dax.amazonaws.com"}, "Action": "sts:AssumeRole"}
+    return json.dumps(
+        {
+            "session_secret": "s" * 32,
+            "policies": {
+                "get": {
+                    "Version": "2012-10-17",
+                    "Statement": [allow, {"Effect": "Deny", "Action": deny, "Resource": "*"}],
+                }
+            },
+            "users": {"alice": {"access_keys": [{"id": "ALICE", "secret": secret}], "policies": ["get"]}},
+            "roles": {role: {"trust_policy": {"Version": "2012-10-17", "Statement": [trust]}, "policies": ["get"]}},
+        }
+    )
+
+
+@pytest.fixture
+def access_file(tmp_path: Path) -> Path:
+    (tmp_path / "access.yaml").write_text(access_text())
+    return tmp_path / "access.yaml"
+
+
+@pytest.fixture
+def port(access_file: Path) -> Iterator[Port]:
+    with dax_port(access_file) as started:
+        yield started
+
+
+def reload(port: Port, access_file: Path, text: str) -> None:
+    access_file.write_text(text)
+    assert [port.access.poll(), port.access.poll()] == [False, True]
+    port.on_loop(port.access.changed)
+
+
+def reading_hits(port: Port, credentials: Credentials = ALICE) -> raw.RawClient:
+    client = port.connect(raw.hello() + raw.authorization(credentials))
+    assert client.call(MISS)["table"] == "table"
+    assert client.call(HIT) == CACHED
+    return client
+
+
+@pytest.mark.unit
+def test_the_python_clients_recorded_signature_is_accepted() -> None:
+    to_sign = (
+        b"AWS4-HMAC-SHA256\n20261218T212352Z\n20261218/us-east-1/dax/aws4_request\n"
+        b"81f59bb048314eaeec3cd3e440fd515e01c01b047c12959a42a9fc65626ecd12"
+    )
+    given = "9fdf64be164ea371309432de3d3c5b2e8206e5f98630d2fe84a8278646da9982"
+    signature = read_signature(Authorization("AKIDEXAMPLE", given, to_sign, None, ""), 1_797_629_032_000)
+    signature.check("secret", EMPTY_BODY_HASH)
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ({"host": "https://dax.amazonaws.com"}, ""),
+        ({"now_ms": NOW_MS - 300_000}, ""),
+        ({"now_ms": NOW_MS + 300_000}, ""),
+        ({"now_ms": NOW_MS - 301_000}, r"Signature expired.* - 5 min"),
+        ({"now_ms": NOW_MS + 301_000}, r"Signature not yet current.* \+ 5 min"),
+        ({"host": "dynamodb.us-east-1.amazonaws.com"}, "not that of a connection to dax.amazonaws.com"),
+        ({"service": "dynamodb"}, "scoped to correct service: 'dax'"),
+        ({"region": "*system"}, "valid region"),
+        ({"region": "a/b"}, "not in the format"),
+        ({"region": "a\nb"}, "not in the format"),
+    ],
+)
+def test_only_a_current_signature_of_the_fixed_request_is_accepted(options: dict[str, Any], problem: str) -> None:
+    key, given, to_sign, token, _ = raw.signed_arguments(ALICE, **{"now_ms": NOW_MS, **options})
+    authorization = Authorization(key, given, to_sign, token, "")
+    if problem:
+        with pytest.raises(DynamoError) as caught:
+            read_signature(authorization, NOW_MS)
+        caught.match(problem)
+    else:
+        read_signature(authorization, NOW_MS).check(ALICE.secret, EMPTY_BODY_HASH)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("credentials", "name"),
+    [
+        (None, "MissingAuthenticationTokenException"),
+        (Credentials("ALICE", "wrong"), "InvalidSignatureException"),
+        (Credentials("NOBODY", ALICE.secret), "UnrecognizedClientException"),
+        (Credentials("ALICE", ALICE.secret, "token"), "UnrecognizedClientException"),
+    ],
+)
+def test_a_refusal_answers_each_request_until_the_client_signs_again(
+    port: Port, credentials: Credentials | None, name: str
+) -> None:
+    with port.connect(raw.hello() + (raw.authorization(credentials) if credentials else b"")) as client:
+        for request in (HIT, HIT, raw.request(raw.ENDPOINTS)):
+            failure = client.call(request)
+            assert (failure.codes, failure.name) == (raw.AUTHORIZE_AGAIN, name)
+        assert client.call(raw.authorization(ALICE) + MISS)["caller"].endswith("user/alice")
+
+
+@pytest.mark.integration
+def test_a_refused_signature_ends_the_previous_authorization(port: Port) -> None:
+    with reading_hits(port) as client:
+        client.call(raw.authorization(Credentials("ALICE", "wrong")) + MISS)
+        assert client.call(HIT).codes == raw.AUTHORIZE_AGAIN
+
+
+@pytest.mark.integration
+def test_a_stranger_has_little_time_and_space(access_file: Path) -> None:
+    large = raw.put_item("table", b"key", 2, bytes(UNAUTHENTICATED_BYTES_MAX))
+    with (
+        dax_port(access_file, timeouts=Timeouts(authentication_s=0.3, linger_s=0.02)) as port,
+        reading_hits(port) as alice,
+    ):
+        with port.connect(raw.hello() + raw.authorization(Credentials("ALICE", "wrong"))) as stranger:
+            assert (stranger.call(large).name, stranger.read_to_end()) == ("InvalidSignatureException", b"")
+        with port.connect(raw.hello()) as stranger:
+            assert stranger.read_to_end() == b""
+        assert alice.call(large).name == "AccessDeniedException"
+        assert alice.call(HIT) == CACHED
+
+
+@pytest.mark.integration
+def test_each_method_needs_its_action_on_the_cluster_of_the_region(port: Port) -> None:
+    with reading_hits(port) as client:
+        assert f"dax:PutItem on resource: {ARN} because" in client.call(raw.put_item("table", b"key", 1)).message
+        assert "arn:aws:dax:eu-west-1:" in client.call(raw.authorization(ALICE, region="eu-west-1") + HIT).message
+
+
+def transact_write(*operations: int) -> bytes:
+    tables, keys, nulls = ([one] * len(operations) for one in (b"table", b"key", None))
+    items = [raw.items(1) if operation == 2 else None for operation in operations]
+    return raw.request(
+        raw.TRANSACT_WRITE_ITEMS, operations, tables, keys, items, None, [1] * len(keys), nulls, nulls, None
+    )
+
+
+REQUESTS = {
+    "endpoints": raw.request(raw.ENDPOINTS),
+    "schema": raw.request(raw.DEFINE_KEY_SCHEMA, b"table"),
+    "list": raw.request(raw.DEFINE_ATTRIBUTE_LIST, 2),
+    "new-list": raw.request(raw.DEFINE_ATTRIBUTE_LIST_ID, ["a"]),
+    "put": raw.put_item("table", b"key", 1),
+    "transact-get": raw.request(raw.TRANSACT_GET_ITEMS, [b"table"], [b"key"], [None], None),
+    "transact-put": transact_write(2),
+    "transact-put-delete": transact_write(2, 7),
+    "transact-check": transact_write(12),
+}
+IN_TRANSACTION = {"StringEquals": {"dax:EnclosingOperation": "TransactWriteItems"}}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("policy", "allowed"),
+    [
+        ({"Action": "dynamodb:*", "Resource": "*"}, ""),
+        ({"Action": "dax:Endpoints"}, "endpoints"),
+        ({"Action": "dax:GetItem"}, "endpoints schema list transact-get"),
+        ({"Action": "dax:GetItem", "deny": "dax:Define*"}, "endpoints transact-get"),
+        ({"Action": "dax:ConditionCheckItem"}, "endpoints schema list transact-check"),
+        ({"Action": "dax:PutItem", "Condition": IN_TRANSACTION}, "endpoints schema list new-list transact-put"),
+        ({"Action": "dax:*", "deny": "dax:DeleteItem"}, " ".join(REQUESTS).replace("transact-put-delete", "")),
+    ],
+)
+def test_policies_written_for_aws_have_the_same_effect(access_file: Path, policy: dict[str, Any], allowed: str) -> None:
+    access_file.write_text(access_text(**policy))
+    with dax_port(access_file) as port, port.connect(raw.hello() + raw.authorization(ALICE)) as client:
+        for name, request in [*REQUESTS.items()] * 2:
+            error = getattr(client.call(request), "name", None)
+            assert error == (None if name in allowed.split() else "AccessDeniedException"), name
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        pytest.param(access_text(secret="b" * 20), "UnrecognizedClientException", id="replaced key"),
+        pytest.param(access_text(Action="dax:Query"), "AccessDeniedException", id="removed permission"),
+    ],
+)
+def test_hits_stop_when_the_access_file_changes(port: Port, access_file: Path, text: str, name: str) -> None:
+    with reading_hits(port) as client:
+        reload(port, access_file, text)
+        assert client.call(HIT).name == name
+
+
+@pytest.mark.integration
+def test_hits_stop_when_the_authorization_expires(port: Port) -> None:
+    with reading_hits(port) as client:
+        port.clock.advance(AUTHORIZATION_S - 1)
+        assert client.call(HIT) == CACHED
+        port.clock.advance(1)
+        assert client.call(HIT).codes == raw.AUTHORIZE_AGAIN
+        assert client.call(raw.authorization(ALICE, now_ms=port.clock.wall_ms()) + MISS)["table"] == "table"
+
+
+@pytest.mark.integration
+def test_hits_stop_when_the_session_token_expires(port: Port) -> None:
+    session = role_credentials(port.access.accounts, "cache", "test", port.clock.wall_ms() + 10_000)
+    with reading_hits(port, session) as client:
+        port.clock.advance(10)
+        assert client.call(HIT).name == "ExpiredTokenException"
+
+
+@pytest.mark.integration
+def test_hits_stop_when_a_condition_on_the_time_ends(port: Port, access_file: Path) -> None:
+    end_s = port.clock.wall_ms() // 1000 + 10
+    reload(port, access_file, access_text(Condition={"NumericLessThan": {"aws:EpochTime": end_s}}))
+    with reading_hits(port) as client:
+        port.clock.advance(11)
+        assert client.call(HIT).name == "AccessDeniedException"
+
+
+@pytest.mark.integration
+def test_tables_are_accessed_as_the_role_and_not_at_all_without_it(access_file: Path) -> None:
+    with dax_port(access_file, role="cache") as port, reading_hits(port) as client:
+        assert client.call(MISS)["caller"].endswith(":assumed-role/cache/DAX")
+        reload(port, access_file, access_text(role="renamed"))
+        assert client.call(HIT).message == "The DAX cluster's role cache (dax.role) is not in the access file"

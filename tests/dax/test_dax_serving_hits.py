@@ -1,0 +1,92 @@
+"""The fast path answers exactly the plain getItem requests whose item is cached."""
+
+from __future__ import annotations
+
+import random
+
+import dax_raw as raw
+import pytest
+
+from dax.cache.lru import Caches
+from dax.protocol.reader import RequestReader
+from dax.protocol.replies import item_reply
+from dax.protocol.requests import decode_call, json_request
+from dax.serving.hits import HitPath
+from router.routing.catalog_copy import CatalogCopy
+
+pytestmark = pytest.mark.unit
+
+ITEM = b"\x02\x01"
+
+
+def path_with(table: str, key: bytes, asked: list[float] | None = None) -> HitPath:
+    """One item is cached. Each permission lasts 10 s, and `asked` collects the times at which one was requested."""
+    caches = Caches(1 << 20, 1 << 20)
+    caches.lease_until_s = 100.0
+    caches.items.put(b"i" + key, ITEM, 0.0)
+
+    def permit(name: str, now_s: float) -> tuple[bytes, float] | None:
+        if asked is not None:
+            asked.append(now_s)
+        return (b"i", now_s + 10) if name == table else None
+
+    return HitPath(caches, CatalogCopy(), permit)
+
+
+@pytest.mark.parametrize("table_length", [3, 23, 24, 255])
+@pytest.mark.parametrize("key_length", [1, 23, 24, 255, 256, 3072])
+@pytest.mark.parametrize("options", ["f6", "bfff", "bf0300ff", "bf02f40301ff"])
+def test_every_length_and_client_gets_a_hit(table_length: int, key_length: int, options: str) -> None:
+    table, key = "t" * table_length, b"k" * key_length
+    assert path_with(table, key).reply_to_bytes(raw.get_item(table, key, bytes.fromhex(options)), 0.0) == item_reply(
+        ITEM
+    )
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        pytest.param(raw.get_item("table", b"key", bytes.fromhex("bf02f5ff")), id="strong read"),
+        pytest.param(raw.get_item("table", b"key", raw.items({0: raw.items([1, [[18, "a"]]])})), id="projection"),
+        pytest.param(raw.get_item("table", b"other"), id="miss"),
+        pytest.param(raw.get_item("other", b"key"), id="no permission"),
+        pytest.param(raw.get_item("table", b"key") * 2, id="two requests"),
+        pytest.param(raw.request(raw.DELETE_ITEM, b"table", b"key", None), id="another method"),
+    ],
+)
+def test_anything_else_is_left_to_the_general_path(data: bytes) -> None:
+    assert path_with("table", b"key").reply_to_bytes(data, 0.0) is None
+
+
+def test_a_permission_is_reused_until_it_ends_and_nothing_is_served_without_a_lease() -> None:
+    asked: list[float] = []
+    path, request = path_with("table", b"key", asked), raw.get_item("table", b"key")
+    assert [path.reply_to_bytes(request, now_s) is not None for now_s in (0.0, 9.0, 10.0, 100.0)] == [
+        True,
+        True,
+        True,
+        False,
+    ]
+    assert asked == [0.0, 10.0, 100.0]
+
+
+def test_whatever_it_answers_is_the_same_request_to_the_general_parser() -> None:
+    rng, path, answered = random.Random(35), path_with("table", b"key"), 0
+    valid = raw.get_item("table", b"key", bytes.fromhex("bf02f40300ff"))
+    for _ in range(50_000):
+        at = rng.randrange(len(valid))
+        data = valid[:at] + rng.randbytes(rng.randrange(3)) + valid[at + rng.choice((0, 1, 2, 99)) :]
+        if path.reply_to_bytes(data, 0.0) is None or data == valid:
+            continue
+        reader = RequestReader()
+        reader.feed(raw.hello() + data)
+        reader.next_frame()
+        frame = reader.next_frame()
+        assert frame is not None
+        assert not reader.buffered_bytes
+        request = json_request(decode_call(frame), {"table": (("pk", "S"),)}, {})
+        request.pop("ReturnConsumedCapacity", None)
+        assert not request.pop("ConsistentRead", False)
+        assert request == {"TableName": "table", "Key": {"pk": {"S": "key"}}}
+        answered += 1
+    assert answered
