@@ -5,6 +5,7 @@
 #   docker compose -f deploy/compose.yaml exec r1 trizone status
 #   docker compose -f deploy/compose.yaml up --detach --scale extra-a=1
 # The console is at http://127.0.0.1:7211 and the dashboards are at http://127.0.0.1:3000.
+# For a DAX cache at dax://127.0.0.1:8111, set COMPOSE_PROFILES=dax in your shell or in deploy/.env.
 # This file works with Compose v2 and docker-compose 1.29. Configure it with the ${...} variables, which are described
 # in deploy/OVERVIEW.md.
 
@@ -57,6 +58,23 @@ x-router-health: &router-health
     - -c
     - "exec 3<>/dev/tcp/127.0.0.1/8000 && printf 'GET /writes HTTP/1.0\r\n\r\n' >&3 && grep '^HTTP.* 200 ' <&3"
 
+# A cache node is healthy when it is caching.
+x-dax-health: &dax-health
+  <<: *health
+  test:
+    - CMD
+    - bash
+    - -c
+    - "exec 3<>/dev/tcp/127.0.0.1/7201 && printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3 && grep '^trizone_dax_is_caching 1' <&3"
+
+# deploy/dax.py turns these into settings. DAX clients connect to the IP address and ports that the cluster reports.
+x-dax-environment: &dax-environment
+  COMPOSE_PROFILES: ${COMPOSE_PROFILES:-}
+  TRIZONE_DAX_ADDRESS: ${TRIZONE_DAX_ADDRESS:-127.0.0.1}
+  TRIZONE_D1_PORT: ${TRIZONE_D1_PORT:-8111}
+  TRIZONE_D2_PORT: ${TRIZONE_D2_PORT:-8112}
+  TRIZONE_D3_PORT: ${TRIZONE_D3_PORT:-8113}
+
 # The root key, without which encrypted tables and their backups cannot be read. A router creates it on first use.
 x-keys: &keys ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys:ro
 
@@ -94,6 +112,9 @@ x-extra: &extra
 
 x-router: &router
   <<: *process
+  # Routers read the list of cache nodes when they start, so Compose must recreate them when it changes.
+  environment:
+    <<: [*environment, *dax-environment]
   stop_grace_period: 10s
   mem_limit: ${TRIZONE_ROUTER_MEMORY:-1g}
   cpus: ${TRIZONE_ROUTER_CPUS:-0}
@@ -105,6 +126,35 @@ x-router: &router
     # All routers share these volumes for backups, exports and imports. A host directory survives `down --volumes`.
     - &archive ${TRIZONE_ARCHIVE:-archive}:/var/lib/trizone/data/archive
     - &buckets ${TRIZONE_BUCKETS:-buckets}:/var/lib/trizone/data/buckets
+    - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
+
+# A cache node. Compose does not tell `init` about --profile, so the profile must be enabled with COMPOSE_PROFILES.
+x-dax: &dax
+  <<: *process
+  profiles: [dax]
+  entrypoint:
+    - sh
+    - -c
+    - >-
+      case ",$$COMPOSE_PROFILES," in *,dax,*) exec "$$@";; esac;
+      echo "To start the cache nodes, set COMPOSE_PROFILES=dax instead of using --profile." >&2; exit 2
+    - sh
+  environment: *dax-environment
+  healthcheck: *dax-health
+  stop_grace_period: 10s
+  mem_limit: ${TRIZONE_DAX_MEMORY:-1g}
+  cpus: ${TRIZONE_DAX_CPUS:-0}
+  pids_limit: 512
+  # `stop` and `down` keep the nodes running until the cache nodes have stopped.
+  depends_on:
+    init: {condition: service_completed_successfully}
+    n1: {condition: service_started}
+    n2: {condition: service_started}
+    n3: {condition: service_started}
+  volumes:
+    - cluster:/var/lib/trizone/data:ro
+    - routers:/var/lib/trizone/nodes
+    # A cache node contains a router, and may be the first process that needs the root key.
     - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
 
 # Supporting services. They stay connected when an AZ is isolated, and the cluster works without them.
@@ -128,9 +178,16 @@ services:
       dockerfile: deploy/Dockerfile
       args:
         BASE: ${TRIZONE_BASE:-python:3.11-slim-bookworm}
-    command: [trizone, init, --config, /etc/trizone/cluster.yaml]
+    command:
+      - sh
+      - -c
+      - >-
+        case ",$$COMPOSE_PROFILES," in *,dax,*) init="python -m deploy.dax";; *) init="trizone init";; esac;
+        exec $$init --config /etc/trizone/cluster.yaml
+    environment: *dax-environment
     init: true
     read_only: true
+    tmpfs: ["/tmp:size=16m,mode=1777"]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     network_mode: none
@@ -223,6 +280,36 @@ services:
       az-b: {aliases: [r2.az-b]}
       into-a: {}
       into-c: {aliases: [r2.az-b]}
+
+  d1:
+    <<: *dax
+    command: [python, -m, dax, --config, data/cluster.yaml, --id, d1, --state, nodes]
+    ports: ["${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_D1_PORT:-8111}:8111"]
+    networks:
+      az-a: {aliases: [d1.az-a]}
+      into-a: {aliases: [d1.az-a]}
+      into-b: {}
+      into-c: {}
+
+  d2:
+    <<: *dax
+    command: [python, -m, dax, --config, data/cluster.yaml, --id, d2, --state, nodes]
+    ports: ["${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_D2_PORT:-8112}:8111"]
+    networks:
+      az-b: {aliases: [d2.az-b]}
+      into-b: {aliases: [d2.az-b]}
+      into-a: {}
+      into-c: {}
+
+  d3:
+    <<: *dax
+    command: [python, -m, dax, --config, data/cluster.yaml, --id, d3, --state, nodes]
+    ports: ["${TRIZONE_BIND:-127.0.0.1}:${TRIZONE_D3_PORT:-8113}:8111"]
+    networks:
+      az-c: {aliases: [d3.az-c]}
+      into-c: {aliases: [d3.az-c]}
+      into-a: {}
+      into-b: {}
 
   # The single address for clients. It forwards connections to any router that responds.
   balancer:

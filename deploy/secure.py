@@ -7,16 +7,16 @@ secure clusters share one cluster.yaml. Invariant: without --issue, it neither r
 from __future__ import annotations
 
 import argparse
+import os
 import stat
-import subprocess
 import sys
-import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import yaml
 
+from deploy.dax import initialize, with_cache_nodes
 from local.certificates import Issuing, ensure_certificates
 from local.errors import CommandError
 from local.folder import read_settings
@@ -26,7 +26,7 @@ from wire.tls_roles import MONITOR, NODE, ROUTER
 DIRECTORY: Final = Path("/var/lib/trizone-security")
 
 
-def with_security(text: bytes, directory: Path) -> str:
+def with_security(text: bytes, directory: Path) -> bytes:
     """The text of a valid settings file, changed as `trizone up --secure` would change it."""
     document = yaml.safe_load(text)
     document["security"] = (document.get("security") or {}) | {
@@ -34,7 +34,7 @@ def with_security(text: bytes, directory: Path) -> str:
         "access_file": str(directory / "access" / "access.yaml"),
         "certificates": str(directory / "certificates"),
     }
-    return yaml.safe_dump(document)
+    return yaml.safe_dump(document, encoding="utf-8")
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -58,11 +58,8 @@ def main(arguments: Sequence[str]) -> int:
             ensure_certificates(settings, certificates, Issuing(hosts=hosts))
             # Prometheus runs as another user, and is added to this user's group.
             (certificates / MONITOR / KEY_FILE).chmod(stat.S_IRUSR | stat.S_IWUSR | stat.S_IRGRP)
-        with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as config:
-            config.write(with_security(options.config.read_bytes(), options.directory))
-            config.flush()
-            command = ["trizone", "init", "--config", config.name, *(["--secure"] if options.issue else [])]
-            return subprocess.run(command, check=False).returncode
+        text = with_security(with_cache_nodes(options.config.read_bytes(), os.environ), options.directory)
+        return initialize(text, *(["--secure"] if options.issue else []))
     except (CommandError, OSError) as error:
         raise SystemExit(str(error)) from error
 

@@ -35,11 +35,24 @@ x-router: &router
         openssl s_client -quiet -verify_quiet -verify_return_error -CAfile ca.crt
         -connect 127.0.0.1:8000 | grep '^HTTP.* 200 '
 
+# A cache node contains a router, and uses the routers' certificate.
+x-dax: &dax
+  <<: *router
+  healthcheck:
+    test:
+      - CMD
+      - bash
+      - -c
+      - >-
+        cd /var/lib/trizone-security/certificates/router &&
+        printf 'GET /metrics HTTP/1.0\r\n\r\n' |
+        openssl s_client -quiet -verify_quiet -verify_return_error -CAfile ca.crt -cert tls.crt -key tls.key
+        -connect 127.0.0.1:7201 | grep '^trizone_dax_is_caching 1'
+
 services:
   # Also creates the access file and the certificates, and renews the certificates that are due.
   init:
     command: [python, -m, deploy.secure, --config, /etc/trizone/cluster.yaml, --issue, --hosts, "balancer r1 r2 ${TRIZONE_HOSTS:-}"]
-    tmpfs: ["/tmp:size=16m,mode=1777"]
     volumes:
       - *access
       - authority:/var/lib/trizone-security/certificates
@@ -56,6 +69,9 @@ services:
   extra-c: *node
   r1: *router
   r2: *router
+  d1: *dax
+  d2: *dax
+  d3: *dax
 
   # Runs the operator's commands, such as `docker compose ... run --rm admin trizone status`. `up` does not start it.
   admin:

@@ -204,3 +204,34 @@ dashboards:
             / (rate(trizone_router_frame_operations_count[$__rate_interval]) > 0)
       - {title: Catalog version, queries: {"{{process}}": trizone_router_catalog_version}}
       - {title: Operations in flight to nodes, queries: {"{{process}} to {{node}}": trizone_router_outstanding_operations}}
+
+  dax:
+    title: DAX
+    about: The cache nodes of the Compose profile `dax`. Each has an item cache and a query cache.
+    panels:
+      - {title: Nodes caching, kind: stat, queries: {nodes: sum(trizone_dax_is_caching)}}
+      - {title: Client connections, kind: stat, queries: {all: sum(trizone_dax_connections)}}
+      - title: Requests
+        unit: reqps
+        queries: {"{{process}}": "sum by (process) (rate(trizone_dax_requests_total[$__rate_interval]))"}
+      - title: Hit rate
+        unit: percentunit
+        queries:
+          "{{cache}}": >-
+            sum by (cache) (rate(trizone_dax_cache_hits_total[$__rate_interval]))
+            / (sum by (cache) (rate(trizone_dax_cache_hits_total[$__rate_interval])
+            + rate(trizone_dax_cache_misses_total[$__rate_interval])) > 0)
+      - title: Latency by method, p99
+        unit: s
+        queries:
+          "{{method}}": histogram_quantile(0.99, sum by (le, method) (rate(trizone_dax_request_seconds_bucket[$__rate_interval])))
+      - title: Cache size
+        unit: bytes
+        queries:
+          "{{process}} {{cache}}": trizone_dax_cache_used_bytes
+          "{{cache}} limit": max by (cache) (trizone_dax_cache_limit_bytes)
+      - title: Evictions
+        about: Entries removed before their TTL ended, because the cache was full.
+        unit: ops
+        queries: {"{{process}} {{cache}}": "rate(trizone_dax_cache_evictions_total[$__rate_interval])"}
+      - {title: Leader, queries: {"{{process}}": trizone_dax_is_leader}}

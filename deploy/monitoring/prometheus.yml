@@ -22,6 +22,13 @@ scrape_configs:
     static_configs:
       - {targets: ["r1.az-a:7201"], labels: {process: r1, az: az-a}}
       - {targets: ["r2.az-b:7201"], labels: {process: r2, az: az-b}}
+  # These names resolve only while the containers of the profile `dax` are running.
+  - job_name: dax
+    dns_sd_configs:
+      - {names: [d1.az-a, d2.az-b, d3.az-c], type: A, port: 7201, refresh_interval: 10s}
+    relabel_configs:
+      - {source_labels: [__meta_dns_name], regex: "(.+)[.](.+)", target_label: process, replacement: "$1"}
+      - {source_labels: [__meta_dns_name], regex: "(.+)[.](.+)", target_label: az, replacement: "$2"}
   - job_name: balancer
     static_configs:
       - {targets: ["balancer:8404"], labels: {process: balancer}}

@@ -18,6 +18,7 @@ from pathlib import Path
 import yaml
 
 from deploy.beside import Beside, ensure_beside
+from deploy.dax import PROFILE, PROFILES_VARIABLE, ZONES
 from deploy.docker import EngineError, compose_command, docker, reason_without_engine, run
 from deploy.image import cache_folder, ensure_image
 from deploy.project import FILE
@@ -28,8 +29,9 @@ from wire.http_client import HttpClient, HttpError
 # Gives the balancer's ports to a router.
 WITHOUT_BALANCER = FILE.with_name("without-balancer.yaml")
 SECURE = FILE.with_name("secure.yaml")
-# Adds that overlay. All other options are passed to Compose.
+# These add that overlay and enable the profile. All other options are passed to Compose.
 SECURE_OPTION = "--secure"
+DAX_OPTION = "--dax"
 # The image that the Compose files use unless TRIZONE_IMAGE is set.
 DEFAULT_IMAGE = "trizone:dev"
 DETACHED = frozenset({"--detach", "-d"})
@@ -39,17 +41,27 @@ LOOK_INTERVAL_S = 0.5
 
 
 def call(
-    compose: Sequence[str], options: Sequence[str], image: str, beside: Beside
+    compose: Sequence[str], options: Sequence[str], image: str, beside: Beside, profiles: str = ""
 ) -> tuple[list[str], Mapping[str, str]]:
-    """The command, and what it needs in its environment: every service but those without an image."""
+    """The command, and what it needs in its environment: every service but those without an image.
+
+    `profiles` are the Compose profiles that the user has enabled, separated by commas.
+    """
     services: Mapping[str, object] = yaml.safe_load(FILE.read_text(encoding="utf-8"))["services"]
-    names = [name for name in services if name not in beside.missing]
-    images = {f"TRIZONE_{service.upper()}_IMAGE": name for service, name in beside.images.items()}
+    has_dax = DAX_OPTION in options or PROFILE in profiles.split(",")
+    names = [name for name in services if name not in beside.missing and (has_dax or name not in ZONES)]
+    variables = {f"TRIZONE_{service.upper()}_IMAGE": name for service, name in beside.images.items()}
+    variables |= {PROFILES_VARIABLE: PROFILE} if has_dax else {}
     files = [FILE] if "balancer" not in beside.missing else [FILE, WITHOUT_BALANCER]
     files += [SECURE] if SECURE_OPTION in options else []
     command = [*compose, *(word for file in files for word in ("--file", str(file)))]
-    command += ["up", "--no-build", *(option for option in options if option != SECURE_OPTION), *names]
-    return command, {"TRIZONE_IMAGE": image, **images}
+    command += [
+        "up",
+        "--no-build",
+        *(option for option in options if option not in (SECURE_OPTION, DAX_OPTION)),
+        *names,
+    ]
+    return command, {"TRIZONE_IMAGE": image, **variables}
 
 
 def build_image(cache: Path) -> str:
@@ -76,7 +88,7 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
         say(f"skipped {service} because its image is unavailable ({reason})")
     if "balancer" in beside.missing:
         say("router r1 serves the load balancer's ports, with no failover while r1 is down")
-    command, environment = call(compose, options, image, beside)
+    command, environment = call(compose, options, image, beside, os.environ.get(PROFILES_VARIABLE, ""))
     environment = {**os.environ, **environment}
     if DETACHED.isdisjoint(options):
         return os.execvpe(command[0], command, environment)

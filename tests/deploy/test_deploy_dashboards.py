@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 import yaml
+from dax_clients import dax_client
 
 from deploy.project import SETTINGS_FILE
 from local.faults import FaultClient, link_rule
@@ -81,7 +82,7 @@ def test_prometheus_asks_every_process_by_its_name() -> None:
     found = {
         (job["job_name"], group["labels"]["process"]): (group["targets"][0], group["labels"].get("az", ""))
         for job in SCRAPES
-        for group in job["static_configs"]
+        for group in job.get("static_configs", ())
         if job["job_name"] != "balancer"
     }
     assert found == wanted
@@ -102,6 +103,7 @@ class Prometheus:
         processes = {
             "nodes": [(node.id, node.az, node.metrics_port) for node in settings.nodes],
             "routers": [(router.id, router.az, router.metrics_port) for router in settings.routers],
+            "dax": [(node.id, node.az, node.metrics_port) for node in settings.dax.nodes],
         }
         scrapes = [
             {
@@ -155,10 +157,10 @@ def prometheus(
     """It watches a cluster that has had a fault and lost a node, and that goes on serving and refusing."""
     if shutil.which("prometheus") is None:
         pytest.skip("needs Prometheus (Debian: apt-get install prometheus)")
-    cluster = make_cluster(routers=2, overrides={"fault_injection": {"enabled": True}})
+    cluster = make_cluster(routers=2, dax=1, overrides={"fault_injection": {"enabled": True}})
     made = Prometheus(tmp_path_factory.mktemp("prometheus"), cluster)
     try:
-        wait_until(lambda: up(made) == 5, timeout_s=20, what="Prometheus has found every process")
+        wait_until(lambda: up(made) == 6, timeout_s=20, what="Prometheus has found every process")
         client = cluster.dynamodb()
         make_table(client, "things")
         client.put_item(TableName="things", Item={"pk": {"S": "0"}})
@@ -171,8 +173,15 @@ def prometheus(
         try:
             wait_until(lambda: value_of(made, "sum(trizone_node_faults)") == 1, timeout_s=10, what="the fault is seen")
             wait_until(lambda: value_of(made, MEDIAN) > 0, timeout_s=20, what="the traffic is seen")
+            with dax_client(cluster) as dax:
+
+                def hits_are_seen() -> bool:
+                    dax.get_item(TableName="things", Key={"pk": {"S": "0"}})
+                    return value_of(made, DAX_MEDIAN) > 0
+
+                wait_until(hits_are_seen, timeout_s=20, what="the cache's traffic is seen")
             cluster.kill("n3")
-            wait_until(lambda: up(made) == 4, timeout_s=10, what="the dead node is seen")
+            wait_until(lambda: up(made) == 5, timeout_s=10, what="the dead node is seen")
             wait_until(lambda: value_of(made, LED) == 7, timeout_s=20, what="every partition is led again")
             yield made
         finally:
@@ -185,6 +194,7 @@ def prometheus(
 # Two scrapes of a busy machine may be further apart than it was told.
 RATE_INTERVAL = "5s"
 MEDIAN = f"histogram_quantile(0.5, sum by (le) (rate(trizone_router_request_seconds_bucket[{RATE_INTERVAL}])))"
+DAX_MEDIAN = MEDIAN.replace("trizone_router", "trizone_dax")
 LED = "count(max by (partition) (trizone_node_is_leader) == 1)"
 
 

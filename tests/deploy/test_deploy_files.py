@@ -14,6 +14,7 @@ import yaml
 
 from cli import init
 from deploy.beside import Beside, published_image
+from deploy.dax import ZONES as CACHE_NODES
 from deploy.image import ROOT, source_digest, source_files
 from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE, WAY_IN, Ports
 from local.folder import ClusterFolder
@@ -34,7 +35,7 @@ ZONES = {**SETTINGS.zones, **{service: az for az, service in EXTRA_SERVICES.item
 
 
 def test_there_is_a_service_for_every_process_and_for_what_stands_beside() -> None:
-    assert sorted(SERVICES) == sorted([*MEMBERS, *EXTRAS, "init", *BESIDE])
+    assert sorted(SERVICES) == sorted([*MEMBERS, *EXTRAS, *CACHE_NODES, "init", *BESIDE])
 
 
 @pytest.mark.parametrize("name", MEMBERS)
@@ -60,7 +61,7 @@ def test_containers_are_many_machines_to_init_and_leaders_are_spread(
     assert made.routers == SETTINGS.routers
 
 
-@pytest.mark.parametrize("name", [*MEMBERS, *EXTRAS, "init", *BESIDE])
+@pytest.mark.parametrize("name", [*MEMBERS, *EXTRAS, *CACHE_NODES, "init", *BESIDE])
 def test_every_container_is_confined(name: str) -> None:
     service = SERVICES[name]
     assert service["read_only"] is True
@@ -72,7 +73,7 @@ def test_every_container_is_confined(name: str) -> None:
 def test_a_machine_with_one_core_may_start_every_container() -> None:
     # An engine refuses a container that may use more cores than there are; 0 is no limit.
     usual = [re.fullmatch(r"\$\{\w+:-(.+)\}", service["cpus"]) for service in SERVICES.values() if "cpus" in service]
-    assert len(usual) == len([*MEMBERS, *EXTRAS, *BESIDE])
+    assert len(usual) == len([*MEMBERS, *EXTRAS, *CACHE_NODES, *BESIDE])
     assert all(found is not None and float(found[1]) <= 1 for found in usual)
 
 
@@ -85,7 +86,7 @@ def test_what_has_no_image_is_left_out_and_the_rest_is_started_with_those_found(
     beside = Beside({"balancer": "own:1"}, {"grafana": "no registry"})
     command, environment = call(("docker-compose",), ["--detach"], "trizone:abc", beside)
     assert command[:5] == ["docker-compose", "--file", str(FILE), "up", "--no-build"]
-    assert command[5:] == ["--detach", *(name for name in SERVICES if name != "grafana")]
+    assert command[5:] == ["--detach", *(name for name in SERVICES if name not in ("grafana", *CACHE_NODES))]
     assert environment == {"TRIZONE_IMAGE": "trizone:abc", "TRIZONE_BALANCER_IMAGE": "own:1"}
     assert all(f"${{{name}:-" in FILE.read_text() for name in environment)
 

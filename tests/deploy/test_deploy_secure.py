@@ -39,6 +39,7 @@ def test_a_compose_service_mounts_only_the_secrets_of_its_role() -> None:
         return {volume.split(":")[1]: volume.split(":")[0] for volume in volumes}
 
     expected = dict.fromkeys(("n1", "n2", "n3", *EXTRA_SERVICES.values()), NODE) | {"r1": ROUTER, "r2": ROUTER}
+    expected |= dict.fromkeys(("d1", "d2", "d3"), ROUTER)
     expected |= {"admin": ADMIN, "prometheus": {"certificates/monitor"}, "balancer": set()}
     assert {*BASE, *OVERLAY} - {"init", "grafana"} == expected.keys()
     issued = mounts("init")
@@ -86,7 +87,7 @@ def test_prometheus_has_the_same_targets_with_and_without_tls() -> None:
         yaml.safe_load((FILE.parent / "monitoring" / name).read_text())
         for name in ("prometheus.yml", "prometheus-secure.yml")
     )
-    for job in secure["scrape_configs"][:2]:
+    for job in secure["scrape_configs"][:3]:
         assert job.pop("scheme") == "https"
         assert job.pop("tls_config")["key_file"] == f"{DIRECTORY}/certificates/monitor/tls.key"
     assert secure == plain

@@ -14,7 +14,7 @@ from local.processes import usable_cores
 KINDS = ("compose", "simulation", "cluster", "integration", "unit")
 ALWAYS_FAST = ("integration", "unit")
 # A worker's shared cluster uses processor time from its first test to the end of the run, so its files come late.
-SHARED_CLUSTER_FIXTURES = frozenset(("shared_cluster", "endpoint"))
+SHARED_CLUSTER_FIXTURES = frozenset(("shared_cluster", "dax_cluster", "endpoint"))
 # Each worker collects all tests and starts a shared cluster, so more of them gain little.
 WORKERS_MAX = 8
 

@@ -1,0 +1,145 @@
+"""Cache nodes in a local cluster: the options that add them, their ports, their certificate and their status."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+
+from cli.faults import az_rules
+from cli.inspection.condition import port_finding
+from cli.upgrade import missing
+from local.cache_nodes import CacheNodeAnswer
+from local.certificates import hosts_of
+from local.errors import CommandError
+from local.folder import ClusterFolder
+from local.region_layout import ports_of
+from local.resolve import Previous, Resolved, resolve
+from local.status import collect
+from local.status_text import cache_lines, next_lines
+from topology.settings import ClusterSettings, load_settings
+from wire.dax_pb2 import DaxStatus
+
+pytestmark = pytest.mark.unit
+
+PLAIN = load_settings("", "cluster.yaml")
+WITH_DAX = load_settings("dax:", "cluster.yaml")
+ADVERTISED = load_settings(
+    "dax: {nodes: [{id: d1, az: az-a, host: cache.example.com, port: 8111, peer_port: 7301, metrics_port: 7401,"
+    " advertised_address: 192.0.2.7, advertised_port: 9111}]}",
+    "cluster.yaml",
+)
+SPARE = range(20_000, 20_100)
+
+
+def initialized(folder: Path, text: str, *options: str) -> ClusterSettings:
+    (folder / "cluster.yaml").write_text(text)
+    ended = run_trizone("init", "--config", folder / "cluster.yaml", "--data", folder / "data", *options)
+    assert ended.code == 0, ended.err
+    return ClusterFolder(folder / "data").settings()
+
+
+def test_a_data_directory_keeps_the_option_until_it_is_turned_off(tmp_path: Path) -> None:
+    assert initialized(tmp_path, "").dax.nodes == ()
+    assert initialized(tmp_path, "", "--dax").dax == WITH_DAX.dax
+    assert initialized(tmp_path, "").dax == WITH_DAX.dax
+    initialized(tmp_path, "dax: {item_ttl_ms: 5}", "--no-dax")
+    assert "dax" not in (tmp_path / "data" / "cluster.yaml").read_text(), "older versions refuse the key"
+    assert initialized(tmp_path, "").dax.nodes == ()
+
+
+def test_cache_nodes_from_the_settings_file_go_with_their_section(tmp_path: Path) -> None:
+    assert initialized(tmp_path, "dax:").dax == WITH_DAX.dax
+    assert initialized(tmp_path, "").dax.nodes == ()
+
+
+def test_the_option_keeps_the_rest_of_the_section(tmp_path: Path) -> None:
+    dax = initialized(tmp_path, "dax: {nodes: [], item_ttl_ms: 5}", "--dax").dax
+    assert (dax.nodes, dax.item_ttl_ms) == (WITH_DAX.dax.nodes, 5)
+
+
+def test_the_option_does_not_take_the_id_of_another_process(tmp_path: Path) -> None:
+    (tmp_path / "cluster.yaml").write_text("routers: [{id: d2, az: az-a, http_port: 8000, metrics_port: 7211}]")
+    ended = run_trizone("init", "--config", tmp_path / "cluster.yaml", "--data", tmp_path / "data", "--dax")
+    assert ended.code == 2
+    assert "cannot add cache node d2" in ended.err
+
+
+def resolved(
+    settings: ClusterSettings,
+    previous: Resolved | None = None,
+    *,
+    http_port: int | None = None,
+    running: Collection[str] = (),
+    busy: Collection[int] = (),
+) -> Resolved:
+    return resolve(
+        settings,
+        folder=Path("/data"),
+        previous=previous and Previous(previous.settings, previous.ports),
+        http_port=http_port,
+        running=frozenset(running),
+        is_free=lambda _host, port: port not in busy,
+        spare_ports=SPARE,
+        cores=4,
+    )
+
+
+def test_a_busy_port_is_replaced_until_it_is_free_again() -> None:
+    first = resolved(WITH_DAX, resolved(WITH_DAX), busy=[8111])
+    assert [node.port for node in first.settings.dax.nodes] == [SPARE[0], 8112, 8113]
+    assert resolved(WITH_DAX, first).settings.dax == WITH_DAX.dax
+
+
+def test_a_busy_port_is_not_replaced_while_other_processes_know_it() -> None:
+    with pytest.raises(CommandError, match="port 7302 of cache node d2 is in use"):
+        resolved(WITH_DAX, resolved(WITH_DAX), running=["d1"], busy=[7302])
+
+
+@pytest.mark.parametrize("first", [WITH_DAX, PLAIN], ids=["from the start", "added later"])
+def test_a_second_cluster_leaves_the_usual_ports_to_the_first(first: ClusterSettings) -> None:
+    second = resolved(WITH_DAX, resolved(first, http_port=9000))
+    ports = ports_of([second.settings]) - {9000}
+    assert len(ports) == len(second.ports) - 1
+    assert ports <= set(SPARE)
+
+
+def test_doctor_checks_the_ports_that_a_cache_node_binds() -> None:
+    found = port_finding(ADVERTISED, frozenset(), lambda _, port: port not in (7301, 9111), is_new=False, option="")
+    assert found.text == "in use by another program: 7301 (d1.peer_port)"
+
+
+def test_the_certificate_of_routers_covers_cache_nodes() -> None:
+    assert {"cache.example.com", "192.0.2.7"} <= set(hosts_of(ADVERTISED, "router"))
+
+
+def test_an_isolated_az_takes_its_cache_node_along() -> None:
+    rules = az_rules(WITH_DAX, "az-b", for_s=1)
+    cut_off = {node: {rule.link.router for rule in rules[node]} - {""} for node in ("n1", "n2")}
+    assert cut_off == {"n1": {"d2"}, "n2": {"r1", "d1", "d3"}}
+
+
+def test_status_tells_caching_waiting_and_dead_cache_nodes_apart() -> None:
+    answers = [
+        CacheNodeAnswer("d1", DaxStatus(leader_id="d1", is_caching=True)),
+        CacheNodeAnswer("d2", DaxStatus()),
+        CacheNodeAnswer("d3", None, "no connection"),
+    ]
+    status = collect(WITH_DAX, "id", (), (), {"d1": 11, "d2": 12}, answers)
+    assert [(one["up"], one["caching"], one["role"], one["reason"]) for one in status.to_json()["cache_nodes"]] == [
+        (True, True, "leader", ""),
+        (True, False, "", "waiting for a leader"),
+        (False, False, "", "not running (no connection)"),
+    ]
+    assert cache_lines(status) == ["DAX: 1 of 3 cache nodes caching"]
+    assert [line.split()[-1] for line in next_lines(status, ["d1", "d2", "d3"], "", "")] == ["d3"]
+    waited_for = set(missing(status, with_cache_nodes=True)) - set(missing(status))
+    assert waited_for == {"cache node d2 is not caching", "cache node d3 is not caching"}
+
+
+def test_the_status_of_a_cluster_without_cache_nodes_does_not_mention_them() -> None:
+    status = collect(PLAIN, "id", (), (), {})
+    assert "cache_nodes" not in status.to_json()
+    assert cache_lines(status) == []
