@@ -79,7 +79,7 @@ class ItemCache:
     ) -> dict[bytes, bytes]:
         names = await run_sized(self._offload, size_bytes, _names_of, keys, items)
         try:
-            ids = await self._lists.ids_of(set(names.values()))
+            ids = await self._lists.ids_of(dict.fromkeys(names.values()))
         except DynamoError:
             return {}
         return await run_sized(self._offload, size_bytes, _encoded, items, names, ids)

@@ -37,7 +37,8 @@ class Reads:
         name = request["TableName"]
         key = item_key((await self._tables.check(call))[name], request["Key"])
         results = [(key, (await self._cache.read([key]))[key.cache_key])]
-        response: Json = {"Item": item for item in await self._items_of(request, results)}
+        items = await self._items_of(request, results)
+        response: Json = {"Item": items[0]} if items else {}
         if capacity := _capacity(request, name, results):
             response["ConsumedCapacity"] = capacity
         return response

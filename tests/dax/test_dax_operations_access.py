@@ -1,0 +1,122 @@
+"""The caller's permissions for tables apply to hits, and to the request that the client sent."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+
+import orjson
+import pytest
+from dax_operations_bench import TABLE, allow, item, key, on_bench, refusal, user
+
+from access.callers import ROOT, UNRESTRICTED, Caller
+from access.recording import Recording
+from dax.operations.tables import item_prefix
+from topology.tables import SYSTEM_REGION
+
+pytestmark = pytest.mark.unit
+
+REGION = "us-east-1"
+DENIED = "AccessDeniedException"
+ADD = {"Key": key(), "UpdateExpression": "ADD v :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
+READS = [("GetItem", {"Key": key()}), ("BatchGetItem", {"RequestItems": {TABLE: {"Keys": [key()]}}}), ("Scan", {})]
+OWN_KEYS = allow(**{"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": ["mine"]}})
+DENY_ALL = {"Effect": "Deny", "Principal": "*", "Action": ["dynamodb:GetItem", "dynamodb:UpdateItem"], "Resource": "*"}
+
+
+@on_bench()
+async def test_a_caller_without_permission_gets_no_hit_and_invalidates_nothing(bench):
+    await bench.dax("PutItem", Item=item())
+    await bench.dax("Scan")
+    caller = user(allow("dynamodb:DescribeTable"))
+    for operation, request in [*READS, ("UpdateItem", ADD), ("DeleteItem", {"Key": key()})]:
+        error = await refusal(bench.dax(operation, caller, **request))
+        assert error[0] == DENIED
+        assert error == await refusal(bench.http(operation, caller, **request))
+    assert await bench.cached() == item()
+    assert len(bench.tables.calls) == 2
+
+
+@on_bench()
+async def test_leading_keys_are_checked_for_each_hit(bench):
+    caller = user(OWN_KEYS)
+    for name in ("mine", "theirs"):
+        await bench.dax("PutItem", Item=item(name))
+    assert await bench.dax("GetItem", caller, Key=key("mine")) == {"Item": item("mine")}
+    assert (await refusal(bench.dax("GetItem", caller, Key=key("theirs"))))[0] == DENIED
+
+
+@on_bench()
+async def test_a_caller_who_may_read_some_attributes_fills_the_cache_but_sees_only_those(bench):
+    conditions = {
+        "ForAllValues:StringEquals": {"dynamodb:Attributes": ["pk", "v"]},
+        "StringEquals": {"dynamodb:Select": "SPECIFIC_ATTRIBUTES"},
+    }
+    caller = user(allow("dynamodb:GetItem", **conditions))
+    await bench.http("PutItem", Item=item() | {"secret": {"S": "x"}})
+    assert await bench.dax("GetItem", caller, Key=key(), ProjectionExpression="v") == {"Item": {"v": {"N": "1"}}}
+    assert "secret" in await bench.cached()
+    for request in ({}, {"ProjectionExpression": "secret"}):
+        assert (await refusal(bench.dax("GetItem", caller, Key=key(), **request)))[0] == DENIED
+
+
+@on_bench()
+async def test_a_caller_who_may_only_update_blindly_writes_through(bench):
+    caller = user(allow("dynamodb:UpdateItem", StringEquals={"dynamodb:ReturnValues": ["NONE", "UPDATED_NEW"]}))
+    assert await bench.dax("UpdateItem", caller, **ADD) == {}
+    assert await bench.cached() == item("a", 1)
+    assert not bench.tables.calls
+    await bench.dax("UpdateItem", caller, ReturnValues="UPDATED_NEW", **ADD)
+    assert (await refusal(bench.dax("UpdateItem", caller, ReturnValues="ALL_NEW", **ADD)))[0] == DENIED
+    assert await bench.cached() == item("a", 2)
+
+
+@on_bench()
+async def test_a_recording_has_the_needs_of_the_clients_requests_only(bench):
+    recordings = Recording(), Recording()
+    for send, recording in zip((bench.dax, bench.http), recordings, strict=True):
+        caller = Caller(ROOT, recording=recording, is_checked=False)
+        await send("GetItem", caller, Key=key(), ProjectionExpression="v")
+        await send("UpdateItem", caller, **ADD)
+    assert recordings[0].to_json()["Needs"] == recordings[1].to_json()["Needs"]
+
+
+@pytest.mark.parametrize(("operation", "request_"), [READS[0], ("UpdateItem", ADD)], ids=["get", "update"])
+@on_bench()
+async def test_a_table_that_is_recreated_after_the_check_is_checked_again(bench, operation, request_):
+    async def recreate():
+        policy = orjson.dumps({"Version": "2012-10-17", "Statement": [DENY_ALL]}).decode()
+        await bench.recreate(ResourcePolicy=policy)
+        await bench.http("PutItem", Item=item())
+
+    bench.tables.after_check = recreate
+    assert (await refusal(bench.dax(operation, user(allow()), **request_)))[0] == DENIED
+    assert await bench.get() == item()
+
+
+@on_bench()
+async def test_cached_entries_of_a_table_with_an_unusable_key_are_refused(bench):
+    await bench.dax("PutItem", Item=item())
+    await bench.dax("Scan")
+    catalog = deepcopy(bench.database.newest_catalog())
+    catalog.version += 100
+    (table,) = (one for one in catalog.tables if one.name == TABLE)
+    table.revision += 1
+    table.key_problem.code, table.key_problem.message = "DisabledException", "The key is disabled."
+    bench.core.copy.replace(catalog)
+    for operation, request in READS:
+        assert (await refusal(bench.dax(operation, **request)))[1].startswith("KMS key disabled error")
+    assert bench.methods.hit_prefix(TABLE, UNRESTRICTED, REGION) is None
+
+
+@on_bench()
+async def test_hits_skip_the_checks_only_for_callers_who_may_get_every_item(bench):
+    prefix = item_prefix(bench.core.copy.tables.find(REGION, TABLE))
+    full, limited = user(allow()), user(OWN_KEYS)
+    assert bench.methods.hit_prefix(TABLE, full, REGION) is None
+    for caller, expected in ((UNRESTRICTED, prefix), (full, prefix), (limited, None)):
+        await bench.dax("GetItem", caller, Key=key("mine"))
+        assert bench.methods.hit_prefix(TABLE, caller, REGION) == expected
+    assert bench.node.caches.hit(prefix + b"mine", bench.core.cluster.clock.monotonic()) == b""
+    assert bench.methods.hit_prefix("jobs", UNRESTRICTED, SYSTEM_REGION) is None
+    await bench.create("other")
+    assert bench.methods.hit_prefix(TABLE, full, REGION) is None

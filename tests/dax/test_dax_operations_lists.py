@@ -1,0 +1,116 @@
+"""Attribute lists: an id always means the same names."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import wraps
+
+import pytest
+from dax_operations_bench import on_bench, refusal
+from structlog.testing import capture_logs
+
+from dax.attribute_lists import ID_MAX, LIST_BYTES_MAX, AttributeLists, MemoryListStore, candidate_id
+from dynamo.errors import service_unavailable
+
+pytestmark = pytest.mark.unit
+
+
+def on_own_loop(test):
+    return wraps(test)(lambda: asyncio.run(test()))
+
+
+def test_the_formula_of_ids_does_not_change():
+    assert candidate_id(("price", "stock"), 0) == 2449613261259783
+
+
+@pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "memory"])
+@on_bench()
+async def test_all_nodes_and_their_successors_share_one_numbering(bench, is_stored):
+    store = bench.store if is_stored else MemoryListStore()
+    lists = [("a", "b"), ("b", "a"), ("a,b",), ('"é\0😀',), tuple(f"{number:07}" for number in range(40_000))]
+    ids = await asyncio.gather(*[AttributeLists(store, 100).ids_of(lists) for _ in range(3)])
+    assert ids[0] == ids[1] == ids[2]
+    assert len(set(ids[0].values())) == await store.count() == len(lists)
+    restarted = AttributeLists(store, 100)
+    for names, list_id in ids[0].items():
+        assert 2 <= list_id <= ID_MAX
+        assert await restarted.names_of(list_id) == names
+    assert (await restarted.id_of(()), await restarted.names_of(1)) == (1, ())
+
+
+@on_bench()
+async def test_the_largest_list_can_be_stored_and_larger_or_invalid_ones_are_refused(bench):
+    names = tuple(f'{number}"' + "x" * 58_000 for number in range(7))
+    largest = (*names, "y" * (LIST_BYTES_MAX - 7 * 58_006 - 4))
+    assert await AttributeLists(bench.store, 9).names_of(await bench.lists.id_of(largest)) == largest
+    assert (await refusal(bench.lists.id_of((*largest, "z"))))[0] == "LimitExceededException"
+    assert (await refusal(bench.lists.id_of((*largest, "z" * 5000))))[1].startswith("Item size has exceeded")
+    assert (await refusal(bench.lists.id_of(("a", "a"))))[0] == "ValidationException"
+
+
+@on_own_loop
+async def test_after_the_data_is_deleted_an_old_id_is_refused_or_has_its_old_meaning():
+    old_id = await AttributeLists(MemoryListStore(), 9).id_of(("price",))
+    lists = AttributeLists(MemoryListStore(), 9)
+    await lists.id_of(("stock",))
+    for unknown in (old_id, 0, -1, 2**70):
+        assert (await refusal(lists.names_of(unknown)))[0] == "ValidationException"
+    assert await lists.id_of(("price",)) == old_id
+
+
+@on_own_loop
+async def test_a_list_whose_hash_is_taken_gets_another_id():
+    store = MemoryListStore()
+    taken = candidate_id(("a",), 0)
+    store.lists[taken] = ("other",)
+    lists = AttributeLists(store, 9)
+    assert await lists.id_of(("a",)) == await AttributeLists(store, 9).id_of(("a",)) != taken
+    assert await lists.names_of(taken) == ("other",)
+
+
+@on_own_loop
+async def test_an_id_is_not_given_out_until_its_list_is_stored():
+    class FailingStore(MemoryListStore):
+        async def add(self, _list_id, _names):
+            raise service_unavailable()
+
+    lists = AttributeLists(FailingStore(), 9)
+    for _ in range(2):
+        assert (await refusal(lists.ids_of([("a",), ("b",)])))[0] == "ServiceUnavailable"
+
+
+@on_own_loop
+async def test_a_replica_that_lags_does_not_hide_a_list():
+    class LaggingStore(MemoryListStore):
+        async def get(self, list_id, *, is_strong):
+            return self.lists.get(list_id) if is_strong else None
+
+    store = LaggingStore()
+    list_id = await AttributeLists(store, 1).id_of(("a",))
+    assert await AttributeLists(store, 1).names_of(list_id) == ("a",)
+    assert await AttributeLists(store, 1).id_of(("a",)) == await AttributeLists(store, 9).id_of(("a",)) == list_id
+
+
+@on_own_loop
+async def test_the_limit_counts_the_lists_of_all_nodes_and_is_announced():
+    store = MemoryListStore()
+    one, other = AttributeLists(store, 5), AttributeLists(store, 5)
+    with capture_logs() as events:
+        for name in "abcde":
+            await one.id_of((name,))
+    assert [(event["event"], event["count"]) for event in events] == [("attribute_lists_near_limit", 4)]
+    code, message = await refusal(other.id_of(("f",)))
+    assert code == "LimitExceededException"
+    assert "dax.attribute_lists_max (5)" in message
+    assert await other.id_of(("a",)) == await one.id_of(("a",))
+    assert one.count == other.count == 5
+
+
+@on_own_loop
+async def test_only_the_recently_used_lists_stay_in_memory():
+    store = MemoryListStore()
+    lists = AttributeLists(store, 9, remembered_bytes_max=800)
+    ids = {name: await lists.id_of((name,)) for name in "abac"}
+    store.lists.clear()
+    assert [await lists.names_of(ids[name]) for name in "ac"] == [("a",), ("c",)]
+    assert await refusal(lists.names_of(ids["b"]))
