@@ -1,109 +1,52 @@
-"""The KMS protocol (JSON 1.1) on the router's HTTP endpoint.
-
-Invariants: every request that is accepted gets a response. Bodies contain plaintext, so they are never logged.
-"""
+"""Parses, authorizes and dispatches the KMS requests on the router's HTTP endpoint."""
 
 from __future__ import annotations
 
 import asyncio
-from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable
-from datetime import datetime
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
-import orjson
-
 from access.callers import Caller
-from dynamo.errors import DynamoError, serialization
-from dynamo.requests.constraints import violation_error, violations
+from dynamo.errors import DynamoError
 from dynamo.requests.model import kms_input_shape
-from dynamo.requests.reading import read
-from router.http.answers import JSON_1_1_TYPE
-from router.http.exchange import Exchange
-from runtime.logs import get_logger
-from runtime.tasks import TaskOwner
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
+from services.jobs.json_endpoint import JsonService, parse_body
 from services.kms import alias_api, crypto_api, errors, key_api, permissions
 from services.kms.external import external_kms
 from services.kms.port import AWS_MANAGED_ALIAS, KmsRefused, KmsUnavailable
 
-log = get_logger()
-
-BODY_BYTES_MAX: Final = 256 * 1024
-CALLS_MAX: Final = 256
 HANDLERS: Final[dict[str, Callable[[Cluster, str, Json], Awaitable[Json]]]] = {
     **key_api.HANDLERS,
     **alias_api.HANDLERS,
     **crypto_api.HANDLERS,
 }
-_TARGET_PREFIX: Final = b"TrentService."
-_NAME_CHARACTERS_MAX: Final = 100
+_INTERNAL_ERROR: Final = "KMSInternalException"
 _shape_of: Final = cache(kms_input_shape)
 
 
 def parse_request(operation: str, body: bytes) -> Json:
     """A request that satisfies the service model, with its blobs as bytes. Raises DynamoError."""
+    return parse_body(_shape_of(operation), body)
+
+
+def kms_service(cluster: Cluster) -> JsonService:
+    run = partial(_run_with_kms_errors, cluster)
+    return JsonService(name="KMS", target_prefix=b"TrentService.", internal_error_code=_INTERNAL_ERROR, run=run)
+
+
+async def _run_with_kms_errors(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
     try:
-        given = orjson.loads(body or b"{}")
-    except ValueError:
-        given = None
-    if not isinstance(given, dict):
-        raise serialization("The body must be a JSON object")
-    shape = _shape_of(operation)
-    request: Json = read(shape, given)
-    for member in shape.members:
-        if member.shape.kind == "Blob" and member.name in request:
-            request[member.name] = b64decode(request[member.name])
-    if found := violations(shape, request):
-        raise violation_error(found)
-    return request
-
-
-def _encoded(value: bytes | datetime) -> str | float:
-    return value.timestamp() if isinstance(value, datetime) else b64encode(value).decode()
-
-
-class KmsEndpoint:
-    def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
-        self._cluster = cluster
-        self._tasks = tasks
-        self._calls = 0
-
-    def take(self, exchange: Exchange, method: bytes, path: bytes) -> bool:
-        """Start to respond to a request; False if it is not for KMS."""
-        if (method, path) != (b"POST", b"/") or not exchange.target.startswith(_TARGET_PREFIX):
-            return False
-        if len(exchange.body) > BODY_BYTES_MAX:
-            _fail(exchange, 400, "ValidationException", f"A KMS request can have at most {BODY_BYTES_MAX} bytes")
-        elif self._calls >= CALLS_MAX:
-            _fail(exchange, 400, "ThrottlingException", "Rate exceeded")
-        else:
-            self._calls += 1
-            self._tasks.start("kms-call", self._respond(exchange))
-        return True
-
-    async def _respond(self, exchange: Exchange) -> None:
-        operation = exchange.target.removeprefix(_TARGET_PREFIX).decode("latin-1")[:_NAME_CHARACTERS_MAX]
-        try:
-            response = await run_operation(self._cluster, exchange.caller, exchange.region, operation, exchange.body)
-            body = orjson.dumps(response, default=_encoded, option=orjson.OPT_PASSTHROUGH_DATETIME)
-            exchange.respond(200, body, content_type=JSON_1_1_TYPE)
-        except KmsRefused as error:
-            _fail(exchange, 400, error.code, error.message)
-        except KmsUnavailable as error:
-            _fail(exchange, 500, "KeyUnavailableException", str(error))
-        except DynamoError as error:
-            if error.status >= 500:
-                _fail(exchange, 500, "KMSInternalException", error.message)
-            else:
-                _fail(exchange, 400, error.code, error.message)
-        except Exception as error:
-            log.error("operation_failed", target=operation, exc_info=error)
-            _fail(exchange, 500, "KMSInternalException", "Internal server error")
-        finally:
-            self._calls -= 1
+        return await run_operation(cluster, caller, region, operation, body)
+    except KmsRefused as error:
+        raise DynamoError(error.code, error.message) from error
+    except KmsUnavailable as error:
+        raise DynamoError("KeyUnavailableException", str(error), status=500) from error
+    except DynamoError as error:
+        if error.status < 500:
+            raise
+        raise DynamoError(_INTERNAL_ERROR, error.message, status=500) from error
 
 
 async def run_operation(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
@@ -137,7 +80,3 @@ async def _describe_external(cluster: Cluster, region: str, request: Json) -> Js
 
 def _use_external(endpoint: str) -> KmsRefused:
     return errors.unsupported(f"This cluster uses the KMS at {endpoint} (kms.endpoint). Send KMS requests there")
-
-
-def _fail(exchange: Exchange, status: int, code: str, message: str) -> None:
-    exchange.respond(status, orjson.dumps({"__type": code, "message": message}), content_type=JSON_1_1_TYPE)

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from services.jobs.feature import Feature
+from services.jobs.json_endpoint import JsonEndpoint
 from services.jobs.kinds import Kind
 from services.kms import deletion
-from services.kms.endpoint import KmsEndpoint
+from services.kms.endpoint import kms_service
 from topology.job_kinds import KMS_DELETION
 
 KMS: Final = Feature(
-    rest_api=lambda cluster, _folder, tasks: KmsEndpoint(cluster, tasks).take,
+    rest_api=lambda cluster, _folder, tasks: JsonEndpoint(kms_service(cluster), tasks).take,
     job_kinds=lambda: {KMS_DELETION: Kind(deletion.run)},
 )

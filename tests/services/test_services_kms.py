@@ -31,10 +31,11 @@ from local.harness.cluster import LocalCluster
 from local.harness.waiting import wait_until
 from runtime.clock import SkewedClock
 from runtime.root_key import open_root_key, version_of
+from services.jobs.json_endpoint import BODY_BYTES_MAX
 from services.jobs.table import Job
 from services.kms import key_api
 from services.kms.client import kms_of
-from services.kms.endpoint import BODY_BYTES_MAX, run_operation
+from services.kms.endpoint import run_operation
 from services.kms.escrow import rewrap_keys, store_in_archive
 from services.kms.external import ExternalKms
 from services.kms.port import AWS_MANAGED_ALIAS, DataKey, KmsRefused, KmsUnavailable
