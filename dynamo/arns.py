@@ -13,6 +13,11 @@ def table_arn(region: str, name: str) -> str:
     return f"arn:aws:dynamodb:{region}:{ACCOUNT_ID}:table/{name}"
 
 
+def cache_arn(region: str, name: str) -> str:
+    """The ARN of a DAX cluster."""
+    return f"arn:aws:dax:{region}:{ACCOUNT_ID}:cache/{name}"
+
+
 def account_of(arn: str) -> str:
     """The account in a DynamoDB ARN; empty if it names none or is no such ARN."""
     parts = _DYNAMO_ARN.fullmatch(arn)

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
+from dax.control.endpoint import HANDLERS
+from dax.control.refusals import ADVICE
 from scripts.api_remarks import GROUPS, REMARKS, all_operations
 from server.features import OPERATIONS
 
@@ -29,6 +31,23 @@ This page lists the DynamoDB operations (API version 2012-08-10) that Trizone su
 | partly | The operation has the listed limitations. A rejected parameter causes a ValidationException that names it. |
 | not yet | The request fails with an UnknownOperationException that names the operation. |
 """
+_DAX_HEAD = """
+## DAX management
+
+The routers also serve the management API of DAX (API version 2017-04-19), which is the `dax` client of boto3. The
+cache cluster and its parameter groups are the same in every region that the routers serve. An operation that is marked
+"no" cannot take effect, and fails with an error that says what to do instead. Unlike in AWS, a parameter group can
+be changed while it is in use.
+
+| Operation | Supported | Limitations |
+|---|---|---|"""
+_DAX_REMARKS = {
+    "DescribeClusters": "Nodes have no `NodeCreateTime`. A node that does not respond has the status `unavailable`.",
+    "UpdateCluster": "Security groups and notification topics are rejected. The maintenance window has no effect.",
+    "DescribeSubnetGroups": "The list is always empty.",
+    "UpdateSubnetGroup": "There are no subnet groups, so it always fails with SubnetGroupNotFoundFault.",
+    "DeleteSubnetGroup": "There are no subnet groups, so it always fails with SubnetGroupNotFoundFault.",
+}
 
 
 def state_of(operation: str) -> State:
@@ -52,6 +71,12 @@ def _tables() -> Iterator[str]:
         yield f"\n## {title}\n\n| Operation | Supported | Limitations |\n|---|---|---|"
         for name in names:
             yield f"| {name} | {state_of(name)} | {_missing(name)} |"
+    yield _DAX_HEAD
+    for name in HANDLERS:
+        if name in ADVICE:
+            yield f"| {name} | no | {ADVICE[name][0].upper()}{ADVICE[name][1:]} |"
+        else:
+            yield f"| {name} | {'partly' if name in _DAX_REMARKS else 'yes'} | {_DAX_REMARKS.get(name, '')} |"
 
 
 def _missing(operation: str) -> str:

@@ -165,7 +165,10 @@ def build_core(
     operations = Operations(features.OPERATIONS, reader, services_of, admission, authorizer.authorize)
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
     offload, root_key = offload or Threads().run, root_key or open_root_key(settings.security.root_key_file)
-    cluster = Cluster(settings, cluster_id, operations, reader, stores, offload, rng, regions_of, root_key, authorizer)
+    certificates = dispatcher.certificates
+    cluster = Cluster(
+        settings, cluster_id, operations, reader, stores, offload, rng, regions_of, root_key, authorizer, certificates
+    )
     port.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())

@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from dax.control.feature import DAX
 from router.operations.registry import CORE_OPERATIONS, OperationSet
 from router.operations.tasks import run_as_task
 from runtime.tasks import TaskOwner
@@ -28,6 +29,7 @@ FEATURES: Final = (
     GLOBAL_TABLES,
     ENCRYPTION,
     KMS,
+    DAX,
 )
 
 

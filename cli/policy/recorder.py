@@ -36,7 +36,7 @@ _EXIT_SIGNAL: Final = 128
 # These would take the program's requests to another endpoint or sign them with another key.
 _OVERRIDING_VARIABLES: Final = frozenset(
     {"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SECURITY_TOKEN", "AWS_CREDENTIAL_EXPIRATION"}
-    | {f"AWS_ENDPOINT_URL_{service}" for service in ("DYNAMODB", "DYNAMODB_STREAMS", "KMS", "LAMBDA", "STS")}
+    | {f"AWS_ENDPOINT_URL_{service}" for service in ("DAX", "DYNAMODB", "DYNAMODB_STREAMS", "KMS", "LAMBDA", "STS")}
 )
 
 

@@ -8,7 +8,7 @@ cluster does not respond.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
 from dynamo.errors import service_unavailable
@@ -37,6 +37,14 @@ class ParameterGroup:
             settings.query_ttl_ms if self.query_ttl_ms is None else self.query_ttl_ms,
         )
 
+    def with_ttls(self, item_ttl_ms: int | None, query_ttl_ms: int | None) -> ParameterGroup:
+        """None leaves a TTL as it is."""
+        return replace(
+            self,
+            item_ttl_ms=self.item_ttl_ms if item_ttl_ms is None else item_ttl_ms,
+            query_ttl_ms=self.query_ttl_ms if query_ttl_ms is None else query_ttl_ms,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
@@ -53,6 +61,10 @@ class Configuration:
     def all_groups(self) -> dict[str, ParameterGroup]:
         """By name, with the default group."""
         return {DEFAULT_GROUP: ParameterGroup("Default parameter group for dax1.0")} | self.groups
+
+    def ttls(self, settings: DaxSettings) -> tuple[int, int]:
+        """Those of the group in use."""
+        return self.all_groups[self.group_in_use].ttls(settings)
 
 
 def _configuration_of(record: Job | None) -> Configuration:
@@ -88,5 +100,4 @@ async def change_configuration(jobs: JobTable, change: Callable[[Configuration],
 
 async def effective_ttls(jobs: JobTable, settings: DaxSettings) -> tuple[int, int]:
     """The TTLs of the item cache and the query cache that the group in use sets, in milliseconds."""
-    configuration = await read_configuration(jobs)
-    return configuration.all_groups[configuration.group_in_use].ttls(settings)
+    return (await read_configuration(jobs)).ttls(settings)

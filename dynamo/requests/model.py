@@ -29,8 +29,8 @@ from dynamo.requests.differences import (
 
 _MODEL_PATH = "data/{service}/{version}/service-2.json.gz"
 
-# As botocore names them: the service itself, that of its streams, that of event source mappings, and KMS.
-Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms"]
+# As botocore names them: the service itself, that of its streams, that of event source mappings, KMS and DAX.
+Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms", "dax"]
 
 Kind = Literal[
     "String",
@@ -122,6 +122,11 @@ def lambda_input_shape(operation: str) -> Shape:
 def kms_input_shape(operation: str) -> Shape:
     """The request shape of an operation of KMS."""
     return _other_input_shape("kms", "2014-11-01", operation)
+
+
+def dax_input_shape(operation: str) -> Shape:
+    """The request shape of a management operation of DAX."""
+    return _other_input_shape("dax", "2017-04-19", operation)
 
 
 def _other_input_shape(service: Service, version: str, operation: str) -> Shape:

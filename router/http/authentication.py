@@ -42,6 +42,8 @@ def service_of(path: bytes, target: bytes, headers: RawHeaders) -> str:
         return "lambda"
     if target.startswith(b"TrentService."):
         return "kms"
+    if target.startswith(b"AmazonDAXV3."):
+        return "dax"
     is_form = any(name.lower() == b"content-type" and b"urlencoded" in value for name, value in headers)
     return "sts" if not target and (is_form or path.startswith(b"/?")) else "dynamodb"
 

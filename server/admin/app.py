@@ -18,6 +18,7 @@ import orjson
 from access.callers import Caller
 from runtime.clock import SystemClock
 from server.admin import guard, limits, routes
+from server.admin.dax import DaxBridge
 from server.admin.peers import End
 from server.admin.replies import Refusal, Reply
 from server.admin.rights import Rights, SnapshotFilter
@@ -64,6 +65,7 @@ class Console(Protocol):
     host_names: frozenset[str]
     sign_in: SignIn
     rights: Rights
+    dax: DaxBridge
 
     def snapshots(self) -> Generator[bytes]:
         """The cluster as it is, again and again. Raises TooManyViewers."""
@@ -192,6 +194,9 @@ class Application:
             "/api/access": console.access,
             "/api/backups": lambda: console.backups(caller),
             "/api/console-link": lambda: self._link(visitor, caller),
+            "/api/dax": lambda: console.dax.report(),
+            "/api/dax-flush": lambda: console.dax.flush(),
+            "/api/dax-ttls": lambda: console.dax.set_ttls(_object(body)),
             "/api/encryption": console.encryption,
             "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
             "/api/links": lambda: console.link(body),

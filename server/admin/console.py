@@ -30,6 +30,7 @@ from server.admin import limits
 from server.admin.app import Application
 from server.admin.backups import BackupBridge
 from server.admin.calls import LoopCalls
+from server.admin.dax import DaxBridge
 from server.admin.encryption import EncryptionBridge
 from server.admin.faults import WrongFault, act
 from server.admin.nodes import WRONG_TOKEN
@@ -112,7 +113,9 @@ class RouterConsole:
         self._calls = LoopCalls(operations, asyncio.get_running_loop(), answering, wait_s)
         mappings = Mappings(core.cluster, Names(settings, identity.folder))
         self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)
-        problems = ProblemReader(checks_of(core.cluster, mappings), asyncio.get_running_loop())
+        self.dax = DaxBridge(core.cluster, wait_s)
+        checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
+        problems = ProblemReader(checks, asyncio.get_running_loop())
         snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)

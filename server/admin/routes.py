@@ -52,6 +52,7 @@ ROUTES: Final[Mapping[str, Route]] = {
         lists=("dynamodb:ListBackups",),
         reads=(("dynamodb:DescribeContinuousBackups", ""),),
     ),
+    "/api/dax": Route("POST", "trizone:DescribeDax"),
     "/api/encryption": Route("POST", "trizone:DescribeEncryption", reads=_DESCRIBE),
     "/api/regions": Route("POST", "trizone:DescribeRegions", reads=_DESCRIBE),
     # The report shows the keys of items.
@@ -67,6 +68,8 @@ ROUTES: Final[Mapping[str, Route]] = {
             ("dynamodb:DescribeKinesisStreamingDestination", ""),
         ),
     ),
+    "/api/dax-flush": Route("POST", "trizone:FlushDax"),
+    "/api/dax-ttls": Route("POST", "trizone:UpdateDaxTtls"),
     "/api/faults": Route("POST", "trizone:InjectFault"),
     "/api/links": Route("POST", "trizone:UpdateRegionLink"),
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
@@ -124,7 +127,7 @@ def without_tables(snapshot: dict[str, Any]) -> dict[str, Any]:
     """A snapshot for a principal that may not read all SUMMARIZED reports: nothing in it names a table."""
     history = snapshot["history"]
     return snapshot | {
-        "problems": [one for one in snapshot["problems"] if one["page"] == "cluster"],
+        "problems": [one for one in snapshot["problems"] if one["page"] in ("cluster", "dax")],
         "history": history | {"events": [one for one in history["events"] if not one.get("is_problem")]},
         "streams": snapshot["streams"] | {"largest": [], "is_hidden": True},
     }

@@ -163,6 +163,7 @@ class ClusterSnapshots:
                 "at_ms": seen.at_ms,
                 "cluster": settings.cluster.name,
                 "region": settings.regions.own,
+                "has_dax": bool(settings.dax.nodes),
                 "router": self._surroundings.router_id,
                 "summary": figures.summary,
                 "takes_writes": figures.takes_writes,

@@ -26,6 +26,7 @@ from services.jobs.table import JobTable
 from topology.settings import ClusterSettings
 from topology.tables import TableInfo
 from wire import catalog_pb2, data_pb2
+from wire.tls import Certificates
 
 
 def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
@@ -63,6 +64,7 @@ class Cluster:
         regions_of: Callable[[Cluster], Regions],
         root_key: RootKey,
         authorizer: Authorizer,
+        certificates: Certificates | None,
     ) -> None:
         self.settings = settings
         self.cluster_id = cluster_id
@@ -70,6 +72,7 @@ class Cluster:
         self.offload = offload
         self.root_key = root_key
         self.authorizer = authorizer
+        self.certificates = certificates
         self.services = operations.services
         self.copy, self.clock = self.services.copy, self.services.clock
         self.client = LocalClient(operations)

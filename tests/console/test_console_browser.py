@@ -20,6 +20,7 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from dax_clients import dax_client
 from in_process_cli import run_trizone
 
 from local.harness.clients import client_of, make_table
@@ -79,7 +80,7 @@ def fill(cluster: LocalCluster) -> None:
 
 
 @contextmanager
-def load(cluster: LocalCluster, pause_s: float = 0.01) -> Iterator[None]:
+def load(cluster: LocalCluster, pause_s: float = 0.2) -> Iterator[None]:
     """Somebody writes and reads all the time, as far as faults let him: followers that are cut off fall behind."""
     ended = threading.Event()
     client = cluster.dynamodb(router=-1)
@@ -124,7 +125,8 @@ def test_a_session_at_the_console(
     url = f"http://localhost:{cluster.settings.routers[0].metrics_port}/"
     records = {node.id: cluster.record(node.id) for node in cluster.settings.nodes}
     with (
-        load(cluster),
+        # Only the charts in the screenshots need heavy traffic.
+        load(cluster, pause_s=0.01 if os.environ.get(PICTURES) else 0.2),
         subprocess.Popen(
             ["node", session, browser, url, str(pictures)],
             stdin=subprocess.PIPE,
@@ -188,7 +190,7 @@ def test_links_between_regions_are_seen_and_changed(
     fill(cluster)
     for region in ("us-west-1", "eu-west-1"):
         cluster.dynamodb().update_table(TableName="Music", ReplicaUpdates=[{"Create": {"RegionName": region}}])
-    with load(cluster, pause_s=0.2):
+    with load(cluster):
         play(session, browser, cluster, tmp_path)
 
 
@@ -210,6 +212,20 @@ def test_added_and_drained_nodes_are_shown(
             cluster.add_node(az)
         cluster.wait_settled()
         play(session, browser, cluster, tmp_path, "7", "n7 joined in az-c")
+
+
+def test_the_dax_cache_is_shown_and_flushed(
+    browser: str,
+    npm_packages: Callable[[Path], Path],
+    dax_cluster: LocalCluster,
+    new_dax_table: Callable[..., str],
+    tmp_path: Path,
+) -> None:
+    session, table = beside(npm_packages(SOURCE), "dax.mjs"), new_dax_table()
+    with dax_client(dax_cluster) as dax:
+        for number in range(50):
+            dax.get_item(TableName=table, Key={"pk": {"S": str(number % 5)}})
+    play(session, browser, dax_cluster, tmp_path)
 
 
 def cause_trouble(cluster: LocalCluster, folder: Path) -> None:

@@ -53,6 +53,9 @@ ACTIONS = {
     "/api/regions": "trizone:DescribeRegions",
     "/api/transactions": "trizone:DescribeTransactions",
     "/api/triggers": "trizone:DescribeTriggers",
+    "/api/dax": "trizone:DescribeDax",
+    "/api/dax-flush": "trizone:FlushDax",
+    "/api/dax-ttls": "trizone:UpdateDaxTtls",
     "/api/faults": "trizone:InjectFault",
     "/api/links": "trizone:UpdateRegionLink",
     "/api/root-key": "trizone:RotateRootKey",
@@ -83,7 +86,7 @@ class StubConsole:
     token, cluster_id, own_region, host_names = "token", "cluster", "us-east-1", frozenset[str]()
 
     def __init__(self, sign_in: SignIn, rights: Rights) -> None:
-        self.sign_in, self.rights = sign_in, rights
+        self.sign_in, self.rights, self.dax = sign_in, rights, self
 
     def snapshots(self) -> Generator[bytes]:
         while True:

@@ -46,6 +46,8 @@ export const regions = () => report("/api/regions");
 export const transactions = () => report("/api/transactions");
 export const triggers = () => report("/api/triggers");
 
+export const dax = () => report("/api/dax");
+export const flushDax = () => report("/api/dax-flush");
 export const encryption = () => report("/api/encryption");
 export const setLink = (change) => report("/api/links", change);
 

@@ -13,6 +13,7 @@ export function showHeader(snapshot) {
   setText(byId("cluster-name"), cluster);
   setText(byId("region-name"), region);
   byId("region-name").hidden = !region;
+  byId("dax-link").hidden = !snapshot.has_dax;
   document.title = `${needsAttention ? "(!) " : ""}${[region, cluster, "Trizone"].filter(Boolean).join(" · ")}`;
   byId("top").dataset.state = byId("summary").dataset.state = needsAttention ? "bad" : "up";
   // As `trizone status` says it.

@@ -4,6 +4,7 @@ import { watchCluster } from "./api.js";
 import { BackupsView } from "./backups.js";
 import { Charts } from "./charts.js";
 import { DataView } from "./data.js";
+import { DaxView } from "./dax.js";
 import { byId } from "./dom.js";
 import { EncryptionView } from "./encryption.js";
 import { Events } from "./events.js";
@@ -29,7 +30,8 @@ const streams = new StreamsView(byId("view-streams"));
 const backups = new BackupsView(byId("view-backups"));
 const regions = new RegionsView(byId("view-regions"));
 const encryption = new EncryptionView(byId("view-encryption"));
-const VIEWS = ["cluster", "data", "transactions", "streams", "backups", "regions", "encryption"];
+const dax = new DaxView(byId("view-dax"));
+const VIEWS = ["cluster", "data", "transactions", "streams", "backups", "regions", "encryption", "dax"];
 
 function showSnapshot(snapshot) {
   showHeader(snapshot);
@@ -45,6 +47,7 @@ function showSnapshot(snapshot) {
   backups.ask();
   regions.ask();
   encryption.ask();
+  dax.ask();
   data.setRegions(snapshot.regions);
 }
 
@@ -62,6 +65,7 @@ function showView() {
   backups.ask();
   regions.ask();
   encryption.ask();
+  dax.ask();
 }
 
 const THEMES = { system: "light dark", light: "light", dark: "dark" };

@@ -2,9 +2,9 @@
 // Called by test_console_browser.py: node nodes.mjs CHROMIUM URL FOLDER NODES EVENT...
 
 import assert from "node:assert/strict";
-import { audit, page, session, url } from "./person.mjs";
+import { audit, page, session, shot, url } from "./person.mjs";
 
-const [folder, nodes, ...events] = process.argv.slice(4);
+const [nodes, ...events] = process.argv.slice(5);
 page.setDefaultTimeout(60_000);
 
 async function seeTheNodes() {
@@ -13,12 +13,13 @@ async function seeTheNodes() {
   for (const text of events) await page.locator("#events").getByText(text).first().waitFor();
   await page.locator('#top[data-state="up"]').waitFor();
   assert.equal(await page.getByRole("button", { name: "Kill" }).count(), Number(nodes));
+  assert.equal(await page.getByRole("link", { name: "DAX" }).count(), 0);
 }
 
 async function checkTheLayout() {
   for (const width of [1280, 390]) {
     await page.setViewportSize({ width, height: 840 });
-    await page.screenshot({ path: `${folder}/console_${nodes}_nodes_${width}.png`, fullPage: true });
+    await shot(`console_${nodes}_nodes_${width}`, { fullPage: true });
     const tooWide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll(".zone, .node")]
       .filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.textContent.slice(0, 40)));
     assert.deepEqual(tooWide, [], `overflow at ${width} px`);

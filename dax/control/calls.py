@@ -1,0 +1,65 @@
+"""What the operations of the management API share: their context, their errors and the pages of their lists."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from dax.control.nodes import Replies
+from dynamo.errors import DynamoError
+from services.jobs.client import Json
+from services.jobs.table import JobTable
+from topology.settings import ClusterSettings
+
+INVALID_VALUE: Final = "InvalidParameterValueException"
+_PAGE_ENTRIES_MIN: Final = 20
+_PAGE_ENTRIES_MAX: Final = 100
+_TOKEN_PREFIX: Final = "after:"
+_DESCRIPTION_CHARACTERS_MAX: Final = 255
+
+
+@dataclass(frozen=True, slots=True)
+class Control:
+    """The parts of a cluster that the management API uses."""
+
+    settings: ClusterSettings
+    jobs: JobTable
+    # Both call all cache nodes, and return when each has responded or timed out.
+    status: Callable[[], Awaitable[Replies]]
+    reload: Callable[[], Awaitable[Replies]]
+
+
+# Takes the region and a request that satisfies the service model. Returns the response, or raises DynamoError.
+Handler = Callable[[Control, str, Json], Awaitable[Json]]
+
+
+def invalid_value(message: str) -> DynamoError:
+    return DynamoError(INVALID_VALUE, message)
+
+
+def unsupported(what: str, advice: str, code: str = INVALID_VALUE) -> DynamoError:
+    """The error for a valid request that cannot take effect. The operation must declare `code`."""
+    return DynamoError(code, f"{what} is not supported by Trizone: {advice}")
+
+
+def checked_description(text: str) -> str:
+    """Raises DynamoError."""
+    if len(text) > _DESCRIPTION_CHARACTERS_MAX:
+        raise invalid_value(f"Description can have at most {_DESCRIPTION_CHARACTERS_MAX} characters.")
+    return text
+
+
+def page_of(request: Json, member: str, entries: Mapping[str, Json]) -> Json:
+    """The response with the requested page of `entries`, in the order of their names. Raises DynamoError.
+
+    A token names the last entry of its page, so entries that are added or deleted meanwhile do not shift the next one.
+    """
+    size, token = request.get("MaxResults", _PAGE_ENTRIES_MAX), request.get("NextToken") or _TOKEN_PREFIX
+    if not _PAGE_ENTRIES_MIN <= size <= _PAGE_ENTRIES_MAX:
+        raise invalid_value(f"MaxResults must be between {_PAGE_ENTRIES_MIN} and {_PAGE_ENTRIES_MAX}.")
+    if not token.startswith(_TOKEN_PREFIX):
+        raise invalid_value("NextToken must be the NextToken of a previous response.")
+    names = sorted(name for name in entries if _TOKEN_PREFIX + name > token)
+    response: Json = {member: [entries[name] for name in names[:size]]}
+    return response | {"NextToken": _TOKEN_PREFIX + names[size - 1]} if len(names) > size else response

@@ -1,0 +1,83 @@
+"""Parses, authorizes and dispatches the requests of the management API."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import cache, partial
+from typing import Final
+
+from access.callers import Caller, Need
+from dax.control import cluster_api, group_api, refusals, tag_api
+from dax.control.calls import Control, Handler, invalid_value
+from dax.control.nodes import CacheNodes
+from dynamo.arns import cache_arn
+from dynamo.errors import DynamoError
+from dynamo.requests.model import dax_input_shape
+from runtime.threads import Threads
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.json_endpoint import JsonService, parse_body
+
+HANDLERS: Final[dict[str, Handler]] = {
+    **cluster_api.HANDLERS,
+    **group_api.HANDLERS,
+    **tag_api.HANDLERS,
+    **refusals.HANDLERS,
+}
+# Each name is authorized on the event loop.
+_CLUSTER_NAMES_MAX: Final = 100
+_shape_of: Final = cache(dax_input_shape)
+
+# Raises AccessDeniedException unless the caller has these permissions in this region.
+Require = Callable[[Caller, Iterable[Need], str], None]
+
+
+def _parse_request(operation: str, body: bytes) -> Json:
+    request = parse_body(_shape_of(operation), body)
+    if len(request.get("ClusterNames", ())) > _CLUSTER_NAMES_MAX:
+        raise invalid_value(f"ClusterNames can have at most {_CLUSTER_NAMES_MAX} names.")
+    return request
+
+
+def _resources_of(region: str, operation: str, request: Json) -> list[str]:
+    if operation == "DescribeClusters":
+        names = request.get("ClusterNames") or ["*"]
+    elif "ResourceName" in request:
+        names = [tag_api.cluster_name_in(region, request["ResourceName"])]
+    elif "ClusterName" in request:
+        names = [request["ClusterName"]]
+    else:
+        return ["*"]
+    return [cache_arn(region, name.lower()) for name in names]
+
+
+async def run_operation(
+    control: Control, require: Require, caller: Caller, region: str, operation: str, body: bytes
+) -> Json:
+    """The response. Raises DynamoError."""
+    if operation not in HANDLERS:
+        message = f"The DAX operation {operation} is not supported by this version of Trizone"
+        raise DynamoError("UnknownOperationException", message)
+    # The first call reads the service model from the disk.
+    request = await asyncio.to_thread(_parse_request, operation, body)
+    require(caller, [Need(f"dax:{operation}", arn) for arn in _resources_of(region, operation, request)], region)
+    return await HANDLERS[operation](control, region, request)
+
+
+def control_of(cluster: Cluster, nodes: CacheNodes) -> Control:
+    """Calls to cache nodes get their own threads, so that a silent node does not delay other blocking work."""
+    threads = Threads()
+    return Control(
+        cluster.settings, cluster.jobs, partial(threads.run, nodes.status), partial(threads.run, nodes.reload)
+    )
+
+
+def dax_service(cluster: Cluster) -> JsonService:
+    control = control_of(cluster, CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates))
+    return JsonService(
+        name="DAX",
+        target_prefix=b"AmazonDAXV3.",
+        internal_error_code="InternalFailure",
+        run=partial(run_operation, control, cluster.authorizer.require),
+    )

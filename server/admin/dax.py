@@ -1,0 +1,82 @@
+"""DAX for the console's page and header, and for `trizone dax ttl`.
+
+Invariant: in a cluster without DAX, nothing here opens a connection.
+"""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Any, Final
+
+import orjson
+
+from dax.control.endpoint import control_of
+from dax.control.group_api import set_ttls, use_default_group
+from dax.control.nodes import RELOAD_TIMEOUT_S, CacheNodes, FlushFailed
+from dax.control.report import CACHING, dax_problems, dax_report
+from runtime.logs import get_logger
+from server.admin.loop_bridge import LoopBridge
+from server.admin.replies import Refusal
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from topology.dax_settings import TTL_MS_MAX
+from topology.problems import Problem
+
+log = get_logger()
+
+# Cache nodes start after the routers, and then have to elect a leader.
+START_UP_S: Final = 20.0
+
+
+class DaxBridge(LoopBridge):
+    """Serves the DAX endpoints. Every method for the threads of the admin port can raise Refusal."""
+
+    def __init__(self, cluster: Cluster, wait_s: float) -> None:
+        super().__init__(cluster, wait_s + RELOAD_TIMEOUT_S)
+        self._nodes = CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates)
+        self._control = control_of(cluster, self._nodes)
+        self._starting_until_s = cluster.clock.monotonic() + START_UP_S
+
+    def report(self) -> bytes:
+        """The same JSON as `trizone dax --json`."""
+        self._require_dax()
+        return orjson.dumps(dax_report(self._cluster.settings, self._nodes.status()))
+
+    def flush(self) -> bytes:
+        """Empty both caches on all nodes."""
+        self._require_dax()
+        try:
+            self._nodes.flush()
+        except FlushFailed as error:
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, str(error)) from error
+        log.info("console_dax_flush")
+        return b"{}"
+
+    def set_ttls(self, request: Json) -> bytes:
+        """Change one or both TTLs, or go back to those of cluster.yaml. Returns the group in use and its TTLs."""
+        self._require_dax()
+        item_ms, query_ms = (_checked_ttl(request.get(name)) for name in ("item_ttl_ms", "query_ttl_ms"))
+        is_setting = request.get("is_setting") is True
+        if is_setting != (item_ms is None and query_ms is None):
+            raise Refusal(HTTPStatus.BAD_REQUEST, "expected either is_setting, or item_ttl_ms or query_ttl_ms")
+        work = use_default_group(self._control) if is_setting else set_ttls(self._control, item_ms, query_ms)
+        return orjson.dumps(self._run(work))
+
+    async def problems(self) -> list[Problem]:
+        """For the header. It runs on the event loop."""
+        if not self._cluster.settings.dax.nodes:
+            return []
+        report = dax_report(self._cluster.settings, await self._control.status())
+        if all(node["state"] == CACHING for node in report["nodes"]):
+            self._starting_until_s = 0.0
+        return [] if self._cluster.clock.monotonic() < self._starting_until_s else list(dax_problems(report))
+
+    def _require_dax(self) -> None:
+        if not self._cluster.settings.dax.nodes:
+            raise Refusal(HTTPStatus.BAD_REQUEST, "this cluster has no DAX; start it with `trizone up --dax`")
+
+
+def _checked_ttl(given: Any) -> int | None:
+    if given is None or (type(given) is int and 0 <= given <= TTL_MS_MAX):
+        return given
+    raise Refusal(HTTPStatus.BAD_REQUEST, f"a TTL must be an integer from 0 to {TTL_MS_MAX}")

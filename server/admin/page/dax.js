@@ -1,0 +1,90 @@
+// The cache nodes and their two caches: polled while the view is visible.
+
+import { dax, failureText, flushDax } from "./api.js";
+import { h, setText } from "./dom.js";
+import { bytes, clock, count } from "./format.js";
+import { Panel, cell, figure } from "./panel.js";
+
+const AGAIN_MS = 1000;
+const FIGURES = ["Hit rate", "Hits", "Misses", "Entries", "Size", "Limit", "Evictions", "TTL"];
+const TIME_UNITS = [[3_600_000, "h"], [60_000, "min"], [1000, "s"], [1, "ms"]];
+const ZERO_TTL = { item_cache: "no expiry", query_cache: "off" };
+
+// Exact, in the largest unit that allows it.
+function ttlText(cache, ttlMs) {
+  if (!ttlMs) return ttlMs === null ? "–" : ZERO_TTL[cache];
+  const [unit, name] = TIME_UNITS.find(([one]) => ttlMs % one === 0);
+  return `${ttlMs / unit} ${name}`;
+}
+
+const nodeRow = (node) => h("tr", {},
+  h("th", { scope: "row" }, node.id), cell(node.az), cell(node.role ?? "–"),
+  h("td", { class: node.reason && "said bad" }, node.reason ? `${node.state}: ${node.reason}` : node.state),
+  figure(node.connections === null ? "–" : count(node.connections)), cell(node.endpoint));
+
+const cacheRow = (name, cache, one) => h("tr", {},
+  h("th", { scope: "row" }, name),
+  [
+    one.hit_rate === null ? "–" : `${(100 * one.hit_rate).toFixed(1)}%`,
+    count(one.hits), count(one.misses), count(one.entries), bytes(one.bytes), bytes(one.bytes_max), count(one.evictions),
+    ttlText(cache, one.ttl_ms),
+  ].map(figure));
+
+const cacheRows = (report, cache) => [...report.nodes, { id: "Total", ...report.total }]
+  .filter((one) => one[cache])
+  .map((one) => cacheRow(one.id, cache, one[cache]));
+
+export class DaxView {
+  constructor(root) {
+    this.root = root;
+    this.trouble = h("p", { class: "error", role: "alert" });
+    this.outcome = h("span", { role: "status" });
+    this.button = h("button", { type: "button", onclick: () => this.flush() }, "Flush both caches");
+    // It stays hidden in a cluster without DAX, and for a principal that may not see the report.
+    this.content = h("div", { class: "dax", hidden: true }, h("div", { class: "tools" }, this.button, this.outcome));
+    root.append(this.trouble, this.content);
+    this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Connections", "Endpoint"], ["Connections"]);
+    this.items = new Panel(this.content, "Item cache", ["Node", ...FIGURES], FIGURES);
+    this.queries = new Panel(this.content, "Query cache", ["Node", ...FIGURES], FIGURES);
+    this.askAt = 0;
+    this.isFlushing = false;
+  }
+
+  async ask() {
+    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
+    this.askAt = Infinity;
+    try {
+      this.show(await dax());
+    } catch (error) {
+      setText(this.trouble, this.content.hidden ? error.message : failureText(error));
+    }
+    this.askAt = performance.now() + AGAIN_MS;
+  }
+
+  show(report) {
+    setText(this.trouble, "");
+    this.content.hidden = false;
+    this.nodes.show(report.nodes.map(nodeRow), `Endpoint for DAX clients: ${report.endpoint}`);
+    this.items.show(cacheRows(report, "item_cache"), "Serves GetItem and BatchGetItem. Each node counts from its last start.");
+    this.queries.show(cacheRows(report, "query_cache"), "Serves Query and Scan. Writes do not update it.");
+  }
+
+  // The button is not disabled meanwhile, because it would lose the focus.
+  async flush() {
+    if (this.isFlushing) return;
+    this.isFlushing = true;
+    this.tell("Flushing…", "more");
+    try {
+      await flushDax();
+      this.tell(`Flushed at ${clock(Date.now())}.`, "more");
+    } catch (error) {
+      this.tell(error.message, "error");
+    }
+    this.isFlushing = false;
+  }
+
+  tell(text, style) {
+    this.outcome.className = style;
+    setText(this.outcome, text);
+  }
+}
