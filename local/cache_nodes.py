@@ -31,11 +31,7 @@ class CacheNodeAnswer:
     @property
     def problem(self) -> str:
         """Why the node is not caching; empty if it is."""
-        if self.status is None:
-            return self.reason
-        if self.status.is_caching:
-            return ""
-        return f"waiting for leader {self.status.leader_id}" if self.status.leader_id else "waiting for a leader"
+        return self.reason if self.status is None else dax_admin.why_not_caching(self.status)
 
 
 def ask_cache_nodes(

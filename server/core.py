@@ -17,7 +17,7 @@ from router import limits
 from router.access.authorizer import Authorizer
 from router.counts import Counts
 from router.operations.admission import Admission
-from router.operations.call import Services, WriteIds
+from router.operations.call import ReadTogether, Services, WriteIds, WriteTogether
 from router.operations.registry import Operations
 from router.operations.table_counts import TableCounts
 from router.regions.calls import RegionTransport
@@ -93,11 +93,18 @@ def _regions(
     )
 
 
-def _coordinators(dispatcher: Dispatcher, rng: random.Random) -> tuple[TransactionWriter, TransactionReader]:
+def _coordinators(
+    dispatcher: Dispatcher, rng: random.Random, counts: Mapping[str, TransactionCounts]
+) -> tuple[WriteTogether, ReadTogether]:
     # Ids need to differ, not to be secret: no system call for each.
     id_bytes = random.Random(rng.getrandbits(128)).randbytes
     writer = TransactionWriter(dispatcher, id_bytes)
-    return writer, TransactionReader(dispatcher, id_bytes, dispatcher.state.have_one_leader)
+    reader = TransactionReader(dispatcher, id_bytes, dispatcher.state.have_one_leader)
+    writes, reads = counts["write"], counts["read"]
+    return (
+        lambda actions, token, ended: writer.write(actions, token, writes.watched(ended)),
+        lambda actions, ended: reader.read(actions, reads.watched(ended)),
+    )
 
 
 def build_core(
@@ -137,9 +144,8 @@ def build_core(
     )
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
-    writes, reads = TransactionCounts(clock.monotonic), TransactionCounts(clock.monotonic)
-    transactions = {"write": writes, "read": reads}
-    writer, transaction_reader = _coordinators(dispatcher, rng)
+    transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
+    write_together, read_together = _coordinators(dispatcher, rng, transactions)
 
     def services_of(operations: Operations) -> Services:
         return Services(
@@ -154,8 +160,8 @@ def build_core(
             retry=operations.retry,
             run_guarded=operations.run_guarded,
             run_native=operations.run_native,
-            write_together=lambda actions, token, ended: writer.write(actions, token, writes.watched(ended)),
-            read_together=lambda actions, ended: transaction_reader.read(actions, reads.watched(ended)),
+            write_together=write_together,
+            read_together=read_together,
             has_kinesis=bool(settings.kinesis.endpoint),
             run_task=lambda name, call, request: task_runner.run(name, call, request),
             encrypts_all=settings.security.encryption == "all",
@@ -165,10 +171,8 @@ def build_core(
     operations = Operations(features.OPERATIONS, reader, services_of, admission, authorizer.authorize)
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
     offload, root_key = offload or Threads().run, root_key or open_root_key(settings.security.root_key_file)
-    certificates = dispatcher.certificates
-    cluster = Cluster(
-        settings, cluster_id, operations, reader, stores, offload, rng, regions_of, root_key, authorizer, certificates
-    )
+    new_cluster = partial(Cluster, settings, cluster_id, operations, reader, stores, offload, rng, regions_of)
+    cluster = new_cluster(root_key, authorizer, dispatcher.certificates)
     port.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())

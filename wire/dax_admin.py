@@ -19,3 +19,12 @@ def ask_cache_nodes(channels: Channels, path: str, cluster_id: str, timeout_s: f
     """Call DAX_STATUS, DAX_FLUSH or DAX_RELOAD on all nodes at once. Returns each status, or why there is none."""
     waiting = channels.start(path, DaxAdminRequest(cluster_id=cluster_id), DaxStatus, timeout_s)
     return {node_id: node_reply(call, node_id, cluster_id) for node_id, call in waiting.items()}
+
+
+def why_not_caching(status: DaxStatus) -> str:
+    """Empty if the node is caching."""
+    if status.is_caching:
+        return ""
+    if not status.leader_id:
+        return "waiting for a leader"
+    return "taking over as leader" if status.leader_id == status.node_id else f"waiting for leader {status.leader_id}"

@@ -9,6 +9,7 @@ from dax.control.nodes import Replies
 from topology.dax_settings import CacheNodeSettings
 from topology.problems import Problem
 from topology.settings import ClusterSettings
+from wire.dax_admin import why_not_caching
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus
 
 Json = dict[str, Any]
@@ -40,8 +41,7 @@ def _node(settings: ClusterSettings, node: CacheNodeSettings, reply: DaxStatus |
     known = {"id": node.id, "az": node.az, "endpoint": settings.dax_endpoint_of(node)}
     if isinstance(reply, str):
         return known | {"role": None, "state": DOWN, "reason": reply} | _figures([])
-    waiting = f"waiting for leader {reply.leader_id}" if reply.leader_id else "waiting for a leader"
-    state = {"state": CACHING, "reason": ""} if reply.is_caching else {"state": NOT_CACHING, "reason": waiting}
+    state = {"state": CACHING if reply.is_caching else NOT_CACHING, "reason": why_not_caching(reply)}
     return known | {"role": "leader" if node.id == leader else "replica"} | state | _figures([reply])
 
 

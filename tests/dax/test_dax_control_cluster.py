@@ -55,6 +55,7 @@ def test_hits_are_counted_and_a_flush_reveals_a_write_that_bypassed_the_cache(cl
     key = {"pk": {"S": "a"}}
     with dax_client(cluster, node="d2") as dax:
         dax.get_item(TableName="songs", Key=key)
+        wait_until(lambda: report(cluster)["nodes"][1]["item_cache"]["entries"], timeout_s=30, what="d2 has the entry")
         table.put_item(TableName="songs", Item=key)
         assert not dax.get_item(TableName="songs", Key=key).get("Item")
         items = report(cluster)["total"]["item_cache"]

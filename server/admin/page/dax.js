@@ -20,7 +20,7 @@ function ttlText(cache, ttlMs) {
 const nodeRow = (node) => h("tr", {},
   h("th", { scope: "row" }, node.id), cell(node.az), cell(node.role ?? "–"),
   h("td", { class: node.reason && "said bad" }, node.reason ? `${node.state}: ${node.reason}` : node.state),
-  figure(node.connections === null ? "–" : count(node.connections)), cell(node.endpoint));
+  cell(node.endpoint), figure(node.connections === null ? "–" : count(node.connections)));
 
 const cacheRow = (name, cache, one) => h("tr", {},
   h("th", { scope: "row" }, name),
@@ -43,7 +43,7 @@ export class DaxView {
     // It stays hidden in a cluster without DAX, and for a principal that may not see the report.
     this.content = h("div", { class: "dax", hidden: true }, h("div", { class: "tools" }, this.button, this.outcome));
     root.append(this.trouble, this.content);
-    this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Connections", "Endpoint"], ["Connections"]);
+    this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Endpoint", "Connections"], ["Connections"]);
     this.items = new Panel(this.content, "Item cache", ["Node", ...FIGURES], FIGURES);
     this.queries = new Panel(this.content, "Query cache", ["Node", ...FIGURES], FIGURES);
     this.askAt = 0;
