@@ -16,6 +16,8 @@ from dax.protocol.numbers import integer_text
 from dax.protocol.placeholders import NAME, Placeholders, Token
 from dax.protocol.projections import DocumentPath
 from dax.protocol.scanner import LIST_INDEX_TAG
+from dynamo.expressions.error_texts import invalid_expression
+from dynamo.limits import EXPRESSION_BYTES_MAX
 
 CONDITION: Final = "ConditionExpression"
 FILTER: Final = "FilterExpression"
@@ -65,6 +67,10 @@ def expression_members(compiled: Mapping[str, bytes], decoder: Decoder) -> dict[
     placeholders = Placeholders()
     expressions: dict[str, list[Token]] = {}
     for parameter in sorted(compiled):
+        if not compiled[parameter]:
+            # The Python client sends an empty condition as it is. The engine refuses it with DynamoDB's message.
+            expressions[parameter] = []
+            continue
         tree, values = _unpacked(compiled[parameter], parameter, decoder)
         if parameter == PROJECTION:
             steps = _listed(expect(tree, list, "a projection"), _TARGET)
@@ -90,7 +96,10 @@ def _unpacked(compiled: bytes, parameter: str, decoder: Decoder) -> tuple[Any, l
     if parameter == PROJECTION:
         return _exactly(1, parts)[0], []
     tree, values = _exactly(2, parts)
-    return tree, expect(values, list, "the values of an expression")
+    # No text within the limit can name so many, and preparing them would take seconds.
+    if len(expect(values, list, "the values of an expression")) > EXPRESSION_BYTES_MAX:
+        raise invalid_expression(parameter, "Expression size has exceeded the maximum allowed size;")
+    return tree, values
 
 
 def _tokens(steps: list[_Step], values: list[Token]) -> list[Token]:

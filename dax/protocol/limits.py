@@ -9,8 +9,9 @@ from typing import Final
 
 # DynamoDB's limit on the body of a request.
 REQUEST_BYTES_MAX: Final = 16 * 1024 * 1024
-# Enough for authorizeConnection with a session token.
-UNAUTHENTICATED_BYTES_MAX: Final = 16 * 1024
+# For the requests that are always decoded on the event loop. The largest is authorizeConnection with a session token.
+SESSION_BYTES_MAX: Final = 16 * 1024
+UNAUTHENTICATED_BYTES_MAX: Final = SESSION_BYTES_MAX
 HELLO_BYTES_MAX: Final = 4096
 # A request of this size is decoded within a few milliseconds. Callers decode larger ones in a thread.
 INLINE_BYTES_MAX: Final = 8 * 1024

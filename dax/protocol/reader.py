@@ -9,13 +9,14 @@ from __future__ import annotations
 from typing import Final
 
 from dax.protocol.errors import ProtocolError, UnknownMethodError
-from dax.protocol.limits import HELLO_BYTES_MAX, ITEMS_MAX, REQUEST_BYTES_MAX
+from dax.protocol.limits import HELLO_BYTES_MAX, ITEMS_MAX, REQUEST_BYTES_MAX, SESSION_BYTES_MAX
 from dax.protocol.methods import SERVICE_ID, SIGNATURES, Method
 from dax.protocol.scanner import NEGATIVE, UNSIGNED, Scanner, read_head
 
 # The CBOR text that every connection starts with.
 MAGIC: Final = b"\x67J7yne5G"
 _HELLO_ARGUMENTS: Final = 4
+_SMALL_METHODS: Final = (Method.AUTHORIZE_CONNECTION, Method.DEFINE_KEY_SCHEMA, Method.DEFINE_ATTRIBUTE_LIST)
 
 
 class Frame:
@@ -67,8 +68,7 @@ class RequestReader:
         if scanner is None:
             return None
         items_left = scanner.items_left
-        end_max = self._start + (self.bytes_max if self._is_greeted else HELLO_BYTES_MAX)
-        if not scanner.advance(buffer, end_max, step_items):
+        if not scanner.advance(buffer, self._start + self._payload_bytes_max(), step_items):
             self._scanner = scanner
             self.has_backlog = items_left - scanner.items_left >= step_items
             return None
@@ -78,6 +78,11 @@ class RequestReader:
         self._is_greeted = True
         self.has_backlog = False
         return Frame(self._method, payload)
+
+    def _payload_bytes_max(self) -> int:
+        if not self._is_greeted:
+            return HELLO_BYTES_MAX
+        return min(self.bytes_max, SESSION_BYTES_MAX) if self._method in _SMALL_METHODS else self.bytes_max
 
     def _begin_hello(self) -> Scanner | None:
         opening = bytes(self._buffer[: len(MAGIC)])

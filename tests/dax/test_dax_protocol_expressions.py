@@ -201,6 +201,11 @@ def test_long_chains_meet_dynamodbs_limit_on_operators(operators: int, is_valid:
     assert isinstance(result, list) == is_valid
 
 
+def test_more_values_than_any_text_can_name_are_refused() -> None:
+    with pytest.raises(DynamoError, match="Expression size has exceeded"):
+        printed(CONDITION, [11, [18, "a"]], *range(5000))
+
+
 def test_an_invalid_value_reaches_the_engine() -> None:
     assert "may not be empty" in verdict(printed(CONDITION, [0, [18, "a"], [17, 0]], cbor2.CBORTag(3321, [])))
 

@@ -9,7 +9,7 @@ from itertools import pairwise
 import cbor2
 import orjson
 import pytest
-from dax_raw import DEFINE_ATTRIBUTE_LIST_ID, GET_ITEM, items, put_item, request
+from dax_raw import DEFINE_ATTRIBUTE_LIST_ID, DEFINE_KEY_SCHEMA, GET_ITEM, items, put_item, request
 from dax_wire import HELLO, SCHEMAS, Wire, frames_of
 
 from dax.protocol import limits, session
@@ -113,10 +113,11 @@ def test_input_is_refused_before_the_rest_of_it_arrives(argument: str, cause: st
     [
         (b"G", "DAX hello"),
         (MAGIC + b"\x00" + cbor2.dumps(bytes(limits.HELLO_BYTES_MAX))[:3], "more bytes"),
+        (HELLO + request(DEFINE_KEY_SCHEMA, bytes(limits.SESSION_BYTES_MAX))[:10], "more bytes"),
         (HELLO + b"\x02", "service id"),
         (HELLO + b"\x01\x60", "method id"),
     ],
-    ids=["another protocol", "a large hello", "another service", "a method id that is text"],
+    ids=["another protocol", "a large hello", "a huge table name", "another service", "a method id that is text"],
 )
 def test_a_bad_opening_is_refused(stream: bytes, cause: str) -> None:
     reader = RequestReader()
@@ -173,6 +174,12 @@ def test_indefinite_lengths_and_long_heads_are_accepted() -> None:
     assert json_request(decode_call(frame), DEMO, {}) == expected
 
 
+def test_a_large_item_is_decoded_in_pieces() -> None:
+    texts = ["é" * length for length in (*range(300), 50_000)]
+    (frame,) = frames_of(put_item("demo", b"a", 2, texts))
+    assert json_request(decode_call(frame), DEMO, {2: ["v"]})["Item"]["v"] == {"L": [{"S": text} for text in texts]}
+
+
 def batch_of(item: bytes, count: int) -> bytes:
     return request(METHOD_IDS[Method.BATCH_WRITE_ITEM], {"demo": [b"a", item] * count}, None)
 
@@ -186,6 +193,7 @@ def batch_of(item: bytes, count: int) -> bytes:
         pytest.param(put_item("demo", b"a", 2, {1: 1}), "attribute name", id="an integer as a name"),
         pytest.param(batch_of(b"\x02\x00\xff\x9f", 1), "unexpected break", id="a break within an item"),
         pytest.param(batch_of(b"\x02\x61\xff", 1), "invalid CBOR", id="invalid UTF-8"),
+        pytest.param(batch_of(items(2, bytes(50_000)) + b"\x61\xff", 1), "invalid CBOR", id="the same in a large item"),
         pytest.param(batch_of(b"\x01", limits.ACTIONS_MAX + 1), "entries", id="a huge batch"),
         pytest.param(batch_of(b"\x03\x00", 300), "attribute names", id="a batch that expands"),
     ],
