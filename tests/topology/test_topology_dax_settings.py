@@ -24,6 +24,11 @@ def test_a_cluster_without_cache_nodes_has_none_after_its_settings_are_written_a
     assert ("dax:" in written) == ("item_ttl_ms" in text)
 
 
+def test_both_caches_keep_entries_for_five_minutes_by_default():
+    dax = load_settings("dax:", "cluster.yaml").dax
+    assert (dax.item_ttl_ms, dax.query_ttl_ms) == (300_000, 300_000)
+
+
 def test_the_built_in_cache_nodes_use_the_zones_of_the_storage_nodes():
     nodes = [{"id": f"n{n}", "az": az, "port": 100 + n, "metrics_port": 200 + n} for n, az in enumerate("xxyzw")]
     settings = load_settings(yaml.safe_dump({"nodes": nodes, "dax": None}), "cluster.yaml")

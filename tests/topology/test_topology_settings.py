@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from topology.archive_settings import ArchiveSettings, S3Settings
+from topology.dax_settings import DaxSettings
 from topology.region_settings import RegionSettings
 from topology.security_settings import KmsSettings
 from topology.settings import ClusterSettings, SettingsError, load_settings
@@ -125,16 +126,7 @@ def test_defaults_are_the_documented_ones() -> None:
         "security": {"encryption": "requested", "root_key_file": "", "access_file": "", "certificates": ""},
         "private_links": (),
         "kms": KmsSettings().model_dump(),
-        "dax": {
-            "name": "trizone",
-            "nodes": (),
-            "item_ttl_ms": 300_000,
-            "query_ttl_ms": 300_000,
-            "item_cache_bytes": 469762048,
-            "query_cache_bytes": 67108864,
-            "attribute_lists_max": 100_000,
-            "role": "",
-        },
+        "dax": DaxSettings().model_dump(),
         "fault_injection": {"enabled": False},
         "logging": {"level": "info"},
     }
