@@ -16,12 +16,12 @@ from wire.dax_pb2 import DaxStatus
 
 # The type, the name, the field of DaxCacheStatus, and the help text.
 _CACHE_METRICS: Final = (
-    (CounterMetricFamily, "hits", "hits", "Reads answered from the cache"),
-    (CounterMetricFamily, "misses", "misses", "Reads that the cache could not answer"),
-    (CounterMetricFamily, "evictions", "evictions", "Entries removed to stay within the size limit"),
-    (GaugeMetricFamily, "entries", "entries", "Entries in the cache"),
-    (GaugeMetricFamily, "used_bytes", "bytes", "Memory used by the cache"),
-    (GaugeMetricFamily, "limit_bytes", "bytes_max", "Memory limit of the cache"),
+    (CounterMetricFamily, "trizone_dax_cache_hits", "hits", "Reads answered from the cache"),
+    (CounterMetricFamily, "trizone_dax_cache_misses", "misses", "Reads that the cache could not answer"),
+    (CounterMetricFamily, "trizone_dax_cache_evictions", "evictions", "Entries removed to stay within the size limit"),
+    (GaugeMetricFamily, "trizone_dax_cache_entries", "entries", "Entries in the cache"),
+    (GaugeMetricFamily, "trizone_dax_cache_used_bytes", "bytes", "Memory used by the cache"),
+    (GaugeMetricFamily, "trizone_dax_cache_limit_bytes", "bytes_max", "Memory limit of the cache"),
 )
 
 
@@ -38,20 +38,20 @@ class DaxCollector(Collector):
         yield from self._requests()
         yield from self._failures()
         for family_type, name, field, text in _CACHE_METRICS:
-            family = family_type(f"trizone_dax_cache_{name}", text, labels=("cache",))
+            family = family_type(name, text, labels=("cache",))
             family.add_metric(("item",), getattr(status.items, field))
             family.add_metric(("query",), getattr(status.queries, field))
             yield family
         gauges = (
-            ("is_leader", "1 on the leader, and 0 on a replica", status.leader_id == status.node_id),
-            ("is_caching", "1 if the node serves and fills its caches", status.is_caching),
-            ("epoch", "Number of the leader's term, which grows with each failover", status.epoch),
-            ("attribute_lists", "Attribute lists that the cluster has defined", status.attribute_lists),
-            ("connections", "Open client connections", status.connections),
-            ("buffered_bytes", "Memory held by requests and unread replies", server.buffers.used_bytes),
+            ("trizone_dax_is_leader", "1 on the leader, and 0 on a replica", status.leader_id == status.node_id),
+            ("trizone_dax_is_caching", "1 if the node serves and fills its caches", status.is_caching),
+            ("trizone_dax_epoch", "Number of the leader's term, which grows with each failover", status.epoch),
+            ("trizone_dax_attribute_lists", "Attribute lists that the cluster has defined", status.attribute_lists),
+            ("trizone_dax_connections", "Open client connections", status.connections),
+            ("trizone_dax_buffered_bytes", "Memory held by requests and unread replies", server.buffers.used_bytes),
         )
         for name, text, value in gauges:
-            yield GaugeMetricFamily(f"trizone_dax_{name}", text, value=value)
+            yield GaugeMetricFamily(name, text, value=value)
 
     def _requests(self) -> Iterable[Metric]:
         counts = self._server.responder.counts

@@ -196,8 +196,6 @@ class DaxConnection(asyncio.Protocol):
             else:
                 self._stranger_timer.start(server.timeouts.authentication_s, self._time_out)
         elif frame.method is Method.AUTHORIZE_CONNECTION:
-            if len(frame.payload) > UNAUTHENTICATED_BYTES_MAX:
-                raise ProtocolError(f"authorizeConnection has more than {UNAUTHENTICATED_BYTES_MAX} bytes")
             self.hits.forget()
             if client.authorize(authorization_of(frame), self._now_s()):
                 self._trust()
