@@ -44,6 +44,7 @@ class Reads:
         return response
 
     async def batch_get_item(self, call: TableCall) -> Json:
+        """Each key is a hit or a miss of its own. The tables with ConsistentRead are read first."""
         tables = await self._tables.check(call)
         requested: Json = call.request["RequestItems"]
         strong = {name: asked for name, asked in requested.items() if asked.get("ConsistentRead")}

@@ -206,6 +206,7 @@ class RouterTables:
             return await self.run(call)
 
     async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:
+        """Without a majority, a strong read fails at once instead of waiting for its timeout."""
         if is_strong and not self._reaches_majority():
             raise service_unavailable()
         first = keys[0]
