@@ -6,7 +6,7 @@ write ends, so that a failed write changes nothing. While a key is being written
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from dax.cache.doubts import Doubts
@@ -45,7 +45,7 @@ class Coordinator:
         elif request.kind == DaxRequest.BEGIN_READ:
             self._begin_read(requester, request)
         elif request.kind == DaxRequest.BEGIN_WRITE:
-            requester.tickets[request.id] = self._tickets.issue(request.keys, is_write=True)
+            requester.tickets[request.id] = self._issue(request.keys, is_write=True)
             self._invalidate(requester, request.id, DaxInvalidation(keys=request.keys))
         elif request.kind == DaxRequest.FLUSH:
             self._tickets.flush()
@@ -86,8 +86,13 @@ class Coordinator:
         entries = self._entries_of(request.keys)
         found = {entry.key for entry in entries}
         if missing := [key for key in request.keys if key not in found]:
-            requester.tickets[request.id] = self._tickets.issue(self._not_in_doubt(missing), is_write=False)
+            requester.tickets[request.id] = self._issue(missing, is_write=False)
         requester.reply(DaxReply(id=request.id, is_confirmed=True, entries=entries))
+
+    def _issue(self, keys: Sequence[bytes], *, is_write: bool) -> Ticket:
+        now_s = self._clock.monotonic()
+        doubted = {key for key in keys if self._doubts.has(key, now_s)}
+        return self._tickets.issue(keys, is_write=is_write, doubted=doubted)
 
     def _entries_of(self, keys: Iterable[bytes]) -> list[DaxEntry]:
         now_s, entries = self._clock.monotonic(), []

@@ -136,7 +136,11 @@ class Leader:
         own = [] if state.is_draining else [state.node_id]
         state.live_nodes = tuple(sorted({*own, *self._members.live_nodes()}))
         if now_s >= self._starts_s and not self._is_over.is_set():
-            state.extend_lease(max(self._confirmed_s, self._members.supported_s(state.peers, now_s)) + LEASE_S)
+            state.extend_lease(max(self._confirmed_s, self._supported_s(now_s)) + LEASE_S)
+
+    def _supported_s(self, now_s: float) -> float:
+        # Writes wait until the record drops a leaving member. A leader that cannot write it must give way.
+        return -LEASE_S if self._members.leaving() else self._members.supported_s(self._state.peers, now_s)
 
     async def _keep_record(self) -> None:
         while not self._is_over.is_set():

@@ -15,8 +15,10 @@ from dax.cache.session import Session
 from dax.cache.state import NodeState
 from wire.dax_pb2 import DaxEntry, DaxGrant, DaxHello, DaxInvalidation, DaxMessage, DaxPing, DaxWelcome
 
-# A leader that grants no lease for this long is given up. A new leader first waits for its predecessor's lease.
-SILENCE_S: Final = LEASE_WAIT_S + 3 * HEARTBEAT_S
+# A leader is given up if it takes this long to respond on a new link,
+WELCOME_S: Final = 1.2
+# or if it grants no lease for this long. A new leader first waits for its predecessor's lease.
+NO_LEASE_S: Final = LEASE_WAIT_S + 3 * HEARTBEAT_S
 
 
 class Replica:
@@ -30,6 +32,7 @@ class Replica:
         self._session = Session(lambda request: link.send(DaxMessage(request=request)))
         self._granted_s = 0.0
         self._leased_s = self._now_s()
+        self._response_due_s = self._leased_s + WELCOME_S
         self._had_lease = False
 
     async def run(self) -> bool:
@@ -39,9 +42,11 @@ class Replica:
         self._link.send(DaxMessage(hello=hello))
         try:
             async with asyncio.TaskGroup() as tasks:
-                pings = tasks.create_task(self._ping())
-                await self._link.run(self._take)
-                pings.cancel()
+                # Closing a link does not end its attempt to connect.
+                both = [tasks.create_task(self._link.run(self._take)), tasks.create_task(self._ping())]
+                await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+                for task in both:
+                    task.cancel()
         finally:
             self._link.close()
             state.detach()
@@ -54,7 +59,7 @@ class Replica:
         self._link.close()
 
     async def _ping(self) -> None:
-        while (now_s := self._now_s()) < self._leased_s + SILENCE_S:
+        while (now_s := self._now_s()) < min(self._response_due_s, self._leased_s + NO_LEASE_S):
             ping = DaxPing(sent_s=now_s, granted_s=self._granted_s, is_draining=self._state.is_draining)
             self._link.send(DaxMessage(ping=ping))
             await asyncio.sleep(HEARTBEAT_S)
@@ -88,6 +93,8 @@ class Replica:
 
     def _take_grant(self, grant: DaxGrant) -> None:
         self._granted_s = grant.granted_s
+        # After that, the leader gives this member up.
+        self._response_due_s = self._now_s() + LEASE_WAIT_S
         self._state.live_nodes = tuple(grant.live_nodes)
         if grant.lease_s:
             self._leased_s, self._had_lease = self._now_s(), True

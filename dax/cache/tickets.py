@@ -6,7 +6,7 @@ then still has the value that the ticket's holder read or wrote, unless a write 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -33,12 +33,13 @@ class Tickets:
         self._keys: dict[bytes, _Key] = {}
         self._flushes = 0
 
-    def issue(self, keys: Iterable[bytes], *, is_write: bool) -> Ticket:
+    def issue(self, keys: Iterable[bytes], *, is_write: bool, doubted: Container[bytes] = ()) -> Ticket:
+        """The `doubted` keys count as overlapped, because an earlier write of them may still take effect."""
         writes_begun = {}
         for key in dict.fromkeys(keys):
             state = self._keys.setdefault(key, _Key())
             state.writes_begun += is_write
-            writes_begun[key] = _OVERLAPPED if state.writes else state.writes_begun
+            writes_begun[key] = _OVERLAPPED if state.writes or key in doubted else state.writes_begun
             state.writes += is_write
             state.tickets += 1
         return Ticket(is_write, writes_begun, self._flushes)
