@@ -141,9 +141,10 @@ settings: $(TESTS)
 #   TRANSACTIONS=1  shorter runs with only transactions
 #   STREAMS=1, BACKUPS=1, REGIONS=1  runs with only that feature
 #   EVERYTHING=1    one table with every feature
+#   DAX=1           a cluster of DAX cache nodes
 #   MIXED=1         all of these kinds and ordinary runs, in turn
 sim: $(TESTS)
-	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)
@@ -176,6 +177,11 @@ bench-membership: $(STAMP)
 .PHONY: bench-regions
 bench-regions: $(STAMP)
 	@$(BIN)/python tests/bench/two_regions.py $(ARGS)
+
+# Compare hits, misses and writes through DAX with a router, and measure a cache node's memory.
+.PHONY: bench-dax
+bench-dax: $(TESTS)
+	@PYTHONPATH=tests/support $(BIN)/python tests/bench/dax_cache.py $(ARGS)
 
 # Measure how many eventually consistent reads see the write that the same client has just made.
 bench-reads: $(STAMP)

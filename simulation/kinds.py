@@ -15,8 +15,9 @@ SPECIAL = {
     "backups": "simulate only backups",
     "regions": "simulate three clusters with a global table",
     "everything": "simulate two clusters with one table that uses every feature at once",
+    "dax": "simulate a cluster of DAX cache nodes",
 }
-# Every second seed is ordinary. Any ten consecutive seeds cover all kinds.
+# Every second seed is ordinary. Any twelve consecutive seeds cover all kinds.
 ROTATION = tuple(kind for special in SPECIAL for kind in (ORDINARY, special))
 
 

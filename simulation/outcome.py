@@ -46,7 +46,7 @@ def outcome_of(report: Report) -> Outcome:
         violation=report.violation,
         digest=report.digest,
         virtual_s=report.virtual_s,
-        counts={name: value for name, value in numbers.items() if type(value) is int} | report.of_regions,
+        counts={name: value for name, value in numbers.items() if type(value) is int} | report.of_kind,
         faults=report.faults,
     )
 

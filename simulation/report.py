@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from simulation.cluster import Cluster
+from simulation.dax.plan import Plan
 from simulation.faults import Faults
 from simulation.jobs import Workers
 from simulation.knobs import Knobs
@@ -18,7 +19,7 @@ class Report:
     """What a run did; `violation` is empty when all was well."""
 
     seed: int
-    knobs: Knobs
+    knobs: Knobs | Plan
     violation: str = ""
     digest: str = ""
     events: int = 0
@@ -44,8 +45,8 @@ class Report:
     rotations: int = 0
     ciphertexts: int = 0
     undecided: int = 0
-    # Counts that only runs of several regions have.
-    of_regions: dict[str, int] = field(default_factory=dict)
+    # Counts that only some kinds of run have.
+    of_kind: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
     # None unless it was asked for.
     story: Story | None = None
@@ -69,7 +70,7 @@ class Report:
         self.faults = dict(sorted((Counter(self.faults) + Counter(faults.counts | workers.faults)).items()))
 
 
-def new_report(world: World, knobs: Knobs, violation: str) -> Report:
+def new_report(world: World, knobs: Knobs | Plan, violation: str) -> Report:
     """With what the world alone tells."""
     return Report(
         seed=world.seed,

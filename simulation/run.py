@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from simulation.cluster import Cluster
+from simulation.dax.run import DaxRun
 from simulation.encryption.nonces import unique_nonces
 from simulation.everything.run import EverythingRun
 from simulation.faults import Faults
@@ -43,7 +44,11 @@ SETUP_BOUND_S = 20.0
 AFTER_FAULTS_S = 1.5
 FINAL_READS_BOUND_S = 5.0
 _LOOK_S = 0.2
-_SEVERAL_CLUSTERS: dict[str, type[RegionsRun | EverythingRun]] = {"regions": RegionsRun, "everything": EverythingRun}
+_OTHER_RUNS: dict[str, type[RegionsRun | EverythingRun | DaxRun]] = {
+    "regions": RegionsRun,
+    "everything": EverythingRun,
+    "dax": DaxRun,
+}
 
 
 class Run:
@@ -145,7 +150,7 @@ class Run:
 
 def run_seed(seed: int, story: Story | None = None, *, only: str = "") -> Report:
     """Run one seed to its end or to its first violation, and fill its story if one is given."""
-    run = _SEVERAL_CLUSTERS[only](seed, story) if only in _SEVERAL_CLUSTERS else Run(seed, story, only=only)
+    run = _OTHER_RUNS[only](seed, story) if only in _OTHER_RUNS else Run(seed, story, only=only)
     try:
         with limited(run.knobs), nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world):
             run.execute()

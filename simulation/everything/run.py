@@ -240,7 +240,7 @@ class EverythingRun:
             report.add_cluster(region.cluster, region.faults, region.workers)
         report.records = sum(len(consumer.records) for consumer in self.table.consumers.values())
         report.restores = len(self.ledger.restored)
-        report.of_regions = {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in self._findings}
+        report.of_kind = {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in self._findings}
         return report
 
     def end(self) -> None:

@@ -181,7 +181,7 @@ class RegionsRun:
             report.add_cluster(region.cluster, region.faults, region.workers)
         report.undecided = sum(writers.undecided for writers in everybody)
         calls = sum(not call.is_open for writers in everybody for call in writers.calls)
-        report.of_regions = {
+        report.of_kind = {
             **self.owner.counts,
             "healed": self.versions.healed,
             "horizons": self._horizons_amid_faults,

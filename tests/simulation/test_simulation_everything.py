@@ -52,7 +52,7 @@ def request(run: EverythingRun, action: str, **members: object) -> dict:
 def test_the_run_had_faults_and_every_check_had_work(finished: EverythingRun) -> None:
     report = finished.report("")
     assert report.crashes > 0
-    assert min(report.of_regions.values()) > 1, report.of_regions
+    assert min(report.of_kind.values()) > 1, report.of_kind
 
 
 def test_a_missing_index_row_is_noticed(finished: EverythingRun, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,7 +26,7 @@ def eventual() -> Report:
 def test_regions_become_equal_though_replicas_are_lost_outboxes_trimmed_and_versions_dropped(eventual: Report) -> None:
     assert not eventual.violation
     for count in ("added", "removed_lost", "healed", "horizons"):
-        assert eventual.of_regions[count], f"this seed has no {count} any more: take one that has"
+        assert eventual.of_kind[count], f"this seed has no {count} any more: take one that has"
 
 
 def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
@@ -39,7 +39,7 @@ def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
 def test_a_region_that_is_given_up_on_old_verdicts_is_found_to_lose_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The defect: it is enough that each replica has missed the removed one at some time."""
     control = run_seed(18, only="regions")
-    assert (control.violation, control.of_regions["removed_healing"]) == ("", 1)
+    assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
     assert "superseded by" in run_seed(18, only="regions").violation
 
@@ -64,4 +64,4 @@ def test_a_strong_table_is_linearizable_and_outlives_a_region() -> None:
     report = run_seed(29, only="regions")
     assert not report.violation
     assert not report.undecided
-    assert report.of_regions["strong_calls"] > 100
+    assert report.of_kind["strong_calls"] > 100

@@ -115,16 +115,16 @@ def test_a_mixed_batch_names_the_kind_of_a_failed_seed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
-    assert __main__.main(["--mixed", "--first", "804", "--seeds", "2"]) == 1
+    assert __main__.main(["--mixed", "--first", "796", "--seeds", "2"]) == 1
     repeats = [line for line in capsys.readouterr().out.splitlines() if line.startswith("repeat with")]
-    assert repeats == ["repeat with: make sim SEED=804", "repeat with: make sim SEED=805 BACKUPS=1"]
+    assert repeats == ["repeat with: make sim SEED=796", "repeat with: make sim SEED=797 BACKUPS=1"]
 
 
 def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--mixed", "--seeds", "1"]) == 1
     output = capsys.readouterr().out
     assert "0 violations" in output
-    assert "too few seeds: at least 10 are needed to cover every kind of run" in output
+    assert "too few seeds: at least 12 are needed to cover every kind of run" in output
 
 
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:

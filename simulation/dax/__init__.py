@@ -1,0 +1,1 @@
+"""Runs of a DAX cluster. See OVERVIEW.md."""

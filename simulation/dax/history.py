@@ -1,0 +1,130 @@
+"""What the table held and what clients were told, and the checks that compare the two.
+
+Each write of an item stores a value that no other write has. The empty value means that there is no item.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import NamedTuple
+
+from dax.cache.links import LEASE_WAIT_S
+from simulation.dax.plan import DRIFT_MAX
+from simulation.world import World
+
+ABSENT = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """A write of one key through DAX."""
+
+    key: str
+    value: str
+    began_s: float
+    # The table's version of the key at that time.
+    version: int
+
+
+class Read(NamedTuple):
+    """The beginning of a read of one key."""
+
+    key: str
+    node_id: str
+    began_s: float
+    # How many writes of the key had been acknowledged.
+    acknowledged: int
+
+
+class History:
+    """`doubt_s` is how long a cache node waits for a write with an unknown outcome."""
+
+    def __init__(self, world: World, doubt_s: float) -> None:
+        self._world = world
+        self._doubt_s = doubt_s
+        # By key: the values that the table has had, in order.
+        self._versions: defaultdict[str, list[str]] = defaultdict(lambda: [ABSENT])
+        self._acknowledged: defaultdict[str, list[Write]] = defaultdict(list)
+        self._by_value: dict[str, Write] = {}
+        self._failed: list[Write] = []
+        # By key: the last version that the caches had to expect, whether or not it was acknowledged.
+        self._expected: dict[str, int] = {}
+        # With the value, and the number of versions at the end of the read.
+        self._reads: list[tuple[Read, str, int]] = []
+        # When a node that was no member took over, and until when it expects earlier writes.
+        self._takeovers: list[tuple[float, float]] = []
+
+    def begin_write(self, key: str, value: str) -> Write:
+        write = Write(key, value, self._world.now, len(self._versions[key]) - 1)
+        if value:
+            self._by_value[value] = write
+        return write
+
+    def acknowledged(self, write: Write) -> None:
+        self._acknowledged[write.key].append(write)
+
+    def failed(self, write: Write) -> None:
+        """The client was told that the write had no effect."""
+        self._failed.append(write)
+
+    def begin_read(self, key: str, node_id: str) -> Read:
+        return Read(key, node_id, self._world.now, len(self._acknowledged[key]))
+
+    def served(self, read: Read, value: str) -> None:
+        self._world.witness(value.encode())
+        self._reads.append((read, value, len(self._versions[read.key])))
+
+    def outsider_took_over(self, wait_s: float) -> None:
+        """The new leader does not know the writes in progress, and caches nothing for `wait_s` on its clock."""
+        self._takeovers.append((self._world.now, self._world.now + wait_s / (1 + DRIFT_MAX)))
+
+    def applied(self, key: str, value: str) -> bool:
+        """The table has a new version. Returns whether the caches had to expect it.
+
+        A write that is not acknowledged, and takes effect after all doubts have ended, is like one that bypasses DAX.
+        """
+        self._world.tell("the table has {} = {!r}", key, value, key=key)
+        self._versions[key].append(value)
+        if (write := self._by_value.get(value)) is None:
+            return False
+        # The previous leader may still permit writes for a while after a takeover.
+        ends_s = [until_s for at_s, until_s in self._takeovers if write.began_s < at_s + LEASE_WAIT_S]
+        is_expected = self._world.now < min([write.began_s + self._doubt_s / (1 + DRIFT_MAX), *ends_s])
+        if is_expected:
+            self._expected[key] = len(self._versions[key]) - 1
+        return is_expected
+
+    def check_settled(self, node_id: str, key: str, value: str) -> None:
+        """Check an entry of a cache while no write is in progress. Raises Violation."""
+        versions = self._versions[key]
+        if value not in versions[self._expected.get(key, 0) :]:
+            raise self._world.violation(f"{node_id} keeps {key} = {value!r}, but the table has {versions[-1]!r}")
+
+    def judge(self) -> None:
+        """Check all reads and failed writes so far. Raises Violation."""
+        for write in self._failed:
+            if write.value and write.value in self._versions[write.key]:
+                raise self._world.violation(f"the write {write.key} = {write.value!r} failed, but took effect")
+        # By key and by the number of acknowledged writes: the oldest version that a read may return.
+        oldest = {
+            key: list(accumulate(map(self._version_of, writes), max, initial=0))
+            for key, writes in self._acknowledged.items()
+        }
+        for read, value, count in self._reads:
+            versions, first = self._versions[read.key], oldest[read.key][read.acknowledged]
+            # A transaction may be acknowledged, and its items cached, before its partitions have applied it.
+            if value not in versions[first : None if value else count]:
+                why = f"after {versions[first]!r} was acknowledged" if value in versions else "which was never written"
+                raise self._world.violation(
+                    f"a read at {read.began_s:.6f} s on {read.node_id} returned {read.key} = {value!r}, {why}"
+                )
+        self._reads.clear()
+
+    def _version_of(self, write: Write) -> int:
+        """Deletes cannot be told apart, so each counts as the earliest one that it can have been."""
+        try:
+            return self._versions[write.key].index(write.value, write.version)
+        except ValueError:
+            raise self._world.violation(f"the acknowledged write {write.key} = {write.value!r} is lost") from None

@@ -1,0 +1,142 @@
+"""The links between simulated cache nodes, in place of gRPC.
+
+Invariant: they guarantee only what dax.cache.links.Link does. Messages arrive in order, or the link ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict, deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from simulation.life import Life
+from simulation.world import World
+from wire.dax_pb2 import DaxMessage
+
+Accept = Callable[["LinkEnd"], None]
+# How long it takes to notice that a silent peer is gone.
+_KEEPALIVE_S = 10.0
+_ROUNDING_S = 1e-9
+
+
+@dataclass(slots=True)
+class Path:
+    """One direction between two nodes. As with TCP, what is sent during a cut arrives after it."""
+
+    cut_until_s: float = 0.0
+    slow_until_s: float = 0.0
+    congested_until_s: float = 0.0
+
+
+class LinkEnd:
+    """Implements dax.cache.links.Link."""
+
+    def __init__(self, network: Network, node_id: str, peer_id: str, life: Life | None) -> None:
+        self.node_id = node_id
+        self.life = life
+        self.peer = self
+        self.is_closed = False
+        self._network = network
+        self._path = network.paths[node_id, peer_id]
+        # Incoming, with their times of arrival. None is the end of the stream.
+        self._travelling: deque[tuple[float, DaxMessage | None]] = deque()
+        self._take: Callable[[DaxMessage], None] | None = None
+        self._ended = asyncio.Event()
+
+    @property
+    def is_congested(self) -> bool:
+        return self._network.world.now < self._path.congested_until_s
+
+    def send(self, message: DaxMessage) -> None:
+        if not self.is_closed:
+            self.peer.expect(message, self._network.delay_s(self._path))
+
+    def close(self) -> None:
+        self.end(loses_messages=self._network.draw.random() < self._network.loss_at_close)
+
+    async def run(self, take: Callable[[DaxMessage], None]) -> None:
+        self._take = take
+        try:
+            self._deliver()
+            await self._ended.wait()
+        finally:
+            self.close()
+
+    def end(self, *, loses_messages: bool, silence_s: float = 0.0) -> None:
+        """Close this end. The peer notices after the messages that still arrive, and after `silence_s`."""
+        if self.is_closed:
+            return
+        self.is_closed = True
+        self._network.open_ends.pop(self, None)
+        if self.life is not None and self.life.is_alive:
+            self._ended.set()
+        travelling = self.peer._travelling
+        for _ in range(self._network.draw.randint(0, len(travelling)) if loses_messages else 0):
+            travelling.pop()
+        self.peer.expect(None, self._network.delay_s(self._path) + silence_s)
+
+    def expect(self, message: DaxMessage | None, delay_s: float) -> None:
+        """Let a message arrive here after the delay, but not before the earlier ones."""
+        world, life = self._network.world, self.life
+        if life is not None and not self.is_closed:
+            arrives_s = max(world.now + delay_s, self._travelling[-1][0] if self._travelling else 0.0)
+            self._travelling.append((arrives_s, message))
+            life.later(arrives_s - world.now, self._deliver)
+
+    def _deliver(self) -> None:
+        now_s, travelling = self._network.world.now + _ROUNDING_S, self._travelling
+        while self._take is not None and not self.is_closed and travelling and travelling[0][0] <= now_s:
+            message = travelling.popleft()[1]
+            if message is None:
+                self.close()
+            else:
+                self._take(message)
+
+
+class Network:
+    """All links of a run."""
+
+    def __init__(self, world: World, latency_s: float) -> None:
+        self.world = world
+        self.draw = world.random_stream("dax/links")
+        self.paths: defaultdict[tuple[str, str], Path] = defaultdict(Path)
+        # In the order in which they were opened.
+        self.open_ends: dict[LinkEnd, None] = {}
+        self.listeners: dict[str, tuple[Life, Accept]] = {}
+        # The probability that closing a link loses messages that were already sent.
+        self.loss_at_close = 0.0
+        self._latency_s = latency_s
+
+    def delay_s(self, path: Path) -> float:
+        now_s = self.world.now
+        latency_s = 0.4 if now_s < path.slow_until_s else self._latency_s
+        return max(0.0, path.cut_until_s - now_s) + latency_s * self.draw.uniform(0.2, 1.8)
+
+    def dial(self, node_id: str, life: Life, peer_id: str) -> LinkEnd:
+        """Open a link from a process of `node_id`."""
+        peer_life, accept = self.listeners.get(peer_id, (None, None))
+        near, far = LinkEnd(self, node_id, peer_id, life), LinkEnd(self, peer_id, node_id, peer_life)
+        near.peer, far.peer = far, near
+        if not life.is_alive:
+            near.is_closed = True
+            return near
+        self.open_ends |= {near: None, far: None}
+        if peer_life is None or accept is None:
+            far.close()
+        else:
+            peer_life.later(self.delay_s(self.paths[node_id, peer_id]), lambda: accept(far))
+        return near
+
+    def reset(self, node_id: str) -> None:
+        """Break the links of a node."""
+        for end in self._ends_of(node_id):
+            end.end(loses_messages=True)
+
+    def died(self, node_id: str, *, is_silent: bool) -> None:
+        del self.listeners[node_id]
+        for end in self._ends_of(node_id):
+            end.end(loses_messages=self.loss_at_close > 0, silence_s=_KEEPALIVE_S if is_silent else 0.0)
+
+    def _ends_of(self, node_id: str) -> list[LinkEnd]:
+        return [end for end in self.open_ends if end.node_id == node_id]

@@ -1,0 +1,100 @@
+"""What a seed chooses for a DAX run. Pure.
+
+Each seed has few kinds of fault, few keys and short limits, so that requests overlap and limits are reached.
+"""
+
+from __future__ import annotations
+
+import enum
+import random
+from dataclasses import dataclass
+
+# One in this many seeds runs on a simulated storage cluster, which is much slower than the model.
+_STORED_EVERY = 25
+# The margin between LEASE_S and LEASE_WAIT_S allows clocks to be up to a seventh fast or slow.
+DRIFT_MAX = 0.14
+
+
+class Fault(enum.Enum):
+    """What can happen to a cache cluster."""
+
+    KILL = "dax_kill"
+    POWER_LOSS = "dax_power_loss"  # its peers do not notice that their links have ended
+    KILL_ALL = "dax_kill_all"
+    STOP = "dax_stop"  # in an orderly way
+    STOP_ALL = "dax_stop_all"
+    PAUSE = "dax_pause"
+    RESET = "dax_reset"  # a node's links break
+    CUT = "dax_cut"  # one direction between two nodes is silent
+    ISOLATE = "dax_isolate"  # a node reaches the database, but no other node
+    SLOW_LINK = "dax_slow_link"
+    CONGESTION = "dax_congestion"
+    CLOCK_RATE = "dax_clock_rate"
+    FLUSH = "dax_flush"
+    DATABASE_SLOW = "database_slow"
+    DATABASE_FLAKY = "database_flaky"  # requests are refused, or end with an unknown outcome
+    DATABASE_CUT = "database_cut"  # from one node
+    DATABASE_DOWN = "database_down"
+    RECORD_READ_ONLY = "record_read_only"  # for one node
+    LATE_WRITES = "late_writes"  # they take effect seconds later, and a node ends in the meantime
+
+
+_FAILOVERS = (Fault.KILL, Fault.PAUSE, Fault.ISOLATE, Fault.DATABASE_SLOW)
+_PARTITIONS = (Fault.CUT, Fault.ISOLATE, Fault.DATABASE_CUT, Fault.RECORD_READ_ONLY, Fault.CLOCK_RATE)
+_RESTARTS = (Fault.STOP, Fault.STOP_ALL, Fault.KILL_ALL, Fault.DATABASE_FLAKY, Fault.LATE_WRITES)
+_LINKS = (Fault.RESET, Fault.SLOW_LINK, Fault.CONGESTION, Fault.FLUSH)
+_MIXES = (_FAILOVERS, _PARTITIONS, _RESTARTS, _LINKS)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """The shape of one run. Times are in seconds."""
+
+    is_stored: bool
+    nodes: int
+    keys: int
+    # The mean pause between two bursts of requests.
+    pause_s: float
+    write_share: float
+    bypass_share: float
+    cache_bytes: int
+    ttl_ms: int
+    link_latency_s: float
+    database_latency_s: float
+    clock_drift: float
+    # Replace the constants of dax.cache.doubts. With the real ones, an unknown outcome would end a key's caching.
+    doubt_s: float
+    doubted_keys_max: int
+    faults: tuple[Fault, ...]
+    fault_interval_s: float
+    faults_s: float
+    # Whether the last scenario cuts the leader off from the database, instead of ending it.
+    ends_with_cut_leader: bool
+
+    @property
+    def node_ids(self) -> list[str]:
+        return [f"d{number}" for number in range(1, self.nodes + 1)]
+
+
+def draw_plan(seed: int, draw: random.Random) -> Plan:
+    """The plan of a seed."""
+    faults = draw.choice(_MIXES) if draw.random() < 0.4 else tuple(draw.sample(list(Fault), draw.randint(1, 5)))
+    return Plan(
+        is_stored=seed % _STORED_EVERY == 0,
+        nodes=draw.choice((1, 2, 2, 3, 3, 3, 3, 4, 5)),
+        keys=draw.choice((2, 5, 12, 30)),
+        pause_s=draw.choice((0.06, 0.12, 0.25)),
+        write_share=draw.choice((0.1, 0.3, 0.6)),
+        bypass_share=draw.choice((0.0, 0.0, 0.05)),
+        cache_bytes=draw.choice((4096, 1 << 20, 1 << 20)),
+        ttl_ms=draw.choice((0, 500, 3000, 300_000, 300_000)),
+        link_latency_s=draw.choice((0.0003, 0.003, 0.02)),
+        database_latency_s=draw.choice((0.002, 0.01, 0.04)),
+        clock_drift=draw.choice((0.0, 0.0, DRIFT_MAX)),
+        doubt_s=draw.choice((2.0, 6.0, 6.0, 12.0)),
+        doubted_keys_max=draw.choice((3, 1000, 1000, 1000)),
+        faults=faults,
+        fault_interval_s=draw.choice((1.0, 2.5, 5.0)),
+        faults_s=25.0,
+        ends_with_cut_leader=draw.random() < 0.15,
+    )

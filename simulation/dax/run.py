@@ -1,0 +1,160 @@
+"""One run of a cache cluster: requests under faults, recovery, the checks of the history, and the scenarios."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from dax.cache import doubts
+from simulation.cluster import cluster_settings
+from simulation.dax.clients import Clients
+from simulation.dax.database import Database
+from simulation.dax.faults import FAULT_S_MAX, Faults
+from simulation.dax.history import History
+from simulation.dax.model import LATE_S_MAX, Conditions, ModelDatabase
+from simulation.dax.nodes import CacheCluster, CacheProcess
+from simulation.dax.plan import Plan, draw_plan
+from simulation.dax.scenarios import Scenarios
+from simulation.dax.stored import StoredDatabase, storage_knobs
+from simulation.jobs import Workers
+from simulation.report import Report, new_report
+from simulation.story import Story
+from simulation.world import World
+
+_WATCH_S = 0.1
+# From the end of the last fault, not counting doubts.
+_RECOVERY_S_MAX = 30.0
+
+
+class DaxRun:
+    """The parts of one run."""
+
+    def __init__(self, seed: int, story: Story | None = None) -> None:
+        self.world = world = World(seed, story)
+        self.plan = plan = draw_plan(seed, world.random_stream("dax/plan"))
+        self.knobs = storage_knobs(world)
+        self._history = History(world, plan.doubt_s)
+        self._conditions = Conditions()
+        self._database: Database
+        if plan.is_stored:
+            self._database = StoredDatabase(world, self.knobs, self._applied)
+        else:
+            self._database = ModelDatabase(world, plan, cluster_settings(self.knobs), self._conditions, self._applied)
+        self._cluster = CacheCluster(world, plan, self._database, self._history)
+        self._clients = Clients(self._cluster)
+        self._faults = Faults(self._cluster, self._conditions)
+
+    def execute(self) -> None:
+        """Run to the end. Raises Violation."""
+        with _short_doubts(self.plan):
+            self._run_faults()
+            self._history.judge()
+            self._recover()
+            self._history.judge()
+            self._check_entries()
+            self._run_scenarios()
+            self._history.judge()
+
+    def _run_faults(self) -> None:
+        world, plan = self.world, self.plan
+        self._database.start()
+        for node_id in plan.node_ids:
+            self._cluster.start(node_id)
+        self._watch_leaders()
+        self._database.begin_faults()
+        self._faults.begin()
+        # Requests continue while the last faults end.
+        self._clients.begin(plan.faults_s + FAULT_S_MAX / 2)
+        world.run_until(world.now + plan.faults_s)
+        self._database.end_faults()
+        world.run_until(max(world.now, self._faults.over_s + LATE_S_MAX))
+
+    def _watch_leaders(self) -> None:
+        self._cluster.leader()
+        self.world.at(_WATCH_S, self._watch_leaders)
+
+    def _applied(self, key: str, value: str) -> None:
+        """No node may have the key at the moment of a write, except a leader that has issued a ticket for it."""
+        # A storage cluster may apply a transaction after it has been acknowledged and cached.
+        if self._history.applied(key, value) and not self.plan.is_stored:
+            for process in self._cluster.processes.values():
+                cached = self._clients.cached(process, key)
+                if cached is not None and not process.has_write_ticket(self._clients.cache_key(key)):
+                    raise self.world.violation(f"{process.node_id} caches {key} = {cached!r} during a write")
+
+    def _recover(self) -> None:
+        world = self.world
+        ends_s = world.now + _RECOVERY_S_MAX + 2 * self.plan.doubt_s
+        while unrest := self._unrest():
+            if world.now > ends_s:
+                raise world.violation(f"the cache cluster does not recover: {unrest}")
+            world.run_until(world.now + 0.5)
+
+    def _unrest(self) -> str:
+        """What keeps the cluster from being quiescent, if anything."""
+        cluster, node_ids = self._cluster, self.plan.node_ids
+        if (leader := cluster.leader()) is None or len(cluster.processes) < len(node_ids):
+            return "a node is down, or there is no leader"
+        for process in cluster.processes.values():
+            status = process.node.status()
+            if not status.is_caching or status.leader_id != leader.node_id or list(status.live_nodes) != node_ids:
+                return f"{process.node_id} reports {status}"
+            if leftovers := _leftovers(process, len(node_ids) - 1):
+                return f"{process.node_id} still has {leftovers}"
+        if len(cluster.network.open_ends) != 2 * (len(node_ids) - 1):
+            return f"{len(cluster.network.open_ends)} ends of links are open"
+        return "keys are in doubt" if leader.node.state.doubts.listed(leader.clock.monotonic()) else ""
+
+    def _check_entries(self) -> None:
+        for process in self._cluster.processes.values():
+            for key in self._clients.keys:
+                if (value := self._clients.cached(process, key)) is not None:
+                    self._history.check_settled(process.node_id, key, value)
+
+    def _run_scenarios(self) -> None:
+        scenarios = Scenarios(self._cluster, self._clients)
+        scenarios.bypass_stays_unseen_until_the_ttl()
+        scenarios.idle_cluster_writes_nothing()
+        if not self.plan.is_stored:
+            scenarios.hits_continue_during_an_outage(self._conditions)
+        if self.plan.ends_with_cut_leader and not self.plan.is_stored:
+            scenarios.leader_without_a_database_gives_way(self._conditions)
+        else:
+            scenarios.caches_outlive_a_failover()
+
+    def report(self, violation: str) -> Report:
+        """What happened so far."""
+        report, counts = new_report(self.world, self.plan, violation), self._clients.counts
+        report.faults = dict(sorted(self._faults.counts.items()))
+        if isinstance(stored := self._database, StoredDatabase):
+            report.add_cluster(stored.cluster, stored.faults, Workers(stored.cluster))
+        report.answered, report.refused, report.unknown = counts["answered"], counts["refused"], counts["unknown"]
+        report.of_kind = {"cached_reads": counts["cached_reads"], "takeovers": self._cluster.takeovers}
+        return report
+
+    def end(self) -> None:
+        self._cluster.end()
+        if isinstance(self._database, StoredDatabase):
+            self._database.cluster.end()
+
+
+def _leftovers(process: CacheProcess, replicas: int) -> list[str]:
+    """What an idle node must not have."""
+    session, leader = process.node.state.session, process.node._election._leader
+    found: dict[str, object] = {"requests": process.requests, "calls": session is not None and session._awaited}
+    if leader is not None:
+        found["tickets"] = leader._coordinator._tickets._keys
+        found["waiting writes"] = leader._members._waiting
+        found["former members"] = len(leader._members.by_name) != replicas
+    return [name for name, left in found.items() if left]
+
+
+@contextmanager
+def _short_doubts(plan: Plan) -> Iterator[None]:
+    constants = vars(doubts)
+    before = {name: constants[name] for name in ("DOUBT_S", "KEYS_MAX")}
+    constants.update(DOUBT_S=plan.doubt_s, KEYS_MAX=plan.doubted_keys_max)
+    try:
+        yield
+    finally:
+        constants.update(before)
