@@ -185,15 +185,13 @@ async def test_a_miss_that_overlaps_a_write_does_not_leave_the_older_value(bench
     assert await bench.cached() == item("a", 2)
 
 
-@on_bench(item_cache_bytes=4096)
+@on_bench(item_cache_bytes=8192, item_ttl_ms=0)
 async def test_the_least_recently_used_item_is_evicted(bench):
-    for name in "abc":
+    for name in ("used", "unused", *"abcdefghij"):
         await bench.dax("PutItem", Item=key(name) | {"v": {"S": "x" * 1000}})
-    await bench.cached("a")
-    await bench.dax("PutItem", Item=key("d") | {"v": {"S": "x" * 1000}})
-    for name in "acd":
-        await bench.cached(name)
-    assert await bench.get("b")
+        await bench.cached("used")
+    await bench.cached("j")
+    assert await bench.get("unused")
     assert bench.tables.calls[-1].operation == "GetItem"
 
 
