@@ -282,7 +282,7 @@ def test_an_update_of_an_item_that_does_not_exist_is_refused(
     client: Any, table: str, text: str, placeholders: Any, message: str
 ) -> None:
     members = {"ExpressionAttributeValues": values(**placeholders)} if placeholders else {}
-    key = item(pk="absent")
+    key = item(pk=f"absent {text}")
     # Errors that depend on the table or the item have no prefix.
     prefix = ONE_ERROR if message.startswith("Invalid UpdateExpression") else ""
     assert refusal(client.update_item, TableName=table, Key=key, UpdateExpression=text, **members) == (
