@@ -28,7 +28,8 @@ def test_a_difference_names_a_test_that_exists(row: str) -> None:
     assert found, f"no test is named: {row}"
     for path, name in found:
         tree = ast.parse((ROOT / path).read_text(encoding="utf-8"))
-        assert name in {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}, f"{path}::{name}"
+        functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
+        assert name in {function.name for function in functions}, f"{path}::{name}"
 
 
 def test_every_pinned_difference_is_in_the_document() -> None:
