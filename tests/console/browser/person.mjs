@@ -25,12 +25,15 @@ page.on("console", (message) => message.type() === "error" && !isWanted(message.
 page.on("request", (request) => request.url().startsWith(url) || problems.push(request.url()));
 
 const say = (text) => console.log(text);
-const shot = (name) => page.screenshot({ path: `${folder}/${name}.png` });
+const screenshot = (name, options) => page.screenshot({ path: `${folder}/${name}.png`, ...options });
+// Screenshots for the manual are slow to render, so they are taken only on request.
+const shot = (name, options) => process.env.TRIZONE_PICTURES && screenshot(name, options);
 
 // What a screen reader and a keyboard need: names, roles, contrast, focus order.
 async function audit(where) {
-  const source = createRequire(import.meta.url)("axe-core").source;
-  const found = await page.evaluate(`${source}; axe.run().then(({ violations }) => violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${createRequire(import.meta.url)("axe-core").source}; null`);
+  // All rules run, but only violations are described in detail.
+  const found = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
   assert.deepEqual(found, [], `accessibility of ${where}`);
 }
 
@@ -40,7 +43,7 @@ async function session(...steps) {
     assert.deepEqual(problems, []);
     say("session done");
   } catch (error) {
-    await shot("failed");
+    await screenshot("failed");
     throw error;
   } finally {
     await browser.close();
