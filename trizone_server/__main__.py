@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
+
 from trizone_server import path
 
 
 def main() -> None:
+    # Python's final garbage collections would scan every imported object, which takes a fifth of a short command.
+    atexit.register(gc.freeze)
     path.prepare()
     # Only now: before, another project's `cli` may be found.
     from cli.main import main as run_command
