@@ -82,7 +82,7 @@ test-unit: $(TESTS)
 	$(PARALLEL) -m unit $(ARGS)
 
 # Check that compiled and interpreted code behave alike: test the extensions and compare simulation digests.
-HOT_TESTS := tests/archive tests/compiled tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
+HOT_TESTS := tests/archive tests/compiled $(wildcard tests/dax/test_dax_serving_*.py) tests/dax/test_dax_cache_lru.py tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
