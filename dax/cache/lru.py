@@ -12,8 +12,9 @@ from typing import Final
 # The first byte of a key selects its cache.
 ITEM_PREFIX: Final = b"i"
 QUERY_PREFIX: Final = b"q"
-# Two object headers, the allocator's rounding, a list node, and a share of hash tables that have just been resized.
-ENTRY_OVERHEAD_BYTES: Final = 300
+# Two object headers, the allocator's rounding, a list node, and a share of the old and the new hash table while it is
+# rebuilt. `make bench-dax` compares the counted size with the process's memory.
+ENTRY_OVERHEAD_BYTES: Final = 400
 FOREVER: Final = float("inf")
 
 # An entry starts with the time at which it was stored. A tuple and a float would take 80 bytes more.
@@ -21,6 +22,8 @@ _STORED_AT: Final = Struct("d")
 _STORED_AT_BYTES: Final = 8
 _ITEM_BYTE: Final = ITEM_PREFIX[0]
 _FREED_AT_ONCE_MAX: Final = 50_000
+# Larger objects come from the C heap, where evictions leave gaps. They count a quarter more.
+_POOLED_BYTES_MAX: Final = 512
 
 
 class Lru:
@@ -94,7 +97,9 @@ class Lru:
 
 
 def _size_of(key: bytes, entry: bytes) -> int:
-    return len(key) + len(entry) + ENTRY_OVERHEAD_BYTES
+    content_bytes = len(key) + len(entry)
+    gap_bytes = content_bytes // 4 if content_bytes > _POOLED_BYTES_MAX else 0
+    return content_bytes + gap_bytes + ENTRY_OVERHEAD_BYTES
 
 
 class Caches:

@@ -79,6 +79,8 @@ class Responder:
                 reply = await self._methods.run(frame, caller, client.region, client.user_agent)
         except DynamoError as error:
             code, reply = error.code, self.error_reply(error, client, is_write=frame.method in WRITES)
+            # Its frames refer back to it, so only the garbage collector would free them and the request that they hold.
+            error.__traceback__ = error.__context__ = error.__cause__ = None
         except ProtocolError as error:
             code, reply, was_malformed = "ValidationException", self.error_reply(malformed(error), client), True
         except Exception as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 import socket
 from collections.abc import Iterator
@@ -105,6 +106,16 @@ def test_an_error_reply_keeps_the_connection(port: Port, table: str, name: str) 
     with port.connect() as client:
         assert client.call(raw.get_item(table, b"key")).name == name
         assert client.call(HIT) == CACHED
+
+
+def test_a_failed_request_is_freed_without_the_garbage_collector(port: Port) -> None:
+    gc.disable()
+    try:
+        with port.connect() as client:
+            client.call(raw.get_item("missing", b"key"))
+        assert port.methods.failed_request() is None
+    finally:
+        gc.enable()
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -58,6 +59,8 @@ class ScriptedMethods:
         table = first if isinstance(first, bytes) else b""
         errors = {b"missing": resource_not_found(), b"garbled": ProtocolError("garbled"), b"defect": KeyError("defect")}
         if table in errors:
+            # Like real operations, this frame keeps a reference to the error that it raises.
+            self.failed_request = weakref.ref(request := threading.Event())  # noqa: F841
             raise errors[table]
         if table == b"held":
             await self.release.wait()
