@@ -23,6 +23,7 @@ from dynamo.json_pieces import loads as loads_in_pieces
 from dynamo.requests import validator_for
 from dynamo.values import Item
 from router.http.server import Dispatching
+from router.operations.batch import BatchPart
 from router.operations.call import NeedsCatalog, Services
 from router.operations.registry import CORE_OPERATIONS, target_of
 from router.operations.tables import denied, find_active, locate_table
@@ -41,6 +42,9 @@ class _DiscardingPort:
 
     def submit(self, pending: Pending) -> None:
         """Drop the operation."""
+        if isinstance(pending, BatchPart):
+            # A batch and its parts refer to each other until all parts have ended, and these never do.
+            pending.batch.parts = []
 
     def new_deadline_s(self) -> float:
         return 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from dax_operations_bench import TABLE, item, key, on_bench, refusal
 
 from dax.operations.writes import BATCH_RETRY_PAUSES_S
 from dynamo.errors import internal_server_error, item_collection_too_large, service_unavailable
+from router.operations.batch import Batch
 
 pytestmark = pytest.mark.unit
 
@@ -225,3 +227,18 @@ async def test_a_write_that_reaches_a_recreated_table_invalidates_its_entries(be
     bench.tables.after_check = recreate_and_read
     await bench.dax(operation, **request_)
     assert await bench.get() == item()
+
+
+@on_bench()
+async def test_a_batch_is_freed_without_the_garbage_collector(bench):
+    def batches():
+        return sum(isinstance(one, Batch) for one in gc.get_objects())
+
+    gc.disable()
+    try:
+        before = batches()
+        await bench.dax("BatchWriteItem", RequestItems=puts(item("a"), item("b")))
+        await bench.dax("BatchGetItem", RequestItems={TABLE: {"Keys": [key("a"), key("c")]}})
+        assert batches() == before
+    finally:
+        gc.enable()
