@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from local import supervisor as supervisor_module
+from local.children import Children
 from local.errors import CommandError
 from local.folder import ClusterFolder, read_settings
 from local.processes import ProcessRecord, ProcessTable, identify
@@ -88,12 +89,12 @@ def test_a_router_that_cannot_be_stopped_does_not_keep_nodes_from_being_stopped(
 ) -> None:
     stopped: list[list[str]] = []
 
-    def stop(self: Supervisor, records: list[ProcessRecord]) -> None:
+    def stop(self: Children, records: list[ProcessRecord]) -> None:
         stopped.append([record.name for record in records])
         if records and records[0].name == "r1":
             raise CommandError("still running after SIGKILL: r1")
 
-    monkeypatch.setattr(Supervisor, "_stop", stop)
+    monkeypatch.setattr(Children, "stop", stop)
     records = [ProcessRecord(name, 1 << 30, 0.0) for name in ("n1", "r1")]
     with pytest.raises(CommandError, match="still running"):
         supervisor._stop_in_order(records)
