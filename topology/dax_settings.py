@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 from typing import Annotated, Final
 
-from pydantic import Field, StringConstraints
+from pydantic import Field
 
 from topology.addresses import Host, Identifier, ListenHost, Port, join_address
 from topology.function_settings import must_be
@@ -19,6 +20,10 @@ DEFAULT_TTL_MS: Final = 300_000
 
 _CacheBytes = Annotated[int, Field(ge=4096, le=1024 * 1024 * _MIB)]
 _Ttl = Annotated[int, Field(ge=0, le=TTL_MS_MAX)]
+_CLUSTER_NAME_RULE: Final = "1 to 20 characters of a-z, 0-9 and -, beginning with a letter"
+_ClusterName = Annotated[str, must_be(re.compile(r"[a-z][a-z0-9-]{0,19}").fullmatch, _CLUSTER_NAME_RULE)]
+_ROLE_NAME_RULE: Final = "the name of a role, not its ARN: up to 64 letters, digits and _+=,.@-"
+_RoleName = Annotated[str, must_be(re.compile(r"[A-Za-z0-9_+=,.@-]{0,64}").fullmatch, _ROLE_NAME_RULE)]
 
 
 def _is_ip_address_or_empty(text: str) -> bool:
@@ -61,14 +66,14 @@ class CacheNodeSettings(Section):
 class DaxSettings(Section):
     """The cache cluster. Without nodes, there is none."""
 
-    name: Annotated[str, StringConstraints(pattern=r"^[a-z][a-z0-9-]{0,19}$")] = "trizone"
+    name: _ClusterName = "trizone"
     nodes: Annotated[tuple[CacheNodeSettings, ...], Field(max_length=NODES_MAX)] = ()
     item_ttl_ms: _Ttl = DEFAULT_TTL_MS
     query_ttl_ms: _Ttl = DEFAULT_TTL_MS
     item_cache_bytes: _CacheBytes = 512 * _MIB
     query_cache_bytes: _CacheBytes = 64 * _MIB
     attribute_lists_max: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
-    role: Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9_+=,.@-]{0,64}$")] = ""
+    role: _RoleName = ""
 
     def node(self, node_id: str) -> CacheNodeSettings:
         """The cache node with this id. Raises KeyError."""

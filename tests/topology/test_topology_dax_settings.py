@@ -45,6 +45,8 @@ def test_clients_get_the_advertised_address_and_the_scheme_of_tls():
     ("section", "said"),
     [
         ("maybe", "dax: "),
+        ("{name: MyCache}", "dax.name: must be 1 to 20 characters of a-z, 0-9 and -, beginning with a letter"),
+        ("{role: 'arn:aws:iam::000000000000:role/cache'}", "dax.role: must be the name of a role, not its ARN"),
         ("{item_ttl: 5}", 'did you mean "item_ttl_ms"'),
         (f"{{nodes: [{NODE % ', advertised_address: cache.example'}]}}", "must be an IP address"),
         (f"{{nodes: [{NODE % ', advertised_address: 0.0.0.0'}]}}", "must be an IP address"),
