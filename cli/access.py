@@ -25,6 +25,7 @@ from topology.settings import ClusterSettings
 
 TIMEOUT_S = 10.0
 _SECRETS = ("AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+_OPTIONAL = ("AWS_SESSION_TOKEN", "TRIZONE_TLS", "TRIZONE_DAX_ENDPOINT", "TRIZONE_DAX_ENDPOINTS")
 
 UserOption = Annotated[str, typer.Option("--user", metavar="NAME", help="User in the access file (default: root).")]
 
@@ -32,7 +33,7 @@ UserOption = Annotated[str, typer.Option("--user", metavar="NAME", help="User in
 def shell_lines(variables: Mapping[str, str]) -> list[str]:
     """Commands that set these variables, and unset those that another cluster may have left behind."""
     lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
-    stale = [name for name in ("AWS_SESSION_TOKEN", "TRIZONE_TLS", "TRIZONE_DAX_ENDPOINT") if name not in variables]
+    stale = [name for name in _OPTIONAL if name not in variables]
     return [*lines, f"unset {' '.join(stale)}"] if stale else lines
 
 
@@ -41,7 +42,7 @@ def env(user: UserOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonO
 
     Set them in your shell with eval "$(trizone env)". On a secure cluster, they include a secret access key.
 
-    If the cluster has cache nodes, TRIZONE_DAX_ENDPOINT is the URL to pass to a DAX client.
+    With DAX, TRIZONE_DAX_ENDPOINT is the first cache node's URL, and TRIZONE_DAX_ENDPOINTS lists all of them.
 
     Example: trizone env
     Example: trizone env --user alice

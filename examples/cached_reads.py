@@ -62,7 +62,7 @@ def median_read_ms(client: Any, table: str) -> float:
 
 
 def demonstrate(dynamodb: Any, dax: Any, table: str) -> None:
-    """Compare the latencies, and then write past the cache."""
+    """Compare the latencies, and then show the effect of a write that bypasses the cache."""
     write_price(dax, table, 20)
     print(f"Median of {READS} reads:")
     print(f"  without the cache  {median_read_ms(dynamodb, table):.2f} ms")

@@ -106,11 +106,13 @@ def client_tls(settings: ClusterSettings) -> ssl.SSLContext | None:
 def client_environment(settings: ClusterSettings, user: str = "") -> dict[str, str]:
     """The variables that point the AWS CLI and SDKs at the first router. Raises CommandError."""
     credentials, region = credentials_of(settings, user), settings.regions.own or DEFAULT_REGION
+    dax_endpoints = [settings.dax_endpoint_of(node) for node in settings.dax.nodes]
     variables = {
         "AWS_ENDPOINT_URL": settings.endpoint_of(settings.routers[0]),
         "AWS_CA_BUNDLE": str(ca_file_of(settings) or ""),
         "TRIZONE_TLS": "1" if settings.security.certificates else "",
-        "TRIZONE_DAX_ENDPOINT": settings.dax_endpoint_of(settings.dax.nodes[0]) if settings.dax.nodes else "",
+        "TRIZONE_DAX_ENDPOINT": dax_endpoints[0] if dax_endpoints else "",
+        "TRIZONE_DAX_ENDPOINTS": ",".join(dax_endpoints),
         "AWS_REGION": region,
         "AWS_DEFAULT_REGION": region,
         "AWS_ACCESS_KEY_ID": credentials.access_key,

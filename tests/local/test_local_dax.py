@@ -41,6 +41,14 @@ def initialized(folder: Path, text: str, *options: str) -> ClusterSettings:
     return ClusterFolder(folder / "data").settings()
 
 
+def test_env_lists_all_cache_nodes_so_that_clients_can_connect_while_one_is_down(tmp_path: Path) -> None:
+    initialized(tmp_path, "", "--dax")
+    urls = "dax://127.0.0.1:8111,dax://127.0.0.1:8112,dax://127.0.0.1:8113"
+    assert f"export TRIZONE_DAX_ENDPOINTS={urls}\n" in run_trizone("env", "--data", tmp_path / "data").out
+    initialized(tmp_path, "", "--no-dax")
+    assert "TRIZONE_DAX_ENDPOINTS" in run_trizone("env", "--data", tmp_path / "data").out.partition("unset")[2]
+
+
 def test_a_data_directory_keeps_the_option_until_it_is_turned_off(tmp_path: Path) -> None:
     assert initialized(tmp_path, "").dax.nodes == ()
     assert initialized(tmp_path, "", "--dax").dax == WITH_DAX.dax
