@@ -44,13 +44,16 @@ class Projection:
 
     def encode(self, item: Item) -> dict[int, Any]:
         """What cbor2 encodes for an item that the engine has projected with these paths."""
-        leaves = _leaves(self._root, {"M": item})
+        leaves = _leaves(self._root, {"M": item}) if item else []
         assert leaves is not None, "the item has parts that the projection does not name"
         return {position: cbor_value(value) for position, value in leaves}
 
 
 def _leaves(node: _Node, value: AttributeValue) -> _Leaves | None:
-    """The parts of `value` by path, or None if the paths below `node` cannot have selected it."""
+    """The parts of `value` by path, or None if the paths below `node` cannot have selected it.
+
+    Only a path that ends at an empty map or list selects it.
+    """
     if node.position >= 0:
         return [(node.position, value)]
     leaves: _Leaves = []
@@ -60,8 +63,8 @@ def _leaves(node: _Node, value: AttributeValue) -> _Leaves | None:
             if found is None:
                 return None
             leaves += found
-        return leaves
-    if "L" not in value:
+        return leaves or None
+    if not value.get("L"):
         return None
     elements, taken = value["L"], 0
     for index in sorted(node.elements):

@@ -227,6 +227,15 @@ def test_the_client_rebuilds_nested_projections_as_the_engine_does(seed: int) ->
         assert wire.call("scan", {**TABLE, "ProjectionExpression": text}, {"Items": found}) == {"Items": found}
 
 
+@pytest.mark.parametrize(
+    ("text", "element"),
+    [("a[0].x, a[1]", {"M": {}}), ("a[0][0], a[1]", {"L": []}), ("a[0].x.y, a[1].x", {"M": {"x": {"M": {}}}})],
+)
+def test_a_projected_list_keeps_an_empty_map_or_list_after_a_path_that_found_nothing(text: str, element: dict) -> None:
+    found = {"Item": {"a": {"L": [element]}}}
+    assert Wire().call("get_item", {**TABLE, "Key": KEY, "ProjectionExpression": text}, found) == found
+
+
 def test_default_parameters_of_all_clients_give_the_same_json() -> None:
     def scan(options: object, user_agent: str) -> bytes:
         call = decode_call(frames_of(request(SCAN, b"simple", options))[0], user_agent)
