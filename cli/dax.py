@@ -44,7 +44,7 @@ def _settings_with_dax(folder: ClusterFolder) -> ClusterSettings:
     settings = folder.settings()
     if not settings.dax.nodes:
         hint = f"stop it with `{folder.commands.down}`, and start it with `{folder.commands.up} --dax`"
-        raise CommandError(f"the cluster in {folder.path} has no DAX", hint=hint)
+        raise CommandError(f"the cluster in {folder.path} has no DAX cache", hint=hint)
     return settings
 
 
@@ -56,7 +56,7 @@ def _cache_nodes(folder: ClusterFolder, settings: ClusterSettings) -> CacheNodes
 def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """Show each cache node's state, hit rates and sizes. `trizone dax` alone does the same.
 
-    A node counts from its last start. The exit code is 1 if no cache node responds.
+    A node's counters are reset when it restarts. The exit code is 1 if no cache node responds.
 
     Example: trizone dax status
     """
@@ -160,7 +160,7 @@ def ttl(
     """
     if is_setting != (item_ms is None and query_ms is None):
         raise CommandError(
-            "expected either --item-ms or --query-ms, or else --setting",
+            "expected --item-ms, --query-ms or both, or --setting alone",
             hint=f"for example, `{TRIZONE} dax ttl --item-ms 10000`; `{TRIZONE} dax` shows the current TTLs",
             exit_code=EXIT_USAGE,
         )

@@ -73,7 +73,7 @@ class DaxBridge(LoopBridge):
 
     def _require_dax(self) -> None:
         if not self._cluster.settings.dax.nodes:
-            raise Refusal(HTTPStatus.BAD_REQUEST, "this cluster has no DAX; start it with `trizone up --dax`")
+            raise Refusal(HTTPStatus.BAD_REQUEST, "this cluster has no DAX cache; start it with `trizone up --dax`")
 
 
 def _checked_ttl(given: Any) -> int | None:

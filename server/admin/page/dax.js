@@ -65,7 +65,7 @@ export class DaxView {
     setText(this.trouble, "");
     this.content.hidden = false;
     this.nodes.show(report.nodes.map(nodeRow), `Endpoint for DAX clients: ${report.endpoint}`);
-    this.items.show(cacheRows(report, "item_cache"), "Serves GetItem and BatchGetItem. Each node counts from its last start.");
+    this.items.show(cacheRows(report, "item_cache"), "Serves GetItem and BatchGetItem. Counters reset when a node restarts.");
     this.queries.show(cacheRows(report, "query_cache"), "Serves Query and Scan. Writes do not update it.");
   }
 
