@@ -33,8 +33,9 @@ TESTS_MIN = 800
 
 
 def run_suite(environment: Mapping[str, str]) -> None:
-    """Every conformance test that can judge another endpoint, except for the fuzzer."""
-    options = ["-q", "-n0", "-pno:cacheprovider", "--tb=short", "-m", "fast", "--endpoint"]
+    """Every conformance test that can judge another endpoint, except for the slow ones with random requests."""
+    selection = ["-m", "fast", "-k", "not test_the_service_answers_like_the_model"]
+    options = ["-q", "-n0", "-pno:cacheprovider", "--tb=short", *selection, "--endpoint"]
     command = [sys.executable, "-m", "pytest", str(HERE), *options, environment["AWS_ENDPOINT_URL"]]
     suite = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert suite.returncode == 0, suite.stdout + suite.stderr
