@@ -75,6 +75,9 @@ def record(
     if exit_code:
         note(f"warning: {command[0]} ended with exit code {exit_code}; only the requests that it sent are covered")
 
+    if ClusterFolder(data).settings().dax.nodes:
+        note("warning: requests through DAX are not recorded; add their dax: and dynamodb: permissions yourself")
+
     needs = relocate(recorded.needs, account=account, region=region)
     if output is not None or is_printing:
         if recorded.has_dropped_context:

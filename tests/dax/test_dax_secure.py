@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -98,6 +99,13 @@ def test_discovery_needs_a_signature_and_a_dax_permission(
     node, opening = cluster.settings.dax.nodes[0], raw.hello() + raw.authorization(credentials)
     with raw.RawClient(node.host, node.port, opening=opening, ca_file=cluster.ca_file) as client:
         assert client.call(raw.request(raw.ENDPOINTS)).name == name
+
+
+def test_policy_record_says_that_it_does_not_cover_dax(cluster: LocalCluster) -> None:
+    program = "import boto3; boto3.client('dynamodb').list_tables()"
+    result = cluster.command("policy", "record", "--data", str(cluster.data), "--", sys.executable, "-c", program)
+    assert "dynamodb:ListTables" in result.stdout
+    assert "requests through DAX are not recorded" in result.stderr
 
 
 def test_policy_test_evaluates_dax_actions(cluster: LocalCluster) -> None:
