@@ -123,9 +123,7 @@ def candidate_id(names: Names, attempt: int) -> int:
 
 
 def _check(names: Names) -> None:
-    if len(set(names)) != len(names):
-        raise validation("An attribute list must not contain the same name twice")
-    if sum(len(name.encode()) for name in names) > ITEM_BYTES_MAX:
+    if len("".join(names).encode()) > ITEM_BYTES_MAX:
         raise validation("Item size has exceeded the maximum allowed size")
     # The record holds this JSON inside a string attribute.
     if len(orjson.dumps(names)) > LIST_BYTES_MAX:
@@ -186,7 +184,7 @@ class AttributeLists:
         return names
 
     async def id_of(self, names: Names, *, uses_reserve: bool = False) -> int:
-        """The id of these names in this order. A new list is stored first."""
+        """The id of these distinct names in this order. A new list is stored first."""
         if not names:
             return EMPTY_LIST_ID
         if (list_id := self._ids.get(names)) is not None:

@@ -13,6 +13,8 @@ REQUEST_BYTES_MAX: Final = 16 * 1024 * 1024
 SESSION_BYTES_MAX: Final = 16 * 1024
 UNAUTHENTICATED_BYTES_MAX: Final = SESSION_BYTES_MAX
 HELLO_BYTES_MAX: Final = 4096
+# The names of a valid item take less, even with a CBOR head for each. A longer list is refused without being decoded.
+ATTRIBUTE_LIST_BYTES_MAX: Final = 1024 * 1024
 # A request of this size is decoded within a few milliseconds. Callers decode larger ones in a thread.
 INLINE_BYTES_MAX: Final = 8 * 1024
 

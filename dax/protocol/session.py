@@ -15,6 +15,7 @@ import cbor2
 from dax.protocol.cbor import SUCCESS, decode_scanned, expect, name_of, optional
 from dax.protocol.errors import ProtocolError
 from dax.protocol.keys import KeyAttributes
+from dax.protocol.limits import ATTRIBUTE_LIST_BYTES_MAX
 from dax.protocol.reader import Frame
 from dynamo.errors import validation
 
@@ -73,7 +74,9 @@ def table_name_of(frame: Frame) -> str:
 
 
 def attribute_names_of(frame: Frame) -> tuple[str, ...]:
-    """The argument of defineAttributeListId, in the client's order. Raises ValidationException for a repeated name."""
+    """The argument of defineAttributeListId, in the client's order. Raises ValidationException if no item has it."""
+    if len(frame.payload) > ATTRIBUTE_LIST_BYTES_MAX:
+        raise validation("Item size has exceeded the maximum allowed size")
     sent = expect(decode_scanned(frame.payload)[0], list, "an attribute list")
     names = tuple([expect(name, str, "an attribute name") for name in sent])
     if len(set(names)) != len(names):

@@ -45,7 +45,6 @@ async def test_the_largest_list_can_be_stored_and_larger_or_invalid_ones_are_ref
     assert await AttributeLists(bench.store, 9).names_of(await bench.lists.id_of(largest)) == largest
     assert (await refusal(bench.lists.id_of((*largest, "z"))))[0] == "LimitExceededException"
     assert (await refusal(bench.lists.id_of((*largest, "z" * 5000))))[1].startswith("Item size has exceeded")
-    assert (await refusal(bench.lists.id_of(("a", "a"))))[0] == "ValidationException"
 
 
 @on_own_loop

@@ -162,6 +162,13 @@ def test_a_request_of_many_items_is_scanned_once_in_bounded_steps() -> None:
     assert len(reader.next_frame(100).payload) == 25_002
 
 
+@pytest.mark.parametrize(("name_bytes", "message"), [(1, "more than once"), (600_000, "Item size has exceeded")])
+def test_an_attribute_list_that_no_item_can_have_is_refused(name_bytes: int, message: str) -> None:
+    (frame,) = frames_of(ONE_ARGUMENT + items(["a" * name_bytes] * 2))
+    with pytest.raises(DynamoError, match=message):
+        session.attribute_names_of(frame)
+
+
 def test_the_deepest_nesting_that_the_reader_accepts_can_be_decoded() -> None:
     (frame,) = frames_of(ONE_ARGUMENT + b"\x81" * limits.NESTING_LEVELS_MAX + b"\x00")
     with pytest.raises(ProtocolError, match="an attribute name must be text"):
