@@ -15,20 +15,25 @@ from typing import Any
 from access.callers import Caller
 from dax.attribute_lists import AttributeLists, StoredLists
 from dax.cache.node import CacheNode
+from dax.operations.admission import HELD_BYTES_MAX, Admission, Claim, decoded_bytes
 from dax.operations.data import DataOperations
 from dax.operations.queries import QueryCache
 from dax.operations.router_tables import RouterTables
 from dax.operations.sized_work import run_inline, run_sized, work_bytes
 from dax.operations.tables import Json, TableCall, TableReplaced, is_replaced, item_prefix, retrying_replaced
 from dax.protocol import session
+from dax.protocol.cbor import Decoder
 from dax.protocol.error_replies import Cancellation
 from dax.protocol.keys import KeyAttributes, key_attributes_of
+from dax.protocol.limits import ITEMS_MAX
 from dax.protocol.methods import WRITES, Method
 from dax.protocol.reader import Frame
 from dax.protocol.replies import Reply
 from dax.protocol.requests import Call, decode_call, json_request
 from dynamo.errors import DynamoError, internal_server_error
+from dynamo.limits import BATCH_GET_KEYS_MAX, ITEM_BYTES_MAX
 from router.http.server import Dispatching
+from runtime.memory import Budget
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking
 from services.jobs.cluster import Cluster
@@ -52,8 +57,10 @@ class Methods:
         lists: AttributeLists,
         tasks: TaskOwner,
         offload: RunBlocking = run_inline,
+        held_bytes_max: int = HELD_BYTES_MAX,
     ) -> None:
         self.attribute_lists = lists
+        self.admission = Admission(held_bytes_max)
         self._tables = tables
         self._items = DataOperations(node, tables, lists, offload)
         self._queries = QueryCache(node, tables)
@@ -79,21 +86,32 @@ class Methods:
             return session.key_schema_reply(key_attributes_of(table.key_schema))
         if method is Method.DEFINE_ATTRIBUTE_LIST:
             return session.attribute_list_reply(await lists.names_of(session.attribute_list_id_of(frame)))
-        if method is Method.DEFINE_ATTRIBUTE_LIST_ID:
-            names = await run_sized(self._offload, len(frame.payload), session.attribute_names_of, frame)
-            return session.attribute_list_id_reply(await lists.id_of(names))
-        return await retrying_replaced(partial(self._run_data_method, frame, caller, region, user_agent))
+        with self.admission.claim() as claim:
+            # Until the request has been decoded, each of its bytes may be a value.
+            size_bytes = len(frame.payload)
+            await claim.add(decoded_bytes(min(size_bytes, ITEMS_MAX), size_bytes))
+            if method is Method.DEFINE_ATTRIBUTE_LIST_ID:
+                names = await run_sized(self._offload, size_bytes, session.attribute_names_of, frame)
+                return session.attribute_list_id_reply(await lists.id_of(names))
+            return await retrying_replaced(partial(self._run_data_method, frame, caller, region, user_agent, claim))
 
-    async def _run_data_method(self, frame: Frame, caller: Caller, region: str, user_agent: str) -> bytes:
+    async def _run_data_method(self, frame: Frame, caller: Caller, region: str, user_agent: str, claim: Claim) -> bytes:
         method, lists, size_bytes = frame.method, self.attribute_lists, len(frame.payload)
         decoded = await run_sized(self._offload, size_bytes, decode_call, frame, user_agent)
         tables = {name: await self._tables.find(method.value, name, region) for name in decoded.table_names}
         schemas = {name: key_attributes_of(table.key_schema) for name, table in tables.items()}
         names_by_id = {list_id: await lists.names_of(list_id) for list_id in decoded.list_ids}
-        request = await run_sized(self._offload, size_bytes, json_request, decoded, schemas, names_by_id)
-        call = TableCall(method.value, request, caller, region)
+        decoder = Decoder()
+        request = await run_sized(self._offload, size_bytes, json_request, decoded, schemas, names_by_id, decoder)
+        claim.shrink_to(decoded_bytes(decoder.items, size_bytes))
         if method in WRITES:
-            return await self._uninterrupted(self._write(call, decoded, schemas))
+            write = TableCall(method.value, request, caller, region)
+            return await self._uninterrupted(self._write(write, decoded, schemas))
+        call = TableCall(method.value, request, caller, region, claim)
+        if method is Method.BATCH_GET_ITEM:
+            # Hits are copied, or sent by the leader, before their size is known.
+            keys = sum(len(part.entries) for part in decoded.parts)
+            await claim.add(min(keys, BATCH_GET_KEYS_MAX) * ITEM_BYTES_MAX)
 
         async def encode(response: Json) -> bytes:
             # The items may be those of a new table with other keys.
@@ -150,10 +168,15 @@ class Methods:
 
 
 def methods_of(
-    node: CacheNode, cluster: Cluster, operations: Dispatching, reaches_majority: Callable[[], bool], tasks: TaskOwner
+    node: CacheNode,
+    cluster: Cluster,
+    operations: Dispatching,
+    reaches_majority: Callable[[], bool],
+    tasks: TaskOwner,
+    memory: Budget,
 ) -> Methods:
     """The methods of a cache node. `operations` is its router core as clients see it (`for_clients`)."""
     settings, offload = cluster.settings, cluster.offload
     tables = RouterTables(cluster.services, operations, cluster.confirm, reaches_majority, settings.regions, offload)
     lists = AttributeLists(StoredLists(cluster.jobs, cluster.client), settings.dax.attribute_lists_max)
-    return Methods(node, tables, lists, tasks, offload)
+    return Methods(node, tables, lists, tasks, offload, min(HELD_BYTES_MAX, memory.bytes_max))

@@ -14,6 +14,7 @@ from typing import Final
 import orjson
 
 from access.callers import UNRESTRICTED
+from dax.operations.admission import Claim, decoded_bytes
 from dax.operations.sized_work import JSON_EXPANSION, run_inline, run_sized
 from dax.operations.tables import ItemKey, Json, TableCall, is_replaced, item_key
 from dax.protocol.limits import INLINE_BYTES_MAX
@@ -181,11 +182,13 @@ class RouterTables:
             raise validation(f"{SYSTEM_REGION} is not a region")
         made = _router_call(call)
         self._operations.dispatch(made.target, made)
-        return await self._response(made)
+        return await self._response(made, call.claim)
 
-    async def _response(self, made: AwaitedCall) -> Json:
+    async def _response(self, made: AwaitedCall, claim: Claim | None = None) -> Json:
         body = await made.answer
         is_large = len(body) > _INLINE_JSON_BYTES_MAX
+        if is_large and claim is not None:
+            await claim.add(decoded_bytes(body.count(b"{"), len(body)))
         response: Json = await self._offload(loads_in_pieces, body) if is_large else orjson.loads(body)
         return response
 

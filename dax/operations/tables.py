@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 from access.callers import Caller
 from dax.cache.lru import ITEM_PREFIX
+from dax.operations.admission import Claim
 from dax.protocol.keys import encode_key, key_attributes_of
 from dynamo.errors import service_unavailable
 from dynamo.values import Item
@@ -33,6 +34,8 @@ class TableCall:
     request: Json
     caller: Caller
     region: str
+    # For a read: the memory of its response is added to this.
+    claim: Claim | None = None
 
 
 @dataclass(frozen=True, slots=True)

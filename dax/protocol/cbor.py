@@ -59,6 +59,11 @@ class Decoder:
     def __init__(self) -> None:
         self._items_left = ITEMS_MAX
 
+    @property
+    def items(self) -> int:
+        """How many items have been decoded."""
+        return ITEMS_MAX - self._items_left
+
     def sequence(self, data: bytes) -> list[Any]:
         """All items in `data`."""
         array = b"".join((_OPEN_ARRAY, data, _BREAK))

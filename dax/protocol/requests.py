@@ -25,13 +25,15 @@ __all__ = ["Call", "Json", "decode_call", "json_request"]
 Json = dict[str, Any]
 
 
-def json_request(call: Call, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]]) -> Json:
+def json_request(
+    call: Call, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]], decoder: Decoder | None = None
+) -> Json:
     """A new DynamoDB request for a call, given the schemas of `call.table_names` and the lists of `call.list_ids`.
 
     Raises ProtocolError, or ValidationException if a key or an item does not fit its schema or list. Nothing else is
     validated.
     """
-    builder = _Builder(schemas, lists)
+    builder = _Builder(schemas, lists, decoder or Decoder())
     method, parts = call.method, call.parts
     if method is Method.BATCH_GET_ITEM:
         return {"RequestItems": {part.table: builder.batch_get(part) for part in parts}, **call.members}
@@ -45,10 +47,12 @@ def json_request(call: Call, schemas: Mapping[str, KeyAttributes], lists: Mappin
 class _Builder:
     """Decodes the parts of one call."""
 
-    def __init__(self, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]]) -> None:
+    def __init__(
+        self, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]], decoder: Decoder
+    ) -> None:
         self._schemas = schemas
         self._lists = lists
-        self._decoder = Decoder()
+        self._decoder = decoder
         self._name_characters = 0
 
     def single(self, part: Part, *, is_on_index: bool = False) -> Json:

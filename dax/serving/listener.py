@@ -65,7 +65,7 @@ class DaxListener:
     ) -> None:
         self._own = own
         self._state = node.state
-        self._methods = methods_of(node, cluster, operations, reaches_majority, tasks)
+        self._methods = methods_of(node, cluster, operations, reaches_majority, tasks, memory)
         self._endpoints = Endpoints(settings.dax, node.state, partial(cluster.offload, addresses_of))
         permissions = None
         if access is not None:

@@ -1,0 +1,63 @@
+"""Large requests wait for each other, so that together they cannot exhaust a node's memory."""
+
+from __future__ import annotations
+
+import asyncio
+
+import cbor2
+import pytest
+from dax_operations_bench import TABLE, key, on_bench, refusal
+from dax_raw import items
+
+from access.callers import UNRESTRICTED
+from dax.operations.admission import HELD_BYTES_MAX, WAIT_S_MAX
+from dax.protocol.methods import Method
+from dax.protocol.reader import Frame
+
+pytestmark = pytest.mark.unit
+
+NAME = TABLE.encode()
+MANY = 20_000
+LARGE = {
+    "an item of many values": (Method.PUT_ITEM, NAME, b"a", items(1) + bytes(MANY), None),
+    "many names": (Method.DEFINE_ATTRIBUTE_LIST_ID, [str(number) for number in range(MANY)]),
+    "a batch of many keys": (Method.BATCH_GET_ITEM, {TABLE: [False, None, [b"%d" % n for n in range(100)]]}, None),
+    "a page of many values": (Method.SCAN, NAME, None),
+}
+
+
+def send(bench, method, *arguments):
+    return bench.methods.run(Frame(method, items(*arguments)), UNRESTRICTED, "us-east-1")
+
+
+@on_bench()
+async def test_only_large_requests_wait_for_memory_and_not_forever(bench):
+    await bench.http("PutItem", Item=key() | {"v": {"L": [{"NULL": True}] * MANY}})
+    with bench.methods.admission.claim() as others:
+        await others.add(HELD_BYTES_MAX)
+        for _, message in await asyncio.gather(*[refusal(send(bench, *request)) for request in LARGE.values()]):
+            assert "busy with large requests" in message
+        waiting = asyncio.create_task(send(bench, *LARGE["a batch of many keys"]))
+        await send(bench, Method.PUT_ITEM, NAME, b"small", items(1), None)
+        await send(bench, Method.BATCH_GET_ITEM, {TABLE: [False, None, [b"small"]]}, None)
+        await asyncio.wait([waiting], timeout=WAIT_S_MAX / 10)
+        assert not waiting.done()
+    assert await waiting
+    assert bench.methods.admission.held_bytes == 0
+
+
+@on_bench()
+async def test_a_running_write_is_counted_by_its_values_rather_than_its_bytes(bench):
+    held = []
+
+    async def measure(_call, _run):
+        held.append(bench.methods.admission.held_bytes)
+        return {}
+
+    bench.tables.instead = measure
+    list_id = cbor2.loads((await send(bench, Method.DEFINE_ATTRIBUTE_LIST_ID, ["v"]))[1:])
+    for value in ("x" * 10 * MANY, [0] * MANY):
+        await send(bench, Method.PUT_ITEM, NAME, b"a", items(list_id, value), None)
+    assert held[0] == 0
+    assert held[1] > 300 * MANY
+    assert bench.methods.admission.held_bytes == 0
