@@ -31,7 +31,6 @@ from dax.protocol.reader import Frame
 from dax.protocol.replies import Reply
 from dax.protocol.requests import Call, decode_call, json_request
 from dynamo.errors import DynamoError, internal_server_error
-from dynamo.limits import BATCH_GET_KEYS_MAX, ITEM_BYTES_MAX
 from router.http.server import Dispatching
 from runtime.memory import Budget
 from runtime.tasks import TaskOwner
@@ -108,10 +107,6 @@ class Methods:
             write = TableCall(method.value, request, caller, region)
             return await self._uninterrupted(self._write(write, decoded, schemas))
         call = TableCall(method.value, request, caller, region, claim)
-        if method is Method.BATCH_GET_ITEM:
-            # Hits are copied, or sent by the leader, before their size is known.
-            keys = sum(len(part.entries) for part in decoded.parts)
-            await claim.add(min(keys, BATCH_GET_KEYS_MAX) * ITEM_BYTES_MAX)
 
         async def encode(response: Json) -> bytes:
             # The items may be those of a new table with other keys.

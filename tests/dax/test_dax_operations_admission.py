@@ -21,7 +21,6 @@ MANY = 20_000
 LARGE = {
     "an item of many values": (Method.PUT_ITEM, NAME, b"a", items(1) + bytes(MANY), None),
     "many names": (Method.DEFINE_ATTRIBUTE_LIST_ID, [str(number) for number in range(MANY)]),
-    "a batch of many keys": (Method.BATCH_GET_ITEM, {TABLE: [False, None, [b"%d" % n for n in range(100)]]}, None),
     "a page of many values": (Method.SCAN, NAME, None),
 }
 
@@ -37,7 +36,7 @@ async def test_only_large_requests_wait_for_memory_and_not_forever(bench):
         await others.add(HELD_BYTES_MAX)
         for _, message in await asyncio.gather(*[refusal(send(bench, *request)) for request in LARGE.values()]):
             assert "busy with large requests" in message
-        waiting = asyncio.create_task(send(bench, *LARGE["a batch of many keys"]))
+        waiting = asyncio.create_task(send(bench, *LARGE["a page of many values"]))
         await send(bench, Method.PUT_ITEM, NAME, b"small", items(1), None)
         await send(bench, Method.BATCH_GET_ITEM, {TABLE: [False, None, [b"small"]]}, None)
         await asyncio.wait([waiting], timeout=WAIT_S_MAX / 10)
