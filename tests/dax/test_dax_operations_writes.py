@@ -188,6 +188,19 @@ async def test_a_batch_that_was_written_in_part_does_not_claim_that_it_had_no_ef
 
 
 @on_bench()
+async def test_a_batch_that_is_unavailable_after_its_writes_leaves_no_older_value(bench):
+    async def write_then_fail(call, run):
+        await run(call)
+        raise service_unavailable()
+
+    await bench.dax("PutItem", Item=item("a", 1))
+    bench.tables.instead = write_then_fail
+    assert (await refusal(bench.dax("BatchWriteItem", RequestItems=puts(item("a", 2)))))[0] == "ServiceUnavailable"
+    bench.tables.instead = None
+    assert await bench.get() == item("a", 2)
+
+
+@on_bench()
 async def test_a_transaction_refills_what_it_wrote_but_not_what_it_checked(bench):
     for name in "bcd":
         await bench.dax("PutItem", Item=item(name, 1))
