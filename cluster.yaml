@@ -158,7 +158,7 @@ kms:
 #   name: trizone                   # the cluster's name in the DAX API
 #   item_ttl_ms: 300000             # 0: items never expire
 #   query_ttl_ms: 300000            # 0: results of Query and Scan are not cached
-#   item_cache_bytes: 536870912     # per cache node
+#   item_cache_bytes: 603979776     # per cache node
 #   query_cache_bytes: 67108864
 #   attribute_lists_max: 100000     # distinct sets of top-level attribute names
 #   role: ""                        # role whose permissions apply to tables; if empty, those of the caller

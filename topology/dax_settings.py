@@ -70,7 +70,7 @@ class DaxSettings(Section):
     nodes: Annotated[tuple[CacheNodeSettings, ...], Field(max_length=NODES_MAX)] = ()
     item_ttl_ms: _Ttl = DEFAULT_TTL_MS
     query_ttl_ms: _Ttl = DEFAULT_TTL_MS
-    item_cache_bytes: _CacheBytes = 512 * _MIB
+    item_cache_bytes: _CacheBytes = 576 * _MIB
     query_cache_bytes: _CacheBytes = 64 * _MIB
     attribute_lists_max: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
     role: _RoleName = ""

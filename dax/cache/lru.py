@@ -8,22 +8,43 @@ from __future__ import annotations
 from collections import OrderedDict
 from struct import Struct
 from typing import Final
+from zlib import crc32
 
 # The first byte of a key selects its cache.
 ITEM_PREFIX: Final = b"i"
 QUERY_PREFIX: Final = b"q"
-# Two object headers, the allocator's rounding, a list node, and a share of the old and the new hash table while it is
-# rebuilt. `make bench-dax` compares the counted size with the process's memory.
+# Two object headers, the allocator's rounding, a list node, and a share of the hash table. `make bench-dax` compares
+# the counted size with the process's memory.
 ENTRY_OVERHEAD_BYTES: Final = 400
 FOREVER: Final = float("inf")
+# A larger cache is divided by the hash of the key, because rebuilding one large hash table would block the event loop.
+SHARD_BYTES: Final = 32 * 1024 * 1024
 
 # An entry starts with the time at which it was stored. A tuple and a float would take 80 bytes more.
 _STORED_AT: Final = Struct("d")
 _STORED_AT_BYTES: Final = 8
 _ITEM_BYTE: Final = ITEM_PREFIX[0]
-_FREED_AT_ONCE_MAX: Final = 50_000
-# Larger objects come from the C heap, where evictions leave gaps. They count a quarter more.
-_POOLED_BYTES_MAX: Final = 512
+# Python keeps objects of up to 512 bytes in pools that larger objects cannot reuse. Large entries are therefore stored
+# in pieces. Otherwise, a cache could take twice its limit after the typical size of its entries has changed.
+_PIECE_BYTES: Final = 479
+# Freed pools are rarely returned to the system, so pieces leave room for the hash tables of later, smaller entries.
+_PIECE_WEIGHT_PERCENT: Final = 160
+
+_Entry = bytes | tuple[bytes, ...]
+
+
+def _size_of(key: bytes, entry: _Entry) -> int:
+    if isinstance(entry, bytes):
+        return len(key) + len(entry) + ENTRY_OVERHEAD_BYTES
+    whole_bytes = (len(entry) - 1) * _PIECE_BYTES + len(entry[-1])
+    return len(key) + whole_bytes * _PIECE_WEIGHT_PERCENT // 100 + ENTRY_OVERHEAD_BYTES
+
+
+class _Shard:
+    def __init__(self) -> None:
+        self.entries: OrderedDict[bytes, _Entry] = OrderedDict()
+        self.size_bytes = 0
+        self.entries_peak = 0
 
 
 class Lru:
@@ -32,74 +53,81 @@ class Lru:
     def __init__(self, bytes_max: int, ttl_s: float) -> None:
         self.bytes_max = bytes_max
         self.ttl_s = ttl_s
-        self.size_bytes = 0
         self.hits = 0
         self.misses = 0
         self.evictions = 0
-        self._entries: OrderedDict[bytes, bytes] = OrderedDict()
+        self._shards = [_Shard() for _ in range(max(1, bytes_max // SHARD_BYTES))]
+        self._shard_bytes_max = bytes_max // len(self._shards)
         # Freeing a million entries at once would block the event loop.
-        self._discarded: list[OrderedDict[bytes, bytes]] = []
+        self._discarded: list[_Shard] = []
 
     def __len__(self) -> int:
-        return len(self._entries)
+        return sum(len(shard.entries) for shard in self._shards)
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(shard.size_bytes for shard in self._shards)
+
+    def _shard_of(self, key: bytes) -> _Shard:
+        return self._shards[crc32(key) % len(self._shards)]
 
     def get(self, key: bytes, now_s: float) -> bytes | None:
         """The value, unless it is missing or expired. Hot path."""
-        entry = self._entries.get(key)
+        entries = self._shard_of(key).entries
+        entry = entries.get(key)
         if entry is None:
             return None
-        stored_at_s: float = _STORED_AT.unpack_from(entry)[0]
+        whole = entry if isinstance(entry, bytes) else b"".join(entry)
+        stored_at_s: float = _STORED_AT.unpack_from(whole)[0]
         if now_s - stored_at_s >= self.ttl_s:
             self.drop(key)
             return None
-        self._entries.move_to_end(key)
-        return entry[_STORED_AT_BYTES:]
+        entries.move_to_end(key)
+        return whole[_STORED_AT_BYTES:]
 
     def stored_at_s(self, key: bytes) -> float:
         """When an existing entry was stored."""
-        stored_at_s: float = _STORED_AT.unpack_from(self._entries[key])[0]
+        entry = self._shard_of(key).entries[key]
+        stored_at_s: float = _STORED_AT.unpack_from(entry if isinstance(entry, bytes) else entry[0])[0]
         return stored_at_s
 
     def put(self, key: bytes, value: bytes, stored_at_s: float) -> None:
-        """Replace the entry. A value that is larger than the whole cache only removes it."""
+        """Replace the entry. A value that is too large for the cache only removes it."""
         self.drop(key)
-        entry = _STORED_AT.pack(stored_at_s) + value
-        size_bytes = _size_of(key, entry)
-        if size_bytes > self.bytes_max or not self.ttl_s:
+        whole = _STORED_AT.pack(stored_at_s) + value
+        entry: _Entry = whole
+        if len(whole) > _PIECE_BYTES:
+            entry = tuple([whole[at : at + _PIECE_BYTES] for at in range(0, len(whole), _PIECE_BYTES)])
+        shard, size_bytes = self._shard_of(key), _size_of(key, entry)
+        if size_bytes > self._shard_bytes_max or not self.ttl_s:
             return
-        while self.size_bytes + size_bytes > self.bytes_max:
-            oldest_key, oldest = self._entries.popitem(last=False)
-            self.size_bytes -= _size_of(oldest_key, oldest)
+        while shard.size_bytes + size_bytes > self._shard_bytes_max:
+            oldest_key, oldest = shard.entries.popitem(last=False)
+            shard.size_bytes -= _size_of(oldest_key, oldest)
             self.evictions += 1
-        self._entries[key] = entry
-        self.size_bytes += size_bytes
+        shard.entries[key] = entry
+        shard.size_bytes += size_bytes
+        shard.entries_peak = max(shard.entries_peak, len(shard.entries))
+        if len(shard.entries) < shard.entries_peak // 2:
+            # A hash table does not shrink by itself.
+            shard.entries, shard.entries_peak = shard.entries.copy(), len(shard.entries)
 
     def drop(self, key: bytes) -> None:
-        entry = self._entries.pop(key, None)
+        shard = self._shard_of(key)
+        entry = shard.entries.pop(key, None)
         if entry is not None:
-            self.size_bytes -= _size_of(key, entry)
+            shard.size_bytes -= _size_of(key, entry)
 
     def clear(self) -> None:
         """Remove all entries. Calls of `free_some` release their memory."""
-        if self._entries:
-            self._discarded.append(self._entries)
-            self._entries, self.size_bytes = OrderedDict(), 0
+        self._discarded += [shard for shard in self._shards if shard.entries]
+        self._shards = [_Shard() if shard.entries else shard for shard in self._shards]
 
     def free_some(self) -> bool:
-        """Free some of the entries that `clear` removed. Returns whether any are left."""
+        """Free one of the shards that `clear` removed. Returns whether any are left."""
         if self._discarded:
-            entries = self._discarded[-1]
-            for _ in range(min(len(entries), _FREED_AT_ONCE_MAX)):
-                entries.popitem()
-            if not entries:
-                self._discarded.pop()
+            self._discarded.pop()
         return bool(self._discarded)
-
-
-def _size_of(key: bytes, entry: bytes) -> int:
-    content_bytes = len(key) + len(entry)
-    gap_bytes = content_bytes // 4 if content_bytes > _POOLED_BYTES_MAX else 0
-    return content_bytes + gap_bytes + ENTRY_OVERHEAD_BYTES
 
 
 class Caches:

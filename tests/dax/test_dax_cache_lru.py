@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from dax.cache.lru import ENTRY_OVERHEAD_BYTES, FOREVER, Caches, Lru
+from dax.cache.lru import ENTRY_OVERHEAD_BYTES, FOREVER, SHARD_BYTES, Caches, Lru
 
 pytestmark = pytest.mark.unit
 
@@ -70,10 +70,19 @@ def test_the_size_stays_within_the_limit_and_returns_to_zero() -> None:
     assert (len(cache), cache.size_bytes) == (0, 0)
 
 
+@pytest.mark.parametrize("size", [470, 471, 472, 950, 951, 400_000])
+def test_a_value_that_is_stored_in_pieces_comes_back_whole(size: int) -> None:
+    cache, value = Lru(1_000_000, 5.0), random.Random(size).randbytes(size)
+    cache.put(b"a", value, 100.0)
+    assert (cache.get(b"a", 101.0), cache.stored_at_s(b"a")) == (value, 100.0)
+    assert cache.get(b"a", 105.0) is None
+
+
 def test_a_large_cache_is_emptied_at_once_and_freed_in_steps() -> None:
-    cache = cache_for(60_000)
-    for number in range(60_000):
+    cache = Lru(4 * SHARD_BYTES, FOREVER)
+    for number in range(1000):
         cache.put(b"%d" % number, b"", 0.0)
+    assert (len(cache), cache.get(b"1", 0.0)) == (1000, b"")
     cache.clear()
     assert (len(cache), cache.size_bytes, cache.get(b"1", 0.0)) == (0, 0, None)
     assert cache.free_some()
