@@ -13,6 +13,8 @@ Records: LOG  `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
 
 from __future__ import annotations
 
+import _socket
+import socket
 import struct
 import zlib
 from collections.abc import Iterable
@@ -41,6 +43,9 @@ from replication.records import (
     seal,
 )
 from replication.retirement import put_membership, read_floor, read_membership
+
+# Importing pysyncobj replaces this function, for the whole process, with one that works only on Windows.
+socket.inet_ntop = _socket.inet_ntop
 
 _TERM: Final = struct.Struct("<Q")
 _BASE: Final = struct.Struct("<QQ")

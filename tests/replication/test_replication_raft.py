@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import socket
 
 import pytest
 
@@ -28,6 +29,10 @@ def lone() -> Lone:
 # ---------------------------------------------------------------------------------------------- the engine
 def test_the_installed_engine_is_the_proven_one() -> None:
     check_engine()
+
+
+def test_the_engine_leaves_the_socket_module_working() -> None:
+    assert socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])) == "127.0.0.1"
 
 
 @pytest.mark.parametrize(
