@@ -17,7 +17,7 @@ from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
 from local.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+pytestmark = pytest.mark.cluster
 
 CACHE_ARN = "arn:aws:dax:us-east-1:000000000000:cache/trizone"
 TABLE_ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/"
