@@ -117,7 +117,9 @@ def main() -> None:
     endpoint = parser.parse_args().endpoint
     try:
         run(endpoint)
-    except (ClientError, BotoCoreError, OSError, ValueError) as error:
+    except ClientError as error:
+        sys.exit(str(error))
+    except (BotoCoreError, OSError, ValueError) as error:
         sys.exit(f"{error}\nThis example needs a cluster at {endpoint} that was started with `trizone up --dax`.")
 
 
