@@ -148,6 +148,10 @@ def _resolve(
     for name, one in wanted.items():
         taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports
         taken |= ports_of(done.settings for done in resolved.values())
+        if http_port is not None:
+            # The regions that follow will need these for their routers.
+            routers_left = sum(len(other.routers) for region, other in wanted.items() if region not in resolved)
+            taken |= set(range(http_port + len(one.routers), http_port + routers_left))
         resolved[name] = resolve_here(
             root.region(name), one, http_port, commands, taken=taken, keeps_ports=bool(running), secure=secure
         )
