@@ -7,12 +7,10 @@ none, within the given time.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing
 from dataclasses import dataclass
 
+from dax.control.nodes import call_cache_nodes
 from local.probe import PROBE_TIMEOUT_S
-from runtime.listening import reachable_host
-from topology.addresses import join_address
 from topology.dax_settings import CacheNodeSettings
 from wire import dax_admin
 from wire.dax_pb2 import DaxStatus
@@ -38,9 +36,7 @@ def ask_cache_nodes(
     nodes: Sequence[CacheNodeSettings], cluster_id: str, certificates: Certificates | None
 ) -> list[CacheNodeAnswer]:
     """Query all of them at once. The result is in the order of `nodes`."""
-    addresses = {node.id: join_address(reachable_host(node.host), node.peer_port) for node in nodes}
-    with closing(dax_admin.cache_node_channels(addresses, certificates)) as channels:
-        replies = dax_admin.ask_cache_nodes(channels, DAX_STATUS, cluster_id, PROBE_TIMEOUT_S)
+    replies = call_cache_nodes(nodes, DAX_STATUS, cluster_id, certificates, PROBE_TIMEOUT_S)
     return [
         CacheNodeAnswer(name, None, reply) if isinstance(reply, str) else CacheNodeAnswer(name, reply)
         for name, reply in replies.items()

@@ -8,7 +8,7 @@ from typing import Final
 
 from runtime.listening import reachable_host
 from topology.addresses import join_address
-from topology.dax_settings import DaxSettings
+from topology.dax_settings import CacheNodeSettings, DaxSettings
 from wire.dax_admin import ask_cache_nodes, cache_node_channels
 from wire.dax_pb2 import DaxStatus
 from wire.services import DAX_FLUSH, DAX_RELOAD, DAX_STATUS
@@ -28,20 +28,29 @@ class FlushFailed(Exception):
     """No cache node has confirmed the flush."""
 
 
+def call_cache_nodes(
+    nodes: Iterable[CacheNodeSettings], path: str, cluster_id: str, certificates: Certificates | None, timeout_s: float
+) -> Replies:
+    """Make one call on all of these nodes at once. The replies are in the order of `nodes`."""
+    addresses = {node.id: join_address(reachable_host(node.host), node.peer_port) for node in nodes}
+    with closing(cache_node_channels(addresses, certificates)) as channels:
+        return ask_cache_nodes(channels, path, cluster_id, timeout_s)
+
+
 class CacheNodes:
     """Thread-safe. It keeps no connections, because calls are rare."""
 
     def __init__(self, settings: DaxSettings, cluster_id: str, certificates: Certificates | None) -> None:
-        self._addresses = {node.id: join_address(reachable_host(node.host), node.peer_port) for node in settings.nodes}
+        self._settings = settings
         self._cluster_id = cluster_id
         self._certificates = certificates
 
     def status(self) -> Replies:
-        return self._call(DAX_STATUS, self._addresses, STATUS_TIMEOUT_S)
+        return self._call(DAX_STATUS, self._settings.nodes, STATUS_TIMEOUT_S)
 
     def reload(self) -> Replies:
         """Make every node read its TTLs now. A node that misses this call still reads them every second."""
-        return self._call(DAX_RELOAD, self._addresses, RELOAD_TIMEOUT_S)
+        return self._call(DAX_RELOAD, self._settings.nodes, RELOAD_TIMEOUT_S)
 
     def flush(self) -> None:
         """Empty both caches on all nodes. Raises FlushFailed."""
@@ -51,13 +60,11 @@ class CacheNodes:
             raise FlushFailed(no_response_text(replies))
         # Any node passes the request to the leader, unless it is cut off from it.
         best = max(running, key=lambda one: (one.is_caching, one.node_id == one.leader_id)).node_id
-        if isinstance(reply := self._call(DAX_FLUSH, [best], FLUSH_TIMEOUT_S)[best], str):
+        if isinstance(reply := self._call(DAX_FLUSH, [self._settings.node(best)], FLUSH_TIMEOUT_S)[best], str):
             raise FlushFailed(f"cache node {best} did not confirm the flush: {reply}")
 
-    def _call(self, path: str, node_ids: Iterable[str], timeout_s: float) -> Replies:
-        addresses = {node_id: self._addresses[node_id] for node_id in node_ids}
-        with closing(cache_node_channels(addresses, self._certificates)) as channels:
-            return ask_cache_nodes(channels, path, self._cluster_id, timeout_s)
+    def _call(self, path: str, nodes: Iterable[CacheNodeSettings], timeout_s: float) -> Replies:
+        return call_cache_nodes(nodes, path, self._cluster_id, self._certificates, timeout_s)
 
 
 def no_response_text(replies: Replies) -> str:
