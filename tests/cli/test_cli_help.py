@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 from in_process_cli import EXAMPLE, Leaf, groups, leaves, run_trizone, tree
+from syntax_trees import parse_source
 
 from cli import main
 from local.harness.cluster import LocalCluster
@@ -126,7 +127,7 @@ def test_every_refusal_says_what_to_do_next() -> None:
         text = (ROOT / name).read_text(encoding="utf-8")
         if "CommandError(" not in text:
             continue
-        for node in ast.walk(ast.parse(text)):
+        for node in ast.walk(parse_source(text)):
             is_error = isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "CommandError"
             if is_error and not any(keyword.arg == "hint" for keyword in node.keywords):
                 found.append(f"{name}:{node.lineno}: CommandError without hint=")

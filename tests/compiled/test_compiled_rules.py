@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from syntax_trees import parse_source
 
 from runtime import compiled
 from scripts.compile import EXIT_NO_COMPILER, hot_modules
@@ -26,7 +27,7 @@ def is_bare_final_of_floats(constant: ast.AnnAssign) -> bool:
 
 
 def traps(source: str) -> Iterator[str]:
-    for function in ast.walk(ast.parse(source)):
+    for function in ast.walk(parse_source(source)):
         if isinstance(function, ast.AsyncFunctionDef):
             yield f"{function.name}: a coroutine"
         if isinstance(function, ast.AnnAssign) and is_bare_final_of_floats(function):

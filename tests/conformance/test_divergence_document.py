@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
+from syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -22,18 +24,21 @@ def rows() -> list[str]:
     return [line for line in lines if not re.match(r"\|(-|\s|\|)+$", line) and not line.endswith("| Test |")]
 
 
+@cache
+def functions_in(path: Path) -> set[str]:
+    nodes = ast.walk(parse_source(path.read_text(encoding="utf-8")))
+    return {node.name for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
+
+
 @pytest.mark.parametrize("row", rows(), ids=[row.split("|")[1].strip()[:60] for row in rows()])
 def test_a_difference_names_a_test_that_exists(row: str) -> None:
     found = REFERENCE.findall(row.rstrip("| ").rpartition("|")[2])
     assert found, f"no test is named: {row}"
     for path, name in found:
-        tree = ast.parse((ROOT / path).read_text(encoding="utf-8"))
-        functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-        assert name in {function.name for function in functions}, f"{path}::{name}"
+        assert name in functions_in(ROOT / path), f"{path}::{name}"
 
 
 def test_every_pinned_difference_is_in_the_document() -> None:
-    known = Path(__file__).with_name("test_divergence_known.py")
-    tree = ast.parse(known.read_text(encoding="utf-8"))
-    pinned = {node.name for node in tree.body if isinstance(node, ast.FunctionDef) and node.name.startswith("test_")}
+    known = functions_in(Path(__file__).with_name("test_divergence_known.py"))
+    pinned = {name for name in known if name.startswith("test_")}
     assert pinned <= {name for _, name in REFERENCE.findall(DOCUMENT.read_text(encoding="utf-8"))}

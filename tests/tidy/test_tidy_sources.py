@@ -15,6 +15,7 @@ from functools import cache, cached_property
 from pathlib import Path
 
 import pytest
+from syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -100,7 +101,7 @@ def sources() -> tuple[str, ...]:
 def module_of(name: str) -> Module:
     """A source file, parsed once for all rules."""
     text = (ROOT / name).read_text(encoding="utf-8")
-    return Module(name, text, ast.parse(text, name))
+    return Module(name, text, parse_source(text, name))
 
 
 def modules(*folders: str) -> Iterator[Module]:
