@@ -57,6 +57,9 @@ def _access_finding(settings: ClusterSettings) -> Finding:
         accounts = read_accounts(settings)
     except CommandError as error:
         return problem(_ACCESS, str(error), "fix the file; until then no router can start, or reload it")
+    if (role := settings.dax.role) and role not in accounts.roles:
+        text = f"the role {role} (dax.role) is not in {settings.security.access_file}, so DAX cannot access any table"
+        return problem(_ACCESS, text, "add the role to the access file, or change dax.role")
     contents = f"{counted(len(accounts.users), 'user')} and {counted(len(accounts.roles), 'role')}"
     return good(_ACCESS, f"{settings.security.access_file} is valid, with {contents}")
 

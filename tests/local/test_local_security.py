@@ -57,6 +57,17 @@ def test_secure_creates_private_files_once(tmp_path: Path) -> None:
     assert {path: path.read_bytes() for path in files} == files
 
 
+def test_doctor_reports_a_dax_role_that_the_access_file_lacks(tmp_path: Path) -> None:
+    access = tmp_path / "mine.yaml"
+    access.write_text(ACCESS)
+    access.chmod(0o600)
+    settings = prepare(tmp_path, "security: {access_file: mine.yaml}\ndax: {role: cache}", secure=True)
+    assert warnings_of(settings) == [f"the role cache (dax.role) is not in {access}, so DAX cannot access any table"]
+    trust = {"Statement": {"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}}
+    access.write_text(f"{ACCESS}roles: {json.dumps({'cache': {'trust_policy': trust}})}\n")
+    assert warnings_of(settings) == []
+
+
 def test_a_directory_stays_secure_until_it_is_opened_explicitly(tmp_path: Path) -> None:
     prepare(tmp_path)
     security = prepare(tmp_path, secure=True).security
