@@ -10,7 +10,7 @@ from rich.markup import escape
 
 from cli.backup_lines import printable
 from cli.console import out, say, show
-from cli.options import DataOption, JsonOption, SettingOption
+from cli.options import DataOption, JsonOption, SettingOption, run_by_default
 from dax.control.nodes import CacheNodes, FlushFailed, no_response_text
 from dax.control.report import CACHING, DOWN, Json, dax_problems, dax_report
 from local.console_api import Refused, Unanswered, best_api
@@ -34,10 +34,7 @@ app = typer.Typer(help="Show the DAX cache's hit rates and sizes, flush it, and 
 @app.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """Show the status, or pass the options on to the subcommand."""
-    if context.invoked_subcommand is None:
-        status(data, as_json)
-    else:
-        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+    run_by_default(context, status, data=data, as_json=as_json)
 
 
 def _settings_with_dax(folder: ClusterFolder) -> ClusterSettings:

@@ -5,6 +5,7 @@ Invariant: the same thing has the same name, help and completion everywhere.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
 
@@ -40,6 +41,14 @@ DaxOption = Annotated[
     ),
 ]
 SettingOption = Annotated[bool, typer.Option("--setting", help="Revert to the value in cluster.yaml.")]
+
+
+def run_by_default(context: typer.Context, command: Callable[..., None], **options: object) -> None:
+    """Run `command` if a group was called without a subcommand. Otherwise pass the options on to the subcommand."""
+    if context.invoked_subcommand is None:
+        command(**options)
+    else:
+        context.default_map = {context.invoked_subcommand: options}
 
 
 def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "0 to disable it") -> int | None:

@@ -13,6 +13,8 @@ from typing import Any
 import orjson
 
 INVALID_PARAMETER = "One or more parameter values were invalid: "
+# Errors from this status up are the server's. With exactly this status, a write may have taken effect.
+SERVER_ERROR_STATUS = 500
 
 _DYNAMO_PREFIX = "com.amazonaws.dynamodb.v20120810#"
 _CORAL_PREFIX = "com.amazon.coral.service#"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import signal
 import sys
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -35,6 +34,7 @@ from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.logs import get_logger
 from runtime.memory import process_memory_bytes
 from runtime.open_files import allow_open_files
+from runtime.stopping import StopRequest
 from runtime.tasks import TaskOwner
 from server.core import RouterCore, build_core
 from topology.dax_settings import CacheNodeSettings
@@ -55,18 +55,10 @@ async def run(
     settings: ClusterSettings, own: CacheNodeSettings, cluster_id: str, folder: Path, node_sources: NodeSources
 ) -> int:
     """Serve until SIGTERM or SIGINT, and return the exit status. Raises OSError and UnusableFile."""
-    loop, stopping = asyncio.get_running_loop(), asyncio.Event()
-    failures: list[BaseException] = []
-
-    def failed(error: BaseException) -> None:
-        failures.append(error)
-        stopping.set()
-
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stopping.set)
+    stop = StopRequest()
     allow_open_files(settings.limits.connections_max + _PEER_CONNECTIONS_MAX + limits.OTHER_OPEN_FILES)
     async with AsyncExitStack() as stack:
-        tasks = TaskOwner(failed)
+        tasks = TaskOwner(stop.fail)
         stack.push_async_callback(tasks.close)
         core = build_core(
             settings,
@@ -84,10 +76,10 @@ async def run(
         end_start_up(_GC_THRESHOLDS)
         sys.setswitchinterval(limits.THREAD_SWITCH_INTERVAL_S)
         log.info("cache_node_started", form=compiled.form(), host=own.host, port=own.port, peer_port=own.peer_port)
-        await stopping.wait()
+        await stop.wait()
         log.info("cache_node_stopping")
     log.info("cache_node_stopped")
-    return 1 if failures else 0
+    return stop.exit_status
 
 
 async def _start(

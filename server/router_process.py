@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import signal
 import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -29,6 +28,7 @@ from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.logs import get_logger
 from runtime.memory import process_memory_bytes
 from runtime.open_files import allow_open_files
+from runtime.stopping import StopRequest
 from runtime.tasks import TaskOwner
 from server import features, take_over
 from server.admin.console import Identity, RouterConsole, serve
@@ -165,22 +165,14 @@ async def run(
     connected (server.take_over). `worker_options` turns the addresses of joined nodes into arguments for the worker.
     """
     loop = asyncio.get_running_loop()
-    stopping = asyncio.Event()
-    failures: list[BaseException] = []
-
-    def failed(error: BaseException) -> None:
-        failures.append(error)
-        stopping.set()
-
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stopping.set)
+    stop = StopRequest()
     own = settings.router(identity.router_id)
     # Each port takes as many connections as the settings say.
     connections_max = settings.limits.connections_max + sum(link.connections_max for link in settings.links_of(own.id))
     allow_open_files(2 * connections_max + limits.OTHER_OPEN_FILES)
-    tasks = TaskOwner(failed)
+    tasks = TaskOwner(stop.fail)
     parts = build(settings, identity, tasks, node_sources)
-    worker = TaskOwner(failed)
+    worker = TaskOwner(stop.fail)
     stop_admin: Callable[[], None] | None = None
     try:
         stop_admin = await _begin(parts, settings, identity, ready_descriptor)
@@ -203,7 +195,7 @@ async def run(
         worker.start("encryption", apply_settings(core.cluster))
         if parts.access is not None:
             tasks.start("access-files", parts.access.watch())
-        await stopping.wait()
+        await stop.wait()
         log.info("router_stopping")
         # First, for functions that are running call this router.
         await worker.close()
@@ -216,4 +208,4 @@ async def run(
         if stop_admin is not None:
             await loop.run_in_executor(None, stop_admin)
     log.info("router_stopped")
-    return 1 if failures else 0
+    return stop.exit_status

@@ -21,7 +21,7 @@ from cli.backups.other_archive import OtherArchive
 from cli.backups.progress import follow
 from cli.backups.restore import restore
 from cli.console import out, say, show
-from cli.options import DataOption, JsonOption
+from cli.options import DataOption, JsonOption, run_by_default
 from local.console_api import Json
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
@@ -45,10 +45,7 @@ class Switch(StrEnum):
 @app.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """List the backups, or pass the options on to the subcommand."""
-    if context.invoked_subcommand is None:
-        list_backups(data=data, as_json=as_json)
-    else:
-        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+    run_by_default(context, list_backups, data=data, as_json=as_json)
 
 
 @app.command()

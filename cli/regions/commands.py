@@ -15,7 +15,7 @@ import typer
 
 from cli.backup_lines import printable
 from cli.console import out, say, show
-from cli.options import DataOption, JsonOption
+from cli.options import DataOption, JsonOption, run_by_default
 from cli.regions.view import link_line, region_tables
 from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
@@ -44,10 +44,7 @@ def delay_ms_of(text: str) -> int:
 @region.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """List the regions, or pass the options on to the subcommand."""
-    if context.invoked_subcommand is None:
-        list_regions(data, as_json)
-    else:
-        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+    run_by_default(context, list_regions, data=data, as_json=as_json)
 
 
 @region.command("list")

@@ -15,7 +15,7 @@ import typer
 
 from cli.console import note, out, say, show
 from cli.name_lookup import require_region, require_table
-from cli.options import DataOption, JsonOption, SettingOption, value_or_setting
+from cli.options import DataOption, JsonOption, SettingOption, run_by_default, value_or_setting
 from cli.streams.view import (
     HistoryRow,
     best_replicas,
@@ -80,10 +80,7 @@ def alone(
     context: typer.Context, region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False
 ) -> None:
     """List the streams, or pass the options on to the subcommand."""
-    if context.invoked_subcommand is None:
-        list_streams(region, data, as_json)
-    else:
-        context.default_map = {context.invoked_subcommand: {"region": region, "data": data, "as_json": as_json}}
+    run_by_default(context, list_streams, region=region, data=data, as_json=as_json)
 
 
 @stream.command()

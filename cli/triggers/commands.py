@@ -14,7 +14,7 @@ import typer
 from rich.text import Text
 
 from cli.console import note, out, say, show
-from cli.options import DataOption, JsonOption
+from cli.options import DataOption, JsonOption, run_by_default
 from cli.tail import LOOK_INTERVAL_S
 from cli.triggers.admin import TriggerOperator
 from cli.triggers.definitions import FunctionOptions, new_destination, new_function, wrong
@@ -42,10 +42,7 @@ TriggerArgument = Annotated[
 @app.callback(invoke_without_command=True)
 def alone(context: typer.Context, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """List the triggers, or pass the options on to the subcommand."""
-    if context.invoked_subcommand is None:
-        list_triggers(data, as_json)
-    else:
-        context.default_map = {context.invoked_subcommand: {"data": data, "as_json": as_json}}
+    run_by_default(context, list_triggers, data=data, as_json=as_json)
 
 
 @app.command()

@@ -19,7 +19,7 @@ from dax.cache.lru import FOREVER, Lru
 from dax.cache.record import RecordStore
 from dax.cache.session import Session
 from dax.cache.state import NodeState
-from dynamo.errors import DynamoError, internal_server_error, service_unavailable
+from dynamo.errors import SERVER_ERROR_STATUS, DynamoError, internal_server_error, service_unavailable
 from runtime.clock import Clock
 from services.jobs.waiting import wait_for_event
 from topology.settings import ClusterSettings
@@ -31,7 +31,6 @@ WRITE_WAIT_S: Final = 12.0
 # Reads wait this long once, when the leader becomes unavailable. Later ones go straight to the table.
 READ_WAIT_S: Final = 0.5
 RESIGN_S: Final = 1.0
-_UNKNOWN_OUTCOME_STATUS: Final = 500
 
 
 @dataclass(slots=True)
@@ -148,7 +147,7 @@ class CacheNode:
         try:
             yield writing
         except BaseException as error:
-            if not isinstance(error, DynamoError) or error.status == _UNKNOWN_OUTCOME_STATUS:
+            if not isinstance(error, DynamoError) or error.status == SERVER_ERROR_STATUS:
                 end.unknown.extend(keys)
             ticket.session.post(end)
             raise

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
 
 from dax.attribute_lists import AttributeLists, Names
 from dax.cache.node import CacheNode
@@ -17,12 +16,10 @@ from dax.operations.sized_work import run_sized, work_bytes
 from dax.operations.tables import ItemKey, TableReplaced, Tables, is_replaced
 from dax.protocol.items import attribute_names, encode_item
 from dax.protocol.keys import key_attributes_of
-from dynamo.errors import DynamoError
+from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
 from dynamo.limits import BATCH_GET_BYTES_MAX, ITEM_BYTES_MAX
 from dynamo.values import Item, item_size
 from runtime.threads import RunBlocking
-
-SERVER_ERROR_STATUS: Final = 500
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,9 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from dax.cache.node import CacheNode, Writing
-from dax.operations.item_cache import SERVER_ERROR_STATUS, ItemCache
+from dax.operations.item_cache import ItemCache
 from dax.operations.tables import ItemKey, Json, TableCall, TableReplaced, Tables, item_key
-from dynamo.errors import DynamoError
+from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
 from dynamo.values import Item
 from topology.tables import TableInfo
 
