@@ -33,12 +33,13 @@ class Offload:
         self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
 
-    def run(self, work: Callable[[], T], ended: Callable[[T | Exception], None]) -> bool:
+    def run(self, work: Callable[[], T], ended: Callable[[T | Exception], None], *, may_refuse: bool = True) -> bool:
         """Do `work` in the thread, then call `ended` on the loop with what it returned or raised.
 
-        False, and nothing happens, when `waiting_max` wait already.
+        Returns False and does nothing if `waiting_max` jobs are waiting. Pass `may_refuse=False` only to finish work
+        that was accepted earlier, so that the queue stays bounded.
         """
-        if self._waiting >= self._waiting_max:
+        if may_refuse and self._waiting >= self._waiting_max:
             return False
         self._waiting += 1
 

@@ -289,8 +289,11 @@ class LargeCalls:
         if not self._counting.run(partial(check_size, call.target, call.body), judged):
             call.fail(service_unavailable())
 
-    def run(self, call: Call, work: Callable[[], None]) -> None:
-        """Do `work` for `call` in the thread, then on the loop what came of it."""
+    def run(self, call: Call, work: Callable[[], None], *, may_refuse: bool = True) -> None:
+        """Do `work` for `call` in the thread, then on the loop what came of it.
+
+        A full queue gives a 503, which promises that nothing was written. After a write, pass `may_refuse=False`.
+        """
 
         def do() -> list[Callable[[], None]]:
             # The collector would go through the million values again and again, and hold all threads up.
@@ -312,7 +315,7 @@ class LargeCalls:
                 except Exception as error:
                     self._refuse(call, error)
 
-        if not self._reading.run(do, done):
+        if not self._reading.run(do, done, may_refuse=may_refuse):
             call.fail(service_unavailable())
 
     def _refuse(self, call: Call, error: Exception) -> None:

@@ -390,6 +390,6 @@ class _ThreadOperations(Operations):
     def run_guarded(self, call: Call, work: Callable[[], None]) -> None:
         """Run a later step of a call; that of a BatchWriteItem may read the whole request once more."""
         if call.target.endswith(b".BatchWriteItem"):
-            self._calls.run(call, partial(super().run_guarded, call, work))
+            self._calls.run(call, partial(super().run_guarded, call, work), may_refuse=False)
         else:
             super().run_guarded(call, work)

@@ -311,7 +311,7 @@ class InlineThread:
 
     is_here = False
 
-    def run(self, work: Callable[[], object], ended: Callable[[object], None]) -> bool:
+    def run(self, work: Callable[[], object], ended: Callable[[object], None], may_refuse: bool = True) -> bool:
         self.is_here = True
         result = work()
         self.is_here = False

@@ -192,12 +192,18 @@ class Threaded:
         self.results.put((callback, arguments))
 
     def call(self, operation: str, body: str) -> Any:
-        made = self.bench.call(operation, body.encode())
+        return self.wait_for(self.bench.call(operation, body.encode()))
+
+    def wait_for(self, made: Any) -> Any:
+        self.bench.run()
         while not made.answers:
-            callback, arguments = self.results.get(timeout=60)
-            callback(*arguments)
+            self.take_result()
             self.bench.run()
         return made
+
+    def take_result(self) -> None:
+        callback, arguments = self.results.get(timeout=60)
+        callback(*arguments)
 
 
 @pytest.fixture
@@ -220,6 +226,17 @@ def test_a_large_batch_is_written_and_what_is_not_comes_back(threaded: Threaded)
     threaded.bench.refuse = dict.fromkeys(range(1, 7), Failure.NOT_DONE)
     unprocessed = threaded.call("BatchWriteItem", batch).answer["UnprocessedItems"]["things"]
     assert unprocessed == json.loads(batch)["RequestItems"]["things"]
+
+
+def test_a_batch_that_was_written_is_not_answered_503_when_the_thread_is_busy(threaded: Threaded) -> None:
+    batch = BATCH % ",".join(PUT % (number, wide(4_000)) for number in range(5))
+    made = threaded.bench.call("BatchWriteItem", batch.encode())
+    # It is counted, then read. Its writes are now waiting for the store.
+    threaded.take_result()
+    threaded.take_result()
+    for _ in range(2):
+        threaded.calls.run(made, lambda: None)
+    assert threaded.wait_for(made).answer == {"UnprocessedItems": {}}
 
 
 def test_a_large_transaction_is_read_in_a_thread_and_begun_on_the_loop(threaded: Threaded) -> None:
