@@ -135,7 +135,7 @@ settings: $(TESTS)
 
 # Run the deterministic simulation.
 #   SEEDS=N         run N seeds on all cores, starting at FIRST
-#   SECONDS=S       start no new seed after S seconds
+#   SECONDS=S       start no new seed after S seconds (MIXED=1 first runs every kind once)
 #   SEED=K          replay one seed and print its trace
 #   KEY=, GROUP=    limit the trace to one key or partition (GROUP only on the command line, as some shells set it)
 #   TRANSACTIONS=1  shorter runs with only transactions

@@ -7,6 +7,7 @@ seeds, 2 wrong arguments, 130 stopped by Ctrl-C; a failure prints the command th
 from __future__ import annotations
 
 import argparse
+import itertools
 import sys
 from collections import Counter
 
@@ -68,8 +69,12 @@ def run_many(options: argparse.Namespace) -> int:
     last = first
     started_at = monotonic()
 
+    # A mixed batch covers every kind of run once, however slow the machine is.
+    seeds_min = len(ROTATION) if options.only == MIXED else 0
+    begun = itertools.count()
+
     def may_begin() -> bool:
-        return seconds is None or monotonic() - started_at < seconds
+        return next(begun) < seeds_min or seconds is None or monotonic() - started_at < seconds
 
     with Pool(options.processes, [f"--{options.only}"] if options.only else []) as pool, shown:
         for outcome in pool.run(iter(range(first, first + count)), may_begin):
@@ -92,8 +97,8 @@ def run_many(options: argparse.Namespace) -> int:
         f"{compiled.form_of_children()}, digest {totals.digest}"
     )
     # What proves nothing must not look like a proof.
-    if options.only == MIXED and totals.seeds < len(ROTATION):
-        write(f"too few seeds: at least {len(ROTATION)} are needed to cover every kind of run")
+    if totals.seeds < seeds_min:
+        write(f"too few seeds: at least {seeds_min} are needed to cover every kind of run")
         return EXIT_FAILURE
     return 0 if totals.seeds and totals.good == totals.seeds else EXIT_FAILURE
 

@@ -127,6 +127,14 @@ def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFi
     assert "too few seeds: at least 12 are needed to cover every kind of run" in output
 
 
+def test_a_time_limit_does_not_cut_the_first_round_of_a_mixed_batch_short(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
+    __main__.main(["--mixed", "--seconds", "0.000001"])
+    assert capsys.readouterr().out.splitlines()[-1].startswith("12 seeds (1 to 12)")
+
+
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--seconds", "0.000001"]) == 1
     assert capsys.readouterr().out.startswith("0 seeds")
