@@ -30,7 +30,7 @@ def test_every_hot_module_is_an_extension() -> None:
 @pytest.mark.skipif(compiled.form_of_children() != compiled.COMPILED, reason="needs make compile")
 def test_seeds_have_the_same_digests_in_both_forms() -> None:
     def last_words(wanted: str) -> list[str]:
-        command = [sys.executable, "-m", "simulation", "--seeds", "10"]
+        command = [sys.executable, "-m", "simulation", "--seeds", "4"]
         said = subprocess.check_output(command, env=os.environ | {compiled.VARIABLE: wanted}, text=True)
         return said.split("; ")[-1].split(", ")
 

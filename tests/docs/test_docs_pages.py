@@ -1,6 +1,6 @@
 """The pages that tell a reader what to do are followed word by word, on real clusters.
 
-All readers begin at once: they wait for elections and time-outs most of the time.
+Readers spend much of their time waiting, so two run on each core. More would starve the other workers' tests.
 """
 
 from __future__ import annotations
@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 from page_run import a_reader
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+from local.processes import usable_cores
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
 # Each line is one reader, in a clone of its own: a page after another goes on where that one ended.
 READERS = [
@@ -46,7 +48,7 @@ def readers(
     names = " ".join(item.name for item in request.session.items)
     chosen = [pages for pages in READERS if name_of(pages) in names]
     is_over = threading.Event()
-    with ThreadPoolExecutor(len(READERS)) as pool:
+    with ThreadPoolExecutor(2 * usable_cores()) as pool:
         try:
             yield {pages: pool.submit(follow, pages, tmp_path_factory.mktemp("reader"), is_over) for pages in chosen}
         finally:

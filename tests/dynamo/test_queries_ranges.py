@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 import pytest
-from hypothesis import example, given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from dynamo.errors import DynamoError
@@ -40,6 +40,8 @@ _VALUES: dict[KeyType, st.SearchStrategy[AttributeValue]] = {
     "B": _BYTES.map(lambda raw: {"B": b64encode(raw).decode()}),
 }
 TYPES: list[KeyType] = ["S", "N", "B"]
+# For each combination of parameters. Drawing the items takes far longer than checking them.
+FEW_EXAMPLES = settings(max_examples=30)
 
 
 @cache
@@ -89,6 +91,7 @@ def holds(key_range: KeyRange, key: bytes) -> bool:
 
 @pytest.mark.parametrize("where", ["table", "local", "global"])
 @pytest.mark.parametrize("kind", TYPES)
+@FEW_EXAMPLES
 @given(data=st.data())
 def test_a_range_holds_exactly_the_entries_that_meet_the_condition(kind: KeyType, where: str, data: Any) -> None:
     layout = layouts(kind)[where]
@@ -240,6 +243,7 @@ def test_a_start_key_that_does_not_fit_a_query_is_refused(
 @pytest.mark.parametrize("where", ["table", "local", "global"])
 @pytest.mark.parametrize("kind", TYPES)
 @pytest.mark.parametrize("backward", [False, True], ids=["forward", "backward"])
+@FEW_EXAMPLES
 @given(data=st.data())
 def test_pages_of_a_query_neither_skip_nor_repeat(kind: KeyType, where: str, backward: bool, data: Any) -> None:
     layout = layouts(kind)[where]

@@ -9,7 +9,7 @@ import gc
 def parse_source(text: str, name: str = "<unknown>") -> ast.Module:
     """Like `ast.parse`, but with the garbage collector paused.
 
-    In early releases of Python 3.11, `ast.parse` raises SystemError if it is re-entered (CPython issue 106905). That
+    In early releases of Python 3.11, `ast.parse` raises SystemError if it is re-entered (CPython gh-106905). That
     happens when the collector finalizes an object, such as a failed task of an earlier test, that logs a traceback.
     """
     was_enabled = gc.isenabled()
