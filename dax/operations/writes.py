@@ -23,8 +23,7 @@ from topology.tables import TableInfo
 BATCH_RETRY_PAUSES_S: Final = (0.02, 0.1, 0.5)
 # How long a response waits for written items to be read back into the cache.
 FILL_S_MAX: Final = 1.0
-# A batch that fails with one of these has not written anything. Other errors may concern only some of its items. Even a
-# 503 can follow the writes, if the router has no thread left for the response to a large batch.
+# A batch that fails with one of these has not written anything. Other errors may concern only some of its items.
 _BATCH_REFUSALS: Final = frozenset(("ThrottlingException", "AccessDeniedException", "ResourceNotFoundException"))
 
 
