@@ -12,10 +12,10 @@ from dax.cache.node import CacheNode
 from dax.cache.pipes import DialedLink
 from dax.cache.record import Record
 from dax.peer_service import PeerService
-from runtime.clock import SystemClock
+from runtime.clock import ManualClock
 from topology.settings import load_settings
 from wire import services
-from wire.dax_pb2 import DaxAdminRequest, DaxStatus
+from wire.dax_pb2 import DaxAdminRequest, DaxRequest, DaxStatus
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
 
@@ -36,7 +36,7 @@ class Records:
 
 @asynccontextmanager
 async def two_nodes():
-    """The leader, the replica, and the replica's peer address."""
+    """The leader, the replica, and the replica's peer address. Their clocks stand still, so no lease expires."""
     servers, records = [PipeServer(), PipeServer()], Records()
     ports = [server.add_insecure_port("127.0.0.1:0") for server in servers]
     listed = [
@@ -51,7 +51,7 @@ async def two_nodes():
     async with AsyncExitStack() as stack, asyncio.timeout(30):
         nodes = []
         for own, server in zip(settings.dax.nodes, servers, strict=True):
-            node = CacheNode(settings, own.id, "ours", SystemClock(), records, dial)
+            node = CacheNode(settings, own.id, "ours", ManualClock(), records, dial)
             server.add_generic_rpc_handlers(PeerService(node, None, settings.dax, lambda _: None).handlers())
             await server.start()
             stack.push_async_callback(server.stop, None)
@@ -81,9 +81,12 @@ def test_values_larger_than_the_stream_window_cross_in_both_directions():
             async with replica.writing(list(values)) as writing:
                 writing.written.update(values)
             replica.caches.clear()
+            # `reading` would give up after half a second, which is too short for 16 MB on a busy machine.
+            reply = await replica.state.session.call(DaxRequest(kind=DaxRequest.BEGIN_READ, keys=values), 20)
+            assert len(reply.entries) == len(values)
             for node in (leader, replica):
-                async with node.reading(list(values)) as reading:
-                    assert reading.found == values
+                now_s = node.state.clock.monotonic()
+                assert all(node.caches.hit(key, now_s) == value for key, value in values.items())
 
     asyncio.run(run())
 

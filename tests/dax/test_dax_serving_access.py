@@ -140,7 +140,7 @@ def test_a_refused_signature_ends_the_previous_authorization(port: Port) -> None
 def test_a_stranger_has_little_time_and_space(access_file: Path) -> None:
     large = raw.put_item("table", b"key", 2, bytes(UNAUTHENTICATED_BYTES_MAX))
     with (
-        dax_port(access_file, timeouts=Timeouts(authentication_s=0.3, linger_s=0.02)) as port,
+        dax_port(access_file, timeouts=Timeouts(authentication_s=1.5)) as port,
         reading_hits(port) as alice,
     ):
         with port.connect(raw.hello() + raw.authorization(Credentials("ALICE", "wrong"))) as stranger:

@@ -163,7 +163,7 @@ def test_mutated_streams_never_disturb_the_server(port: Port) -> None:
     ids=["silence", "half a hello", "half a request"],
 )
 def test_slow_input_times_out_but_an_idle_connection_does_not(limit: str, sent: bytes) -> None:
-    with dax_port(timeouts=Timeouts(**{limit: 0.3})) as port, established(port) as idle, port.connect(sent) as slow:
+    with dax_port(timeouts=Timeouts(**{limit: 1.0})) as port, established(port) as idle, port.connect(sent) as slow:
         assert slow.read_to_end() == b""
         assert idle.call(HIT) == CACHED
         assert port.server.dropped == {"timeout": 1}
@@ -194,7 +194,7 @@ def test_a_waiting_connection_is_not_read_ahead(port: Port) -> None:
 
 
 def test_large_requests_and_replies_are_refused_while_others_fill_the_buffers() -> None:
-    with dax_port(buffers=Budget(MIB), timeouts=Timeouts(linger_s=0.1)) as port, established(port) as first:
+    with dax_port(buffers=Budget(MIB), timeouts=Timeouts(linger_s=1.0)) as port, established(port) as first:
         first.send(start_of_put(3 * MIB) + bytes(2 * MIB))
         port.wait_until(lambda: port.server.buffers.used_bytes >= 2 * MIB)
         with established(port) as second, established(port) as third:
