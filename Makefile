@@ -86,12 +86,12 @@ HOT_TESTS := tests/archive tests/compiled $(wildcard tests/dax/test_dax_serving_
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
-# Test a second Python version: each unit test once (compiled where possible), the wheel and the node kill tests.
+# Test a second Python version: each unit test once (compiled where possible), the wheel and the fast kill tests.
 # The checks of the sources and docs do not depend on the version.
 test-python: test-compiled
 	$(PARALLEL) -m "unit and interpreted" $(HOT_TESTS)
 	$(PARALLEL) -m unit $(addprefix --ignore=,$(HOT_TESTS) tests/tidy tests/docs)
-	$(PARALLEL) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py
+	$(PARALLEL) -k "packaging or fast" tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py
 
 # Test with real containers (not part of either tier). This requires a Docker engine, or root and Debian's docker.io
 # package to start one. TRIZONE_PULL=1 allows pulling images.

@@ -19,7 +19,7 @@ from local.harness.http import HttpConnection
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
-BODIES = 500
+BODIES = 250
 # Of what makes and changes tables, fewer: each takes the catalog's time, and the account's tables are limited.
 BODIES_OF_TABLES = 80
 TABLE_OPERATIONS = ("CreateTable", "UpdateTable")

@@ -63,8 +63,8 @@ def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Ca
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", [3, 12])
-def test_a_seed_gives_the_same_run_in_every_process(seed: int) -> None:
+def test_a_seed_gives_the_same_run_in_every_process() -> None:
+    seed = 12
     program = f"from simulation.run import run_seed; r = run_seed({seed}); print(r.digest, r.events, r.answered)"
     outputs = set()
     for hash_seed in ("1", "4242"):

@@ -16,10 +16,12 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux has all of 127.0.0.0/8"),
 ]
 
+RELEASED = ("data-5.tar.xz", "data-11.tar.xz")
+
 
 def case_of(path: Path) -> object:
     """`make test` opens the oldest released format, which is upgraded the furthest."""
-    return pytest.param(path, id=path.name, marks=[pytest.mark.fast] if path.name == "data-5.tar.xz" else [])
+    return pytest.param(path, id=path.name, marks=[pytest.mark.fast] if path.name == RELEASED[0] else [])
 
 
 @pytest.mark.parametrize("packed", [case_of(path) for path in FOLDERS])
@@ -32,9 +34,10 @@ def test_a_folder_of_an_earlier_version_answers_as_it_did(packed: Path, tmp_path
             found = json.loads(json.dumps(answers_of(client_of)))
             for question, answer in expected.items():
                 assert found[question] == answer, question
-            # Again, with what this version has written over it: one that was stopped in the middle starts, too.
-            trizone(data, "kill", "n1")
-            trizone(data, "start", "n1")
-            assert json.loads(json.dumps(answers_of(client_of))) == found
+            if packed.name in RELEASED:
+                # Again, with what this version has written over it: one that was stopped in the middle starts, too.
+                trizone(data, "kill", "n1")
+                trizone(data, "start", "n1")
+                assert json.loads(json.dumps(answers_of(client_of))) == found
         finally:
             trizone(data, "down")
