@@ -1,7 +1,8 @@
 """Checks that no disk and no object of the archive has the plaintext of a table that is reported as encrypted.
 
 A row belongs to a table by its key. Logs, outboxes, stream records, the catalog and the archive mix tables, so they are
-checked whenever every table that the cluster ever had is encrypted. None of the code that encrypts is used here.
+checked whenever every table that the cluster ever had is encrypted. A log entry from before the cluster had a root key
+may stay until the first purge: it holds a request that created no table. None of the code that encrypts is used here.
 """
 
 from __future__ import annotations
@@ -69,6 +70,9 @@ class PlaintextChecks:
         # The table that each table, index or stream id belongs to, including those of replaced indexes.
         self._owners: dict[int, int] = {}
         self.is_all_encrypted = False
+        self._has_root_key = False
+        # The log entries that were written before the cluster had a root key, until a purge is due to remove them.
+        self._early_entries: set[bytes] = set()
         # The number of writes and stored rows that had to be encrypted.
         self.checked = 0
 
@@ -77,6 +81,9 @@ class PlaintextChecks:
         if catalog.version <= self._version:
             return False
         self._version = catalog.version
+        self._has_root_key = bool(catalog.encryption.root_key_id)
+        if any(table.encryption == pb.ENCRYPTION_PURGING for table in catalog.tables):
+            self._early_entries.clear()
         before = {table_id for table_id, table in self._tables.items() if table.encryption == pb.ENCRYPTED}
         for table in catalog.tables:
             self._tables[table.table_id] = pb.Table(
@@ -95,6 +102,10 @@ class PlaintextChecks:
             if has_partition_key(key[keyspace.ITEM_HEAD_BYTES :], table.hash_key):
                 raise self._world.violation(f"{where} a partition key of the encrypted table {table.name}: {key!r}")
         elif not self.is_all_encrypted:
+            if family is Family.LOG and not self._has_root_key:
+                self._early_entries.add(value)
+            return
+        elif value in self._early_entries:
             return
         self.checked += 1
         if _MARKER.search(key) or _MARKER.search(value):

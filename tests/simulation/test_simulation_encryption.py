@@ -109,6 +109,28 @@ def test_logs_and_the_archive_must_be_encrypted_once_all_tables_are(data: bytes)
         checks.check_object("a.run", b"TZR1" + zstd.compress(data * 10))
 
 
+@pytest.mark.fast
+def test_a_log_entry_from_before_the_root_key_may_stay_until_a_purge() -> None:
+    checks, started = PlaintextChecks(World(1)), pb.ClusterEncryption(root_key_id="v1")
+    early, late = to_item("g0r0", "early"), to_item("g0r0", "late")
+
+    def learn(version: int, *states: pb.EncryptionState) -> None:
+        tables = [pb.Table(table_id=1, encryption=state) for state in states]
+        checks.learn(pb.Catalog(version=version, encryption=started, tables=tables))
+
+    checks.check_pair("n1 writes", Family.LOG, b"1", early)
+    learn(1)
+    checks.check_pair("n1 writes", Family.LOG, b"2", late)
+    learn(2, pb.ENCRYPTED)
+    checks.check_pair("n1 still has", Family.LOG, b"1", early)
+    with pytest.raises(Violation, match="plaintext in LOG"):
+        checks.check_pair("n1 still has", Family.LOG, b"2", late)
+    learn(3, pb.ENCRYPTION_PURGING)
+    learn(4, pb.ENCRYPTED)
+    with pytest.raises(Violation, match="plaintext in LOG"):
+        checks.check_pair("n1 still has", Family.LOG, b"1", early)
+
+
 def test_the_user_goes_on_when_a_router_dies_before_it_has_begun_a_call() -> None:
     assert not run_seed(82140392).violation
 
