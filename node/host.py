@@ -73,7 +73,7 @@ class NodeHost:
             partial(self._compute, "reads"),
             settings.pages_max,
         )
-        cluster = CatalogCluster(
+        cluster = self._cluster = CatalogCluster(
             self._known_catalog.newest,
             settings.partitions,
             leader_of=self._leader_of,
@@ -284,6 +284,10 @@ class NodeHost:
     def level(self) -> int:
         """The cluster level (wire.levels)."""
         return self.manager.level
+
+    def expect_encryption(self) -> None:
+        """A router knows that the cluster encrypts. From now on, this node proposes no entry in plaintext."""
+        self._cluster.is_encrypting = True
 
     def take_remote_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         """Adopt a newer catalog from another node."""

@@ -195,6 +195,8 @@ class NodeService:
         operations = frame.operations[:]
         if not operations:
             return
+        if frame.is_encrypting:
+            self._host.expect_encryption()
         self._host.metrics.frame_operations.observe(len(operations))
         is_full = session.queued_bytes >= QUEUED_BYTES_MAX or not self._host.memory.has_room(0)
         room = 0 if is_full else self._in_flight_max - session.in_flight

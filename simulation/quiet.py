@@ -72,13 +72,18 @@ class QuietCluster:
     """Three machines, started and settled."""
 
     def __init__(
-        self, *, seed: int = 1, replication: ReplicationSettings | None = None, proposals_in_flight_max: int = 64
+        self,
+        *,
+        seed: int = 1,
+        replication: ReplicationSettings | None = None,
+        proposals_in_flight_max: int = 64,
+        groups: tuple[int, ...] = GROUPS,
     ) -> None:
         self.world = World(seed)
         knobs = quiet_knobs(replication or ReplicationSettings(), proposals_in_flight_max)
         self.checks = Checks(self.world)
         self.network = Network(self.world, self.checks, knobs.latency_s)
-        placement = dict.fromkeys(GROUPS, NODES)
+        placement = dict.fromkeys(groups, NODES)
         self.machines = {
             node_id: Machine(node_id, self.world, self.network, self.checks, knobs, placement) for node_id in NODES
         }
@@ -87,7 +92,7 @@ class QuietCluster:
         for machine in self.machines.values():
             machine.on_start.append(lambda process: process.host.take_remote_catalog(self.catalog))
             machine.start()
-        for group_id in GROUPS:
+        for group_id in groups:
             self.settle(group_id)
 
     def run(self, seconds: float) -> None:

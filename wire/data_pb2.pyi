@@ -471,14 +471,16 @@ class RouterHello(_message.Message):
     def __init__(self, router_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., az: _Optional[str] = ..., process_id: _Optional[bytes] = ..., stream: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
 
 class RouterFrame(_message.Message):
-    __slots__ = ("hello", "operations", "catalog_version")
+    __slots__ = ("hello", "operations", "catalog_version", "is_encrypting")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
     CATALOG_VERSION_FIELD_NUMBER: _ClassVar[int]
+    IS_ENCRYPTING_FIELD_NUMBER: _ClassVar[int]
     hello: RouterHello
     operations: _containers.RepeatedCompositeFieldContainer[Operation]
     catalog_version: int
-    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ...) -> None: ...
+    is_encrypting: bool
+    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ...) -> None: ...
 
 class IndexUnits(_message.Message):
     __slots__ = ("index_id", "units")

@@ -53,6 +53,11 @@ class ClusterView(Protocol):
         ...
 
     @property
+    def is_encrypting(self) -> bool:
+        """Whether a router has said that the cluster encrypts."""
+        ...
+
+    @property
     def feed_bytes_max(self) -> int:
         """A batch of a feed ends with the record that reaches this."""
         ...
@@ -88,6 +93,7 @@ class CatalogCluster:
         """`first_replicas` and `index_wait_ms` are what the settings say: that holds until a catalog is known."""
         self.leader_of = leader_of
         self.send = send
+        self.is_encrypting = False
         pairs = max(1, len(first_replicas) ** 2 // 2)
         self.feed_bytes_max = max(BATCH_BYTES_MIN, min(BATCH_BYTES_MAX, LINK_FEED_BYTES_MAX // pairs))
         self._catalog = catalog

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.indexing.cluster import ClusterView
+from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
 from replication.raft import RaftReplica
 from wire import log_pb2
@@ -54,7 +55,11 @@ class IncomingFeeds:
                     self._proposed.pop(source, None)
                 self._answer(sender, source, accepted=committed)
 
-            self._propose_own(log_pb2.LogEntry(feeds=[feed]), ended)
+            entry = log_pb2.LogEntry(feeds=[feed])
+            if not self._state.encryption.is_started and any(change.is_encrypted for change in feed.index_changes):
+                # This leader may have been deposed, and have missed the entry that started the encryption.
+                entry.version = ENCRYPTION_ENTRY_VERSION
+            self._propose_own(entry, ended)
         else:
             self._answer(sender, source, accepted=False)
 

@@ -30,6 +30,7 @@ from node.leader.recovery import Recovery
 from node.leader.transaction_judges import read_together
 from node.leader.transactions import Transactions
 from node.leader.write_context import WriteContext
+from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.ports import Compute
 from node.sessions import RouterSession
@@ -160,7 +161,11 @@ class Leadership:
 
     def propose(self, own: list[OwnEntry], now: float) -> None:
         """Judge and propose what waits, as far as the log has room; `own` entries of this node go first."""
-        proposal = self._add_own(Proposal(self._hybrid_clock.next()), own, now)
+        proposal = Proposal(self._hybrid_clock.next())
+        if self._context.cluster.is_encrypting and not self._state.encryption.is_started:
+            # This leader may have been deposed, and have missed the entry that started the encryption.
+            proposal.entry.version = ENCRYPTION_ENTRY_VERSION
+        proposal = self._add_own(proposal, own, now)
         writes = self._writes
         self.indexing.turn_begins(now)
         self._evaluator.begin_turn()

@@ -173,6 +173,7 @@ class Dispatcher:
             rng=self._rng,
             open_channel=self._open_channel,
             cluster_level=lambda: self._copy.level,
+            is_encrypting=lambda: bool(self._copy.tables.encryption.root_key_id),
         )
         self._links[node_id] = link
         self._queues[node_id] = link.queue

@@ -78,6 +78,7 @@ class NodeLink:
         rng: random.Random,
         open_channel: OpenPipeChannel = open_pipe_channel,
         cluster_level: Callable[[], int] = lambda: 0,
+        is_encrypting: Callable[[], bool] = lambda: False,
     ) -> None:
         self.node_id = node_id
         self.address = address
@@ -93,6 +94,7 @@ class NodeLink:
         self._rng = rng
         self._open_channel = open_channel
         self._cluster_level = cluster_level
+        self._is_encrypting = is_encrypting
         self._catalog_version = 0
         self._acknowledge = False
         self._wake = asyncio.Event()
@@ -264,6 +266,8 @@ class NodeLink:
         taken = self.queue.fill(frame)
         if taken:
             self._counts.sent_batches.observe(taken)
+            if self._is_encrypting():
+                frame.is_encrypting = True
         elif not self._acknowledge:
             return None
         if self._acknowledge:

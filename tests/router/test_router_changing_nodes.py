@@ -63,6 +63,7 @@ class Node:
     hellos: list[pb.RouterHello] = field(default_factory=list)
     operations: list[pb.Operation] = field(default_factory=list)
     acknowledged: int = 0
+    is_told_to_encrypt: bool = False
 
 
 class Channel:
@@ -99,6 +100,7 @@ class Channel:
         node = self._reach()
         node.operations += frame.operations
         node.acknowledged = max(node.acknowledged, frame.catalog_version)
+        node.is_told_to_encrypt |= frame.is_encrypting
         if frame.HasField("hello"):
             node.hellos.append(frame.hello)
             node.streams.append(self)
@@ -252,6 +254,19 @@ def test_a_read_that_prefers_the_leader_finds_it_outside_the_listed_replicas(fou
     read.prefers_leader = True
     founded.life.begin(lambda: founded.dispatcher.submit(read))
     assert read.node == "n4"
+
+
+def test_a_leader_with_an_older_catalog_is_told_that_the_cluster_encrypts(founded: Bench) -> None:
+    founded.send("n1:1", leads("n1", 1, 1))
+    leader, encrypting = founded.nodes["n1:1"], catalog(2, FOUNDERS)
+    founded.submit(pb.PUT, 1)
+    founded.wait(0.01)
+    assert (len(leader.operations), leader.is_told_to_encrypt) == (1, False)
+    encrypting.encryption.root_key_id = "v1"
+    founded.send("n2:1", pb.NodeFrame(catalog=encrypting))
+    founded.submit(pb.PUT, 1)
+    founded.wait(0.01)
+    assert (len(leader.operations), leader.is_told_to_encrypt) == (2, True)
 
 
 def test_a_removed_node_is_forgotten_after_it_has_answered_what_is_in_flight(founded: Bench) -> None:
