@@ -110,6 +110,7 @@ class Partition:
             replicas_of=lambda _partition: ("n1",),
             leader_of=lambda _partition: "n1",
             is_known=True,
+            is_encrypting=False,
             feed_bytes_max=1 << 20,
             index_delay_ms=0,
             index_wait_s=0.0,
