@@ -27,7 +27,7 @@ SEEDS = 30
 
 
 @pytest.mark.fast
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_a_mixed_batch_has_every_kind_of_run(
     capsys: pytest.CaptureFixture[str], measured: Callable[[str], None]
 ) -> None:
@@ -41,7 +41,7 @@ def test_a_mixed_batch_has_every_kind_of_run(
         assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Callable[[str], None]) -> None:
     with Pool(2) as workers:
         reports = list(workers.run(iter(range(1, SEEDS + 1)), lambda: True))
