@@ -13,7 +13,8 @@ from rich.markup import escape
 
 from cli import console
 from cli.backup_lines import printable
-from cli.options import JsonOption
+from cli.completion import default_folder
+from cli.options import DEFAULT_DATA_HELP, JsonOption
 from local.certificate_report import report
 from local.certificates import (
     AUTHORITY,
@@ -25,7 +26,7 @@ from local.certificates import (
     issue_link_client,
 )
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, read_settings, settings_to_start
+from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
 from local.invocation import TRIZONE, option, shortest
 from local.tables import FittedTable
 from topology.certificates import remembered_directory
@@ -38,7 +39,9 @@ _NAME = re.compile(r"[a-z0-9-]{1,32}")
 
 app = typer.Typer(no_args_is_help=True, help="Create, renew and list TLS certificates.")
 
-DataOption = Annotated[Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default="data")]
+DataOption = Annotated[
+    Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default=DEFAULT_DATA_HELP)
+]
 ConfigOption = Annotated[
     Path | None, typer.Option("--config", help="Settings file to use instead of a data directory.")
 ]
@@ -66,7 +69,7 @@ def _find(data: Path | None, config: Path | None, directory: Path | None) -> tup
         raise CommandError("--data and --config cannot be combined", hint="pass one of them", exit_code=EXIT_USAGE)
     if directory is not None and data is None and config is None:
         return None, directory
-    folder = ClusterFolder(data or DEFAULT_FOLDER)
+    folder = ClusterFolder(data or default_folder())
     # The regions in one data directory share their certificates.
     folder = folder.first_cluster()
     settings: ClusterSettings | None = None

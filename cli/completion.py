@@ -7,6 +7,7 @@ wait; and never an error, which would be written into the line being typed.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,8 @@ import typer
 from local.errors import CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from topology.settings import ClusterSettings
+
+DATA_VARIABLE = "TRIZONE_DATA"
 
 Completer = Callable[[typer.Context, str], list[str]]
 
@@ -31,10 +34,15 @@ def asked_command(arguments: Sequence[str], environment: Mapping[str, str]) -> s
     return next((word for word in words[1:] if not word.startswith("-")), "")
 
 
+def default_folder() -> Path:
+    """The data directory of a command without `--data`."""
+    return Path(os.environ.get(DATA_VARIABLE) or DEFAULT_FOLDER)
+
+
 def data_folder(context: typer.Context) -> Path:
     """The folder that `--data` names on the line so far."""
     value = context.params.get("data")
-    return DEFAULT_FOLDER if value is None else Path(value)
+    return default_folder() if value is None else Path(value)
 
 
 def quietly(values: Callable[[typer.Context], Iterable[Any]]) -> Completer:

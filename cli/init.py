@@ -11,10 +11,11 @@ from typing import Annotated
 
 import typer
 
+from cli.completion import default_folder
 from cli.console import say
-from cli.options import DaxOption, SecureOption
+from cli.options import DEFAULT_DATA_HELP, DaxOption, SecureOption
 from local.dax_choice import remember_dax, require_same_cache_nodes, with_dax
-from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, SHIPPED_CONFIG, ClusterFolder, read_settings, settings_to_start
+from local.folder import DEFAULT_CONFIG, SHIPPED_CONFIG, ClusterFolder, read_settings, settings_to_start
 from local.invocation import TRIZONE
 from local.ports import spare_ports
 from local.processes import usable_cores
@@ -29,7 +30,7 @@ def init(
         Path | None, typer.Option("--config", help="Settings file.", show_default=str(DEFAULT_CONFIG))
     ] = None,
     data: Annotated[
-        Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default=str(DEFAULT_FOLDER))
+        Path | None, typer.Option("--data", help="Data directory of the cluster.", show_default=DEFAULT_DATA_HELP)
     ] = None,
     secure: SecureOption = None,
     dax: DaxOption = None,
@@ -50,7 +51,7 @@ def init(
     if config is None and data is None and secure is None and dax is None and not DEFAULT_CONFIG.exists():
         _write_config(DEFAULT_CONFIG)
     else:
-        _prepare(config or DEFAULT_CONFIG, data or DEFAULT_FOLDER, secure, dax)
+        _prepare(config or DEFAULT_CONFIG, data or default_folder(), secure, dax)
 
 
 def _write_config(path: Path) -> None:

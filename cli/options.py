@@ -11,10 +11,15 @@ from typing import Annotated
 
 import typer
 
-from cli.completion import complete_process
+from cli.completion import DATA_VARIABLE, complete_process
 from local.errors import EXIT_USAGE, CommandError
 
-DataOption = Annotated[Path, typer.Option("--data", help="Data directory of the cluster.", show_default=True)]
+# For the commands that must know whether `--data` was typed, and call default_folder() themselves if it was not.
+DEFAULT_DATA_HELP = f"${DATA_VARIABLE} or data"
+
+DataOption = Annotated[
+    Path, typer.Option("--data", envvar=DATA_VARIABLE, help="Data directory of the cluster.", show_default=True)
+]
 NameArgument = Annotated[
     str,
     typer.Argument(

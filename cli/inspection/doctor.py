@@ -16,6 +16,7 @@ import orjson
 import typer
 from rich.markup import escape
 
+from cli.completion import DATA_VARIABLE
 from cli.console import out, say, show
 from cli.inspection.condition import check_folder, port_finding
 from cli.inspection.encryption import check_encryption
@@ -41,7 +42,9 @@ NODES_USUAL = 3
 def doctor(
     data: Annotated[
         Path,
-        typer.Option("--data", help="Data directory of the cluster. It does not have to exist yet.", show_default=True),
+        typer.Option(
+            "--data", envvar=DATA_VARIABLE, help="Data directory of the cluster. It does not have to exist yet."
+        ),
     ] = DEFAULT_FOLDER,
     config: Annotated[
         Path, typer.Option("--config", help="Settings file to check if the cluster has never been started.")

@@ -13,11 +13,11 @@ from typing import Annotated
 
 import typer
 
-from cli.completion import complete_az, complete_node
+from cli.completion import complete_az, complete_node, default_folder
 from cli.console import note, out, say, show
 from cli.members.listing import node_list, node_table, notes
 from cli.members.waiting import wait_for
-from cli.options import DataOption, JsonOption
+from cli.options import DEFAULT_DATA_HELP, DataOption, JsonOption
 from local import membership
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import DEFAULT_FOLDER, ClusterFolder
@@ -51,7 +51,10 @@ def add(
     no_wait: NoWaitOption = False,
     data: Annotated[
         Path | None,
-        typer.Option("--data", help="Data directory of the cluster (default: data); with --join, of the new node."),
+        typer.Option(
+            "--data",
+            help=f"Data directory of the cluster (default: {DEFAULT_DATA_HELP}); with --join, of the new node.",
+        ),
     ] = None,
     join: Annotated[
         list[str] | None,
@@ -92,7 +95,7 @@ def add(
     if options:
         hint = "omit it; a node on this machine gets its address automatically"
         raise CommandError(f"{next(iter(options))} can only be used with --join", hint=hint, exit_code=EXIT_USAGE)
-    folder = ClusterFolder(data or DEFAULT_FOLDER)
+    folder = ClusterFolder(data or default_folder())
     with StopRequests() as stops:
         name = _add(folder, stops, az, is_new_az=new_az)
         if no_wait:
