@@ -1,0 +1,1 @@
+"""Tables and items that a cluster starts with: `--seed PATH`. See OVERVIEW.md."""
