@@ -8,7 +8,7 @@ wait; and never an error, which would be written into the line being typed.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -21,17 +21,6 @@ from topology.settings import ClusterSettings
 DATA_VARIABLE = "TRIZONE_DATA"
 
 Completer = Callable[[typer.Context, str], list[str]]
-
-
-def asked_command(arguments: Sequence[str], environment: Mapping[str, str]) -> str:
-    """The first word behind `trizone`, of the line that is run or completed; empty when that is not known yet."""
-    # Bash has the line in one of these variables, other shells in the other.
-    line = environment.get("COMP_WORDS", environment.get("_TYPER_COMPLETE_ARGS"))
-    words = list(arguments)
-    if line is not None:
-        # The last word is still being typed.
-        words = line.split()[: None if line.endswith(" ") else -1]
-    return next((word for word in words[1:] if not word.startswith("-")), "")
 
 
 def default_folder() -> Path:

@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from types import FrameType
 
 from cli.safe_interrupt import interrupt, raise_again
@@ -39,6 +41,19 @@ def raise_them() -> None:
         if sys.unraisablehook is sys.__unraisablehook__:
             sys.unraisablehook = raise_again
         signal.signal(signal.SIGINT, interrupt)
+
+
+@contextmanager
+def ending_at_once() -> Iterator[None]:
+    """Let Ctrl-C end the process immediately during the block, which imports a command and has nothing to clean up."""
+    if not _IS_THE_COMMAND:
+        yield
+        return
+    end_at_once()
+    try:
+        yield
+    finally:
+        raise_them()
 
 
 # Here, not by who imports this: not a moment is left without it.

@@ -17,8 +17,18 @@ from local.errors import EXIT_USAGE, CommandError
 # For the commands that must know whether `--data` was typed, and call default_folder() themselves if it was not.
 DEFAULT_DATA_HELP = f"${DATA_VARIABLE} or data"
 
+
+def _prefer_data_of_group(context: typer.Context, value: Path) -> Path:
+    """In `trizone backup --data DIR list`, DIR arrives as a default, which the environment would override."""
+    source = context.get_parameter_source("data")
+    if source is not None and source.name == "ENVIRONMENT" and context.default_map:
+        return Path(context.default_map.get("data", value))
+    return value
+
+
 DataOption = Annotated[
-    Path, typer.Option("--data", envvar=DATA_VARIABLE, help="Data directory of the cluster.", show_default=True)
+    Path,
+    typer.Option("--data", envvar=DATA_VARIABLE, callback=_prefer_data_of_group, help="Data directory of the cluster."),
 ]
 NameArgument = Annotated[
     str,

@@ -11,6 +11,7 @@ import typer
 
 from cli.console import say
 from cli.options import DataOption, SettingOption, value_or_setting
+from cli.status import index_lag
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.survey import operator_for
@@ -99,3 +100,6 @@ def index_delay(
     with operator_for(folder) as operator:
         operator.set_index_delay(delay_ms)
     say(f"global indexes lag behind writes by at least {delay_ms} ms" if delay_ms else "no delay")
+
+
+index.command("lag")(index_lag)

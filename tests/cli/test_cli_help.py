@@ -50,9 +50,10 @@ HARMLESS = {
 
 
 @pytest.mark.unit
-def test_every_package_adds_its_commands() -> None:
-    names = {leaf.path.split()[0] for leaf in leaves(tree())}
-    assert set(main.LAZY_COMMANDS) <= names
+def test_the_list_of_commands_quotes_the_help_of_each_command() -> None:
+    listed = {command.name: command.summary for panel in main.COMMANDS.values() for command in panel}
+    own = {name: " ".join(command.help.split("\n\n")[0].split()) for name, command in tree().commands.items()}
+    assert listed == own, "copy the first paragraph of the command's help into COMMANDS in cli/main.py"
 
 
 def example_faults(leaf: Leaf) -> Iterator[str]:

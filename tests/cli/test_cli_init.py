@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from cli import main
+from cli.init import init
+from cli.status import health
 from local.errors import CommandError
 from local.folder import DEFAULT_CONFIG, ClusterFolder, settings_to_start
 from local.probe import ask_routers
@@ -37,7 +38,7 @@ def config(tmp_path: Path) -> Path:
 
 
 def test_the_folder_holds_what_the_processes_read_and_nothing_runs(tmp_path: Path, config: Path) -> None:
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     folder = ClusterFolder(tmp_path / "shared")
     settings = folder.settings()
     assert len(folder.cluster_id()) == 36
@@ -52,11 +53,11 @@ def test_without_options_and_file_it_writes_the_settings_that_up_would_take(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     built_in = settings_to_start(DEFAULT_CONFIG)
-    main.init()
+    init()
     assert [path.name for path in tmp_path.iterdir()] == ["cluster.yaml"]
     assert settings_to_start(DEFAULT_CONFIG) == built_in
     DEFAULT_CONFIG.write_text(SETTINGS)
-    main.init()
+    init()
     assert DEFAULT_CONFIG.read_text() == SETTINGS, "a file that is there stays"
     assert ClusterFolder(tmp_path / "data").settings().node("n1").host == "n1"
 
@@ -67,7 +68,7 @@ def test_containers_without_their_settings_file_are_refused(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(CommandError, match=r"settings file .* not found"):
-        main.init(**options)
+        init(**options)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -75,25 +76,25 @@ def test_ports_are_those_of_the_file_even_if_they_are_taken_here(tmp_path: Path,
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         config.write_text(SETTINGS.replace("http_port: 8000", f"http_port: {port}"))
-        main.init(config=config, data=tmp_path / "shared")
+        init(config=config, data=tmp_path / "shared")
     assert ClusterFolder(tmp_path / "shared").settings().routers[0].http_port == port
 
 
 def test_again_it_keeps_the_id_and_takes_new_settings(tmp_path: Path, config: Path) -> None:
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     first = ClusterFolder(tmp_path / "shared").cluster_id()
     config.write_text(SETTINGS + "durability: os\n")
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     folder = ClusterFolder(tmp_path / "shared")
     assert folder.cluster_id() == first
     assert folder.settings().durability == "os"
 
 
 def test_settings_that_do_not_fit_the_data_are_refused(tmp_path: Path, config: Path) -> None:
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     config.write_text(SETTINGS.replace("count: 6", "count: 7"))
     with pytest.raises(CommandError, match=r"partitions.count: was 6, now 7"):
-        main.init(config=config, data=tmp_path / "shared")
+        init(config=config, data=tmp_path / "shared")
 
 
 class Healthy(BaseHTTPRequestHandler):
@@ -113,9 +114,9 @@ def test_health_dials_where_the_process_is_bound_not_its_name(tmp_path: Path, co
         threading.Thread(target=server.serve_forever, daemon=True).start()
         # The router's host is unreachable, as in a container whose networks are cut off.
         config.write_text(UNREACHABLE.replace("http_port: 8000", f"http_port: {server.server_port}"))
-        main.init(config=config, data=tmp_path / "shared")
+        init(config=config, data=tmp_path / "shared")
         assert not ask_routers(ClusterFolder(tmp_path / "shared").settings().routers)[0].ready
-        main.health("r1", data=tmp_path / "shared")
+        health("r1", data=tmp_path / "shared")
         server.shutdown()
 
 
@@ -127,14 +128,14 @@ def test_health_fails_where_nothing_serves(tmp_path: Path, config: Path, name: s
             free.append(probe.getsockname()[1])
     text = UNREACHABLE.replace("http_port: 8000", f"http_port: {free[0]}")
     config.write_text(text.replace("port: 7101", f"port: {free[1]}"))
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     with pytest.raises(CommandError, match=f"{name} is unhealthy: no connection"):
-        main.health(name, data=tmp_path / "shared")
+        health(name, data=tmp_path / "shared")
 
 
 def test_health_of_nobody_names_who_is_there(tmp_path: Path, config: Path) -> None:
     config.write_text(UNREACHABLE)
-    main.init(config=config, data=tmp_path / "shared")
+    init(config=config, data=tmp_path / "shared")
     with pytest.raises(CommandError) as refused:
-        main.health("n9", data=tmp_path / "shared")
+        health("n9", data=tmp_path / "shared")
     assert refused.value.hint == "use one of: n1, n2, n3, r1"

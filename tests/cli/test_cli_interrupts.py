@@ -48,9 +48,8 @@ def interrupted_at(command: list[str], module: str) -> tuple[int, str, list[str]
 
 
 @pytest.mark.parametrize("module", ["cli.interrupts", "typer", "grpc", "pydantic", "local.status"])
-@pytest.mark.parametrize("arguments", [["version"], ["load", "list"]], ids=" ".join)
-def test_while_importing(command: list[str], module: str, arguments: list[str]) -> None:
-    assert interrupted_at([*command, *arguments], module) == (130, "", [])
+def test_while_importing(command: list[str], module: str) -> None:
+    assert interrupted_at([*command, "status"], module) == (130, "", [])
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from cli import main
+from cli.init import init
 from deploy.image import ROOT
 from deploy.pod import command_for
 from deploy.project import FILE
@@ -147,7 +147,7 @@ def test_no_process_is_restarted_because_others_are_lost() -> None:
 
 
 def test_init_keeps_the_ports_that_services_and_pods_name(tmp_path: Path) -> None:
-    main.init(config=FOLDER / "cluster.yaml", data=tmp_path)
+    init(config=FOLDER / "cluster.yaml", data=tmp_path)
     made = ClusterFolder(tmp_path).settings()
     assert (made.nodes, made.routers) == (SETTINGS.nodes, SETTINGS.routers)
 

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from functools import cache
+from itertools import chain
 from typing import Any
 
 from typer.main import get_command
@@ -69,9 +70,11 @@ class Leaf:
 
 @cache
 def tree() -> Any:
-    """The whole command, with what other packages add."""
-    main.add_commands("")
-    return get_command(main.app)
+    """The whole command, with every subcommand loaded."""
+    root: Any = get_command(main.app)
+    for command in chain(*main.COMMANDS.values()):
+        root.add_command(command.load())
+    return root
 
 
 def leaves(command: Any, path: str = "") -> Iterator[Leaf]:
