@@ -198,6 +198,12 @@ bench-functions: $(STAMP)
 bench-peers: $(TESTS)
 	$(BIN)/python tests/bench/compare.py $(ARGS)
 
+# Compare start-up time, fixture time, memory and a suite of 200 tests with moto and DynamoDB Local. With BASE, also
+# compare start-up times with that commit.
+.PHONY: bench-testing
+bench-testing: $(TESTS)
+	@$(CACHING) $(BIN)/python tests/bench/in_tests.py $(if $(BASE),--base $(BASE)) $(ARGS)
+
 # Run the benchmarks and write the results to docs/performance.md and README.md.
 .PHONY: bench-page
 bench-page: $(TESTS)
