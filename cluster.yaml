@@ -163,6 +163,11 @@ kms:
 #   attribute_lists_max: 100000     # distinct sets of top-level attribute names
 #   role: ""                        # role whose permissions apply to tables; if empty, those of the caller
 
+# Behavior of DynamoDB Local, for the single container (docs/guides/containers.md).
+dynamodb_local:
+  # shared_db: false                # true: all regions see the same tables, which are in us-east-1
+  # reject_ping: false              # true: respond to GET / with status 400 instead of 200
+
 # Allows `trizone fault` and chaos runs to inject faults into nodes (docs/guides/breaking.md). Never enable it on a
 # cluster that holds important data.
 fault_injection:

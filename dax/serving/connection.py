@@ -88,7 +88,7 @@ class DaxConnection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=WRITE_BUFFER_BYTES_HIGH)
         self._local_ip = _ip_of(transport, "sockname")
-        self._client = Client(server.permissions, _ip_of(transport, "peername"))
+        self._client = Client(server.permissions, _ip_of(transport, "peername"), server.shared_region)
         self.hits = HitPath(server.caches, server.copy, partial(server.responder.permit_hits, self._client))
         if server.admit(self):
             self._stranger_timer.start(server.timeouts.hello_s, self._time_out)

@@ -67,8 +67,9 @@ class Permissions:
 class Client:
     """What one connection has proved. Without `permissions`, it needs to prove nothing."""
 
-    def __init__(self, permissions: Permissions | None, source_ip: str) -> None:
+    def __init__(self, permissions: Permissions | None, source_ip: str, shared_region: str = "") -> None:
         self.region = DEFAULT_REGION
+        self._shared_region = shared_region
         self.user_agent = ""
         self.is_checked = permissions is not None
         self._permissions = permissions
@@ -84,7 +85,7 @@ class Client:
     def authorize(self, authorization: Authorization, now_s: float) -> bool:
         """Replace the credentials, and return whether they are accepted. If not, the next requests say why."""
         if self._permissions is None:
-            self.region = region_of(authorization)
+            self.region = self._shared_region or region_of(authorization)
             return True
         gate, self._login = self._permissions.gate, None
         try:
@@ -93,7 +94,7 @@ class Client:
         except DynamoError as error:
             self._refusal = error.code, error.message
             return False
-        self.region, self._expires_s = signature.region, now_s + AUTHORIZATION_S
+        self.region, self._expires_s = self._shared_region or signature.region, now_s + AUTHORIZATION_S
         return True
 
     def table_caller(self, method: Method, now_s: float, actions: Iterable[str] = ()) -> Caller:

@@ -33,6 +33,8 @@ class DaxServer:
     tasks: TaskOwner
     buffers: Budget
     connections_max: int
+    # If not empty, it replaces the region of every client.
+    shared_region: str = ""
     timeouts: Timeouts = field(default_factory=Timeouts)
     # A closed connection stays here until its last request has ended, so this also limits the requests in progress.
     connections: set[DaxConnection] = field(default_factory=set)

@@ -122,11 +122,11 @@ class Authenticator:
         version = self._gate.version
         login = self._gate.log_in(signature, hash_of_body, self._source_ip)
         exchange.caller = caller = self._gate.caller_of(login)
-        exchange.region = signature.region
+        exchange.region = self._server.shared_region or signature.region
         self._verified()
         is_known = self.signer is not None and self.signer.is_for(signature, caller)
         if not is_known and caller.grant is not None and has_fast_path(signature):
-            self.signer = KnownSigner(signature, login.secret, caller, caller.grant.expires_ms)
+            self.signer = KnownSigner(signature, login.secret, caller, caller.grant.expires_ms, exchange.region)
             self._version = version
 
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:

@@ -168,7 +168,7 @@ class HttpConnection(asyncio.Protocol):
         exchange, credential = self._exchange_of(request), request[1]
         if credential != self._credential:
             scope = scope_of(credential)
-            self._credential, self._region = credential, scope.region
+            self._credential, self._region = credential, self.server.shared_region or scope.region
             self._caller = self.server.first_caller(scope.access_key)
         exchange.region, exchange.caller = self._region, self._caller
         self.server.handle_operation(exchange)

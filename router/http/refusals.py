@@ -25,6 +25,10 @@ TIMED_OUT = (
 )
 BUSY = b'{"__type":"com.amazon.coral.service#ServiceUnavailable","message":"Service is temporarily unavailable"}'
 FAILED = b'{"__type":"com.amazonaws.dynamodb.v20120810#InternalServerError","message":"Internal server error"}'
+MISSING_TOKEN = (
+    b'{"__type":"com.amazon.coral.service#MissingAuthenticationTokenException",'
+    b'"message":"Request is missing Authentication Token"}'
+)
 METHOD_NOT_ALLOWED = (
     b'{"__type":"com.amazon.coral.service#UnknownOperationException","message":"Only POST / and GET / are served"}'
 )

@@ -166,7 +166,8 @@ class RequestReader:
         current = self.current = exchange_for(self._connection, head)
         current.target = head.get(headers.TARGET, b"")
         scope = parse_scope(head.get(headers.AUTHORIZATION, b""))
-        current.region, current.caller = scope.region, self._server.first_caller(scope.access_key)
+        current.region = self._server.shared_region or scope.region
+        current.caller = self._server.first_caller(scope.access_key)
         current.keep_alive = parser.should_keep_alive()
         current.expects_continue = head.get(headers.EXPECT, b"").lower() == b"100-continue"
         connection = self._connection

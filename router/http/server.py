@@ -64,6 +64,7 @@ class HttpServer:
     `rest` is offered requests to other paths than `/` and those with another service's target, with method and path,
     and says whether it will answer.
     `gate` checks signatures; without one, every request is accepted. `rate_limit` is that of a private link.
+    `shared_region` and `rejects_ping` come from the settings' section `dynamodb_local`.
     """
 
     def __init__(
@@ -86,7 +87,11 @@ class HttpServer:
         gate: Gate | None = None,
         recordings: Recordings | None = None,
         rate_limit: RateLimit | None = None,
+        shared_region: str = "",
+        rejects_ping: bool = False,
     ) -> None:
+        self.shared_region = shared_region
+        self._rejects_ping = rejects_ping
         self.rest = rest
         self.gate = gate
         self.checks_signatures = gate is not None
@@ -348,7 +353,11 @@ class HttpServer:
             self._tell_writes(exchange, head_only=head_only)
         elif path in (b"/", b"/majority"):
             status, body = self._health(exchange, needs_majority=path != b"/")
-            exchange.respond(status, body, content_type=TEXT_TYPE, head_only=head_only)
+            if status == 200 and path == b"/" and self._rejects_ping:
+                # Health checks that were written for DynamoDB Local wait for this status.
+                exchange.respond(400, refusals.MISSING_TOKEN, head_only=head_only)
+            else:
+                exchange.respond(status, body, content_type=TEXT_TYPE, head_only=head_only)
         else:
             return False
         return True

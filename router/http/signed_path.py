@@ -106,9 +106,9 @@ class _Head:
 class KnownSigner:
     """Checks further requests that have the credential, token and signed headers of a verified one."""
 
-    def __init__(self, signature: Signature, secret: str, caller: Caller, expires_ms: int) -> None:
+    def __init__(self, signature: Signature, secret: str, caller: Caller, expires_ms: int, region: str) -> None:
         self.caller = caller
-        self.region = signature.region
+        self.region = region
         self._expires_ms = expires_ms
         self._scope = signature.scope
         self._token = signature.token.encode("latin-1")

@@ -46,7 +46,8 @@ class RpcServer:
 
     `greeting` says who this router is; `cluster_time` is the newest hybrid time that a node has told.
     `http1_refusal` is what clients of DynamoDB are answered here. `regions` and `health` are served at the same
-    port. `gate` checks signatures; without one, every session is accepted.
+    port. `gate` checks signatures; without one, every session is accepted. `shared_region` replaces the
+    region of every session.
     """
 
     def __init__(
@@ -66,7 +67,9 @@ class RpcServer:
         recordings: Recordings | None = None,
         rate_limit: RateLimit | None = None,
         tls: ServerTls | None = None,
+        shared_region: str = "",
     ) -> None:
+        self._shared_region = shared_region
         self._tls = tls
         self._gate = gate
         self._recordings = recordings
@@ -185,7 +188,7 @@ class RpcServer:
             self._operations,
             self._counts,
             self._clock.monotonic,
-            region=first.hello.region or DEFAULT_REGION,
+            region=self._shared_region or first.hello.region or DEFAULT_REGION,
             host=self._address,
             cluster_time=self._cluster_time,
             rate_limit=self._rate_limit,

@@ -127,6 +127,7 @@ def test_defaults_are_the_documented_ones() -> None:
         "private_links": (),
         "kms": KmsSettings().model_dump(),
         "dax": DaxSettings().model_dump(),
+        "dynamodb_local": {"shared_db": False, "reject_ping": False},
         "fault_injection": {"enabled": False},
         "logging": {"level": "info"},
     }

@@ -1,0 +1,40 @@
+"""The settings' section `dynamodb_local` on the HTTP port."""
+
+from __future__ import annotations
+
+import pytest
+from http_peer import Peer, post
+from signed_peer import BODY, SignedPeer, signed
+
+from topology.settings import SettingsError, load_settings
+
+pytestmark = pytest.mark.unit
+
+FROM_IRELAND = "Authorization: AWS4-HMAC-SHA256 Credential=key/20260101/eu-west-1/dynamodb/aws4_request, Signature=0"
+
+
+@pytest.mark.parametrize("pieces", [None, [10]], ids=["fast path", "parser"])
+@pytest.mark.parametrize(("shared", "expected"), [("", "eu-west-1"), ("us-east-1", "us-east-1")])
+def test_the_shared_region_replaces_that_of_the_request(shared: str, expected: str, pieces: list[int] | None) -> None:
+    peer = Peer(shared_region=shared)
+    peer.send(post(b"{}", FROM_IRELAND), pieces)
+    assert [call.region for call in peer.handler.calls] == [expected]
+
+
+def test_the_shared_region_replaces_that_of_a_verified_signature(tmp_path) -> None:
+    peer = SignedPeer(tmp_path, shared_region="us-east-1")
+    assert [peer.ask(signed()) for _ in ("parser", "fast path")] == [(200, BODY)] * 2
+    assert peer.connection.authenticator.fast_request(signed()) is not None
+    assert [call.region for call in peer.handler.calls] == ["us-east-1"] * 2
+
+
+def test_only_the_ping_of_a_ready_router_is_rejected() -> None:
+    peer = Peer(rejects_ping=True)
+    for path, peer.is_ready in (("/", False), ("/", True), ("/majority", True), ("/writes", True)):
+        peer.send(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+    assert [status for status, _, _ in peer.answers()] == [503, 400, 200, 200]
+
+
+def test_one_region_among_several_cannot_share_its_tables() -> None:
+    with pytest.raises(SettingsError, match=r"dynamodb_local\.shared_db: cannot be combined with regions\.own"):
+        load_settings("dynamodb_local: {shared_db: true}\nregions: {own: eu-west-1}", "cluster.yaml")
