@@ -63,6 +63,7 @@ COMMANDS = {
             "cli.transfer.export_command:export_table",
             "Save the items of a table as CSV, DynamoDB JSON or Ion.",
         ),
+        Command("reset", "cli.reset:reset", "Delete all tables of a running cluster, and load its seed again."),
         Command("backup", "cli.backups.commands:app", "Back up and restore tables. The default command is `list`."),
         Command(
             "stream", "cli.streams.commands:stream", "Read and manage table streams. The default command is `list`."
@@ -133,7 +134,13 @@ def _root() -> None:
 
 def main() -> None:
     """Run the command; translate every expected failure into a text and an exit code."""
-    run(app)
+    if sys.argv[1:] == ["version"]:
+        from cli.version import version
+
+        # There is nothing to parse, and typer would import pydantic to build a parser for --json.
+        run(version)
+    else:
+        run(app)
 
 
 def run(command: Callable[[], object]) -> None:

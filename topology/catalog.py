@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from google.protobuf.message import DecodeError
 
-from topology import encryption, members, moves, nodes, stream_changes, table_changes, tunables
+from topology import encryption, members, moves, nodes, reset, stream_changes, table_changes, tunables
 from topology.placement import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
 from topology.region_links import with_link
 from topology.ring import HASH_BYTES, PartitionRing, initial_boundaries
@@ -118,6 +118,8 @@ class CatalogState:
                 return self._set_key_problem(command.set_key_problem)
             case "end_plaintext_archive":
                 return self._end_plaintext_archive(command.end_plaintext_archive)
+            case "reset":
+                return self._reset(command.reset)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
 
     def snapshot(self) -> bytes:
@@ -163,8 +165,8 @@ class CatalogState:
         self._frame.version += 1
         self._whole = None
 
-    def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None) -> pb.CatalogResult:
-        return pb.CatalogResult(outcome=outcome, table=table, version=self.version)
+    def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None, reason: str = "") -> pb.CatalogResult:
+        return pb.CatalogResult(outcome=outcome, table=table, version=self.version, reason=reason)
 
     def _bootstrap(self, catalog: pb.Catalog) -> pb.CatalogResult:
         if self.version != 0:
@@ -395,21 +397,20 @@ class CatalogState:
         name = tunables.FIELDS.get(command.tunable)
         if name is None:
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
-        before = tunables.told(self._frame, name)
-        wanted = command.value if command.HasField("value") else None
-        if wanted != before:
-            self._frame.ClearField(name)
-            if wanted is not None:
-                setattr(self._frame, name, wanted)
+        if tunables.tune(self._frame, name, command):
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
+    def _reset(self, command: pb.Reset) -> pb.CatalogResult:
+        if command.number == self._frame.resets + 1:
+            self._load(reset.after_reset(self.catalog, command))
             self._changed()
         return self._result(pb.CATALOG_OK)
 
     def _place(self, partition_id: int, change: Callable[[pb.Partition], moves.Placed]) -> pb.CatalogResult:
         partition = moves.find(self._frame, partition_id)
         if partition is None:
-            result = self._result(pb.CATALOG_PARTITION_NOT_FOUND)
-            result.reason = f"there is no partition {partition_id}"
-            return result
+            return self._result(pb.CATALOG_PARTITION_NOT_FOUND, reason=f"there is no partition {partition_id}")
         if partition_id == CATALOG_PARTITION and self._frame.level < MEMBERSHIP_LEVEL:
             # Older programs refuse this, and all replicas must reach the same result.
             return self._result(pb.CATALOG_REPLICAS_REFUSED)
@@ -417,16 +418,14 @@ class CatalogState:
         if placed.partition is not None:
             partition.CopyFrom(placed.partition)
             self._changed()
-        result = self._result(placed.outcome)
-        result.reason = placed.reason
-        return result
+        return self._result(placed.outcome, reason=placed.reason)
 
     def _change_nodes(self, command: pb.CatalogCommand) -> pb.CatalogResult:
         try:
             if nodes.apply(self._frame, command):
                 self._changed()
         except nodes.Refused as refusal:
-            return pb.CatalogResult(outcome=pb.CATALOG_NODE_REFUSED, version=self.version, reason=str(refusal))
+            return self._result(pb.CATALOG_NODE_REFUSED, reason=str(refusal))
         return self._result(pb.CATALOG_OK)
 
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:

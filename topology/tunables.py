@@ -26,6 +26,15 @@ def told(catalog: pb.Catalog, name: Name) -> int | None:
     return value
 
 
+def tune(catalog: pb.Catalog, name: Name, command: pb.Tuning) -> bool:
+    """Apply a command to the field `name`. Returns whether that changed the catalog."""
+    before = told(catalog, name)
+    catalog.ClearField(name)
+    if command.HasField("value"):
+        setattr(catalog, name, command.value)
+    return told(catalog, name) != before
+
+
 def in_force(catalog: pb.Catalog | None, name: Name, setting: int) -> int:
     """The value that holds, given what cluster.yaml says."""
     value = told(catalog, name) if catalog is not None else None

@@ -479,7 +479,7 @@ class Partition(_message.Message):
     def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
-    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption")
+    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -497,6 +497,7 @@ class Catalog(_message.Message):
     DEPARTURES_FIELD_NUMBER: _ClassVar[int]
     FORMER_NODES_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
+    RESETS_FIELD_NUMBER: _ClassVar[int]
     version: int
     cluster_id: str
     nodes: _containers.RepeatedCompositeFieldContainer[Node]
@@ -514,7 +515,8 @@ class Catalog(_message.Message):
     departures: _containers.RepeatedCompositeFieldContainer[GlobalTable]
     former_nodes: _containers.RepeatedScalarFieldContainer[str]
     encryption: ClusterEncryption
-    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ...) -> None: ...
+    resets: int
+    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ...) -> None: ...
 
 class CreateTable(_message.Message):
     __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted")
@@ -785,8 +787,16 @@ class SetKeyProblem(_message.Message):
     problem: KeyProblem
     def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., problem: _Optional[_Union[KeyProblem, _Mapping]] = ...) -> None: ...
 
+class Reset(_message.Message):
+    __slots__ = ("number", "keeps_backups")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    keeps_backups: bool
+    def __init__(self, number: _Optional[int] = ..., keeps_backups: bool = ...) -> None: ...
+
 class CatalogCommand(_message.Message):
-    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive")
+    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive", "reset")
     BOOTSTRAP_FIELD_NUMBER: _ClassVar[int]
     CREATE_TABLE_FIELD_NUMBER: _ClassVar[int]
     DELETE_TABLE_FIELD_NUMBER: _ClassVar[int]
@@ -814,6 +824,7 @@ class CatalogCommand(_message.Message):
     ADVANCE_ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
     SET_KEY_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     END_PLAINTEXT_ARCHIVE_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
     bootstrap: Bootstrap
     create_table: CreateTable
     delete_table: DeleteTable
@@ -841,7 +852,8 @@ class CatalogCommand(_message.Message):
     advance_encryption: AdvanceEncryption
     set_key_problem: SetKeyProblem
     end_plaintext_archive: EndPlaintextArchive
-    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ...) -> None: ...
+    reset: Reset
+    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ...) -> None: ...
 
 class CatalogResult(_message.Message):
     __slots__ = ("outcome", "table", "version", "reason")

@@ -44,6 +44,8 @@ MEMBERSHIP_LEVEL = 8
 
 # From here on tables, logs and the archive can be encrypted, and there is a built-in KMS.
 ENCRYPTION_LEVEL = 9
+# The catalog can be reset.
+RESET_LEVEL = 9
 
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.
@@ -53,6 +55,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | {"set_region_link": REGIONS_LEVEL, "set_membership": REGIONS_LEVEL}
     | {"add_node": MEMBERSHIP_LEVEL, "change_node": MEMBERSHIP_LEVEL, "set_preferred_leaders": MEMBERSHIP_LEVEL}
     | dict.fromkeys(("request_encryption", "confirm_encryption", "advance_encryption"), ENCRYPTION_LEVEL)
+    | {"reset": RESET_LEVEL}
 )
 
 # From here on nodes take what replication.shared_appends sends.

@@ -98,6 +98,14 @@ async def change_configuration(jobs: JobTable, change: Callable[[Configuration],
     raise service_unavailable("The DAX configuration is being changed by too many requests")
 
 
+async def forget_configuration(jobs: JobTable) -> bool:
+    """Go back to the configuration of a new cluster. Returns whether it had been changed."""
+    record = await jobs.get(DAX_CONFIGURATION, _RECORD_ID)
+    if record is not None:
+        await jobs.discard(record)
+    return record is not None
+
+
 async def effective_ttls(jobs: JobTable, settings: DaxSettings) -> tuple[int, int]:
     """The TTLs of the item cache and the query cache that the group in use sets, in milliseconds."""
     return (await read_configuration(jobs)).ttls(settings)

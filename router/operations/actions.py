@@ -97,7 +97,7 @@ class Part:
         self.partition_key = partition_key
 
 
-def claim_token(call: Call, request: dict[str, Any], asked: object) -> data_pb2.TokenClaim | None:
+def claim_token(call: Call, request: dict[str, Any], asked: object, resets: int = 0) -> data_pb2.TokenClaim | None:
     """The claim for a request's ClientRequestToken, scoped to its operation and its caller; None without a token.
 
     `asked`, its actions, and what the answer is to tell must be the same in a repeat.
@@ -110,6 +110,9 @@ def claim_token(call: Call, request: dict[str, Any], asked: object) -> data_pb2.
     key = b"%b/%b/%b" % (call.region.encode(), operation, token.encode())
     if owner := owner_of(call):
         key = b"%b\0%b" % (owner.encode(), key)
+    if resets:
+        # Tokens from before `trizone reset` stand for writes that no longer exist.
+        key = b"%d\1%b" % (resets, key)
     return data_pb2.TokenClaim(
         key=_digest(key),
         digest=_digest(orjson.dumps([asked, options], option=orjson.OPT_SORT_KEYS)),

@@ -34,7 +34,7 @@ def transact_write_items(services: Services, call: Call, request: dict[str, Any]
         raise violation_error([_NO_ACTION])
     if any(len(members) > 1 for members in given):
         raise validation("TransactItems can only contain one of Check, Put, Update or Delete")
-    token = claim_token(call, request, given)
+    token = claim_token(call, request, given, services.copy.catalog.resets)
     actions = [read_action(call, name, action) for members in given for name, action in members.items()]
     check_payload(actions)
     tables = find_tables(services, call, actions)

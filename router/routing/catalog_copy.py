@@ -30,6 +30,8 @@ class CatalogCopy:
     def __init__(self, stream_delay_ms: int = 0) -> None:
         """`stream_delay_ms` is what the settings say."""
         self._stream_delay_setting_ms = self.stream_delay_ms = stream_delay_ms
+        # Do not modify it.
+        self.catalog = pb.Catalog()
         # By ARN.
         self.streams: dict[str, StreamInfo] = {}
         # Streams for the archive, by `consumer`.
@@ -64,6 +66,7 @@ class CatalogCopy:
             return False
         partition_map = PartitionMap(catalog)
         self.tables = tables_of(catalog, self.tables)
+        self.catalog = catalog
         self.strong_tables = {
             table_id: table
             for table_id, table in self.tables.by_id.items()

@@ -21,6 +21,7 @@ from server.admin import guard, limits, routes
 from server.admin.dax import DaxBridge
 from server.admin.peers import End
 from server.admin.replies import Refusal, Reply
+from server.admin.reset import ResetBridge
 from server.admin.rights import Rights, SnapshotFilter
 from server.admin.sign_in import SignIn, Visitor
 from server.admin.watcher import TooManyViewers
@@ -66,6 +67,7 @@ class Console(Protocol):
     sign_in: SignIn
     rights: Rights
     dax: DaxBridge
+    resets: ResetBridge
 
     def snapshots(self) -> Generator[bytes]:
         """The cluster as it is, again and again. Raises TooManyViewers."""
@@ -201,6 +203,7 @@ class Application:
             "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
             "/api/links": lambda: console.link(body),
             "/api/regions": console.regions,
+            routes.RESET: lambda: console.resets.reset(caller, _object(body)),
             "/api/root-key": lambda: console.rotate_root_key(_object(body)),
             "/api/schedules": lambda: console.schedule(caller, _object(body), region),
             "/api/session": lambda: self._session(caller),

@@ -38,6 +38,7 @@ from server.admin.peers import End, is_own_user
 from server.admin.problems import ProblemReader, checks_of
 from server.admin.regions import RegionBridge
 from server.admin.replies import Refusal, Reply
+from server.admin.reset import ResetBridge
 from server.admin.rights import Rights
 from server.admin.routers import RouterProof
 from server.admin.routes import backup_needs, schedule_needs
@@ -114,6 +115,7 @@ class RouterConsole:
         mappings = Mappings(core.cluster, Names(settings, identity.folder))
         self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)
         self.dax = DaxBridge(core.cluster, wait_s)
+        self.resets = ResetBridge(core.cluster, self.rights, wait_s)
         checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
         snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)

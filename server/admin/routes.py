@@ -17,6 +17,7 @@ METRICS: Final = "/metrics"
 STATE: Final = "/api/state"
 COUNTERS: Final = "/api/counters"
 SIGN_IN: Final = "/api/sign-in"
+RESET: Final = "/api/reset"
 # Followed by the name of an operation.
 DYNAMODB: Final = "/api/dynamodb/"
 
@@ -72,6 +73,13 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/dax-ttls": Route("POST", "trizone:UpdateDaxTtls"),
     "/api/faults": Route("POST", "trizone:InjectFault"),
     "/api/links": Route("POST", "trizone:UpdateRegionLink"),
+    # It overrides deletion protection, which UpdateTable could switch off.
+    RESET: Route(
+        "POST",
+        "trizone:ResetCluster",
+        lists=("lambda:DeleteEventSourceMapping",),
+        reads=(("dynamodb:DeleteTable", ""), ("dynamodb:UpdateTable", "")),
+    ),
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
     "/api/schedules": Route("POST", "trizone:UpdateBackupSchedule"),
 }

@@ -16,7 +16,7 @@ from services.backups.expiry import expire_bases
 from services.backups.objects import delete_objects, names_below
 from services.backups.recording import Recording
 from services.backups.records import readers_among, readers_of
-from services.backups.recovery_api import DAYS_MAX, SETTING
+from services.backups.recovery_api import DAYS_MAX, SETTING, recovery_root
 from services.backups.shipping import Shipper
 from services.backups.take_backup import publish, seal
 from services.jobs.client import Json
@@ -28,7 +28,7 @@ from topology.settings import DAY_MS
 async def run(context: Context, lease: Lease) -> None:
     cluster, job = context.cluster, lease.job
     await cluster.confirm()
-    recording = Recording(context, lease, f"recovery/{cluster.cluster_id}/{job.id}/")
+    recording = Recording(context, lease, recovery_root(cluster, job.id))
     # Asked first, so that switching recovery off frees the nodes also while the archive is away.
     if "manifest" not in job.progress and await _is_needed(recording):
         shipper = Shipper(recording, is_eager=True)

@@ -83,6 +83,11 @@ class Window:
         return {"kind": RECOVERY, "id": self.recording_id, "time_ms": time_ms, "since_ms": since_ms}
 
 
+def recovery_root(cluster: Cluster, job_id: str) -> str:
+    """The prefix of the objects that a recovery job writes to the archive."""
+    return f"recovery/{cluster.cluster_id}/{job_id}/"
+
+
 def find_table(cluster: Cluster, call: Call, given: str) -> TableInfo:
     """Raises TableNotFoundException."""
     not_found = DynamoError("TableNotFoundException", f"Table not found: {given.rpartition('/')[2]}")

@@ -188,6 +188,12 @@ class JobTable:
             changes = {"spec": spec, "is_active": is_active, "revision": job.revision + 1}
             return await self.update(job, changes, same=("revision",))
 
+    async def deactivate(self, jobs: list[Job]) -> None:
+        """Ask the workers to stop these jobs. One that was changed since it was read is left alone."""
+        for job in jobs:
+            await self.update(job, {"is_active": False, "revision": job.revision + 1}, same=("revision",))
+        await self._touch()
+
     async def wake(self, kind: str) -> None:
         """Start or restart the only job of a kind, which has the kind as its id."""
         job = await self.get(kind, kind)

@@ -37,7 +37,8 @@ def _record(kind: str, region: str, name: str, spec: Json) -> Job:
     return Job(kind, f"{region}/{name}", spec, is_active=False)
 
 
-def _key_of(record: Job) -> Key:
+def key_of(record: Job) -> Key:
+    """The key as it was stored."""
     known = {name: value for name, value in record.spec.items() if name in Key.__dataclass_fields__}
     return Key(**known | {"rotations": tuple(map(tuple, known["rotations"]))})
 
@@ -52,7 +53,7 @@ class KeyStore:
         self._jobs = cluster.jobs
 
     def _current(self, record: Job) -> Key:
-        return _key_of(record).at(self._cluster.clock.wall_ms(), self._cluster.settings.kms.day_ms)
+        return key_of(record).at(self._cluster.clock.wall_ms(), self._cluster.settings.kms.day_ms)
 
     def managed_key(self, region: str) -> Key:
         """A region's AWS managed key as it is until a table uses it: without a secret, and not stored."""

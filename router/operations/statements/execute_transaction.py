@@ -69,7 +69,7 @@ class _Member(NamedTuple):
 
 def execute_transaction(services: Services, call: Call, request: dict[str, Any]) -> None:
     """Raises DynamoError; else `call` is answered when the transaction ends."""
-    token = claim_token(call, request, request["TransactStatements"])
+    token = claim_token(call, request, request["TransactStatements"], services.copy.catalog.resets)
     members: list[_Member] = []
     for place, given in enumerate(request["TransactStatements"]):
         for parameter in given.get("Parameters", ()):

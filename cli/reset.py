@@ -1,0 +1,76 @@
+"""`trizone reset`: empties a running cluster, or restores its seed.
+
+Invariant: nothing is deleted before the seed has been validated and, unless the cluster is temporary, the user has
+agreed.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from contextlib import closing
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cli.console import note, say
+from cli.options import DataOption, JsonOption
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.reset.resetter import Resetter
+from local.seed.reading import read_seed
+from local.seed.remembered import remembered_seed
+from runtime.texts import printable
+
+
+def reset(
+    seeds: Annotated[
+        list[Path] | None,
+        typer.Option(
+            "--seed", metavar="PATH", help="Load this file or directory instead of the cluster's seed. Repeatable."
+        ),
+    ] = None,
+    is_empty: Annotated[bool, typer.Option("--empty", help="Do not load the cluster's seed.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Do not ask for confirmation.")] = False,
+    as_json: JsonOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Delete all tables of a running cluster, and load its seed again.
+
+    This also deletes tables with deletion protection, streams and triggers, in all regions, and ends all delays.
+    A cluster that is not temporary keeps its backups and KMS keys, and asks for confirmation.
+
+    Example: trizone reset
+    Example: trizone reset --empty --force
+    """
+    if is_empty and seeds:
+        raise CommandError("--empty and --seed cannot be combined", hint="omit one of them", exit_code=EXIT_USAGE)
+    folder = ClusterFolder(data)
+    paths = () if is_empty else seeds or remembered_seed(folder.regions_root or folder)
+    seed = read_seed(paths) if paths else None
+    with closing(Resetter(folder)) as resetter:
+        resetter.connect()
+        if resetter.keeps_backups and not force:
+            _confirm(folder)
+        report = resetter.reset(seed)
+    for warning in report.warnings:
+        note(f"warning: {printable(warning)}")
+    if as_json:
+        deleted = [{"region": region, "table": name} for region, name in report.deleted]
+        typer.echo(json.dumps({"deleted": deleted, "seed": list(map(str, paths))}, indent=2))
+    else:
+        say(str(report))
+
+
+def _confirm(folder: ClusterFolder) -> None:
+    """Raises CommandError unless a person at a terminal agrees."""
+    if not sys.stdin.isatty():
+        raise CommandError(
+            f"the cluster in {folder.path} is not temporary, and a reset would delete all of its tables",
+            hint="pass --force to confirm",
+            exit_code=EXIT_USAGE,
+        )
+    note(f"Delete all tables of the cluster in {folder.path}? [y/N]")
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise CommandError("nothing was deleted")

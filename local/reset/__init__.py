@@ -1,0 +1,1 @@
+"""Empties a running cluster and loads a seed, for `trizone reset` and the pytest fixture."""

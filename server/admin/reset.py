@@ -1,0 +1,74 @@
+"""The endpoint of `trizone reset`.
+
+Invariants: nothing is deleted unless the caller may delete every table; only the root may delete backups and KMS keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from http import HTTPStatus
+
+import orjson
+
+from access.callers import Caller
+from archive.stores import StoreUnavailable
+from dax.control.nodes import CacheNodes, FlushFailed
+from dax.control.parameters import forget_configuration
+from runtime.logs import get_logger
+from server.admin import routes
+from server.admin.loop_bridge import LoopBridge
+from server.admin.replies import Refusal
+from server.admin.rights import Rights
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset
+
+log = get_logger()
+
+
+class ResetBridge(LoopBridge):
+    """Serves /api/reset."""
+
+    def __init__(self, cluster: Cluster, rights: Rights, wait_s: float) -> None:
+        super().__init__(cluster, wait_s + 2 * STOP_S_MAX + DELETE_MS_MAX / 1000)
+        self._rights = rights
+        self._cache_nodes = CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates)
+
+    def reset(self, caller: Caller, body: Json) -> bytes:
+        """Empty the cluster. Returns the deleted `tables`, and a `warning` or "". Raises Refusal."""
+        request = _request_of(body)
+        if not request.keeps_backups and not caller.principal.is_root:
+            raise Refusal(HTTPStatus.FORBIDDEN, "only the root user may delete all backups and KMS keys")
+        try:
+            result = self._run(self._reset(request, partial(self._rights.require_route, caller, routes.RESET)))
+        except StoreUnavailable as error:
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, str(error)) from error
+        if result["tables"]:
+            log.info("cluster_reset", tables=len(result["tables"]), principal=caller.principal.arn)
+        return orjson.dumps(result | {"warning": self._reset_dax(result) if self._cluster.settings.dax.nodes else ""})
+
+    async def _reset(self, request: ResetRequest, authorize: Callable[[], None]) -> Json:
+        tables = await reset(self._cluster, request, authorize)
+        return {"tables": [{"region": table.region, "name": table.name} for table in tables]}
+
+    def _reset_dax(self, result: Json) -> str:
+        if self._run(self._forget_dax_configuration())["was_changed"]:
+            self._cache_nodes.reload()
+        try:
+            if result["tables"]:
+                self._cache_nodes.flush()
+        except FlushFailed as error:
+            return f"DAX was not flushed: {error}"
+        return ""
+
+    async def _forget_dax_configuration(self) -> Json:
+        return {"was_changed": await forget_configuration(self._cluster.jobs)}
+
+
+def _request_of(body: Json) -> ResetRequest:
+    keeps_backups, regions = body.get("keep_backups", True), body.get("regions", [])
+    has_names = isinstance(regions, list) and all(isinstance(region, str) for region in regions)
+    if not isinstance(keeps_backups, bool) or not has_names or body.keys() - {"keep_backups", "regions"}:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "the parameters are keep_backups (true or false) and regions (a list)")
+    return ResetRequest(keeps_backups=keeps_backups, regions=regions)

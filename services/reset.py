@@ -1,0 +1,162 @@
+"""Empties a cluster for `trizone reset` and the pytest fixture: its tables, streams, jobs and run-time settings.
+
+Called by server.admin.reset. Invariants: jobs are stopped before their tables disappear; every step can be repeated;
+no worker is started unless there is a job to stop; a backup that another cluster made is never deleted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from archive.manifest import backup_root, manifest_name
+from dynamo.errors import DynamoError, service_unavailable, validation
+from services.backups.objects import delete_objects, names_below
+from services.backups.recovery_api import recovery_root
+from services.global_tables.strong.journal import close_journal
+from services.jobs.cluster import Cluster
+from services.jobs.table import TABLE, Job
+from services.kms.escrow import delete_from_archive
+from services.kms.store import key_of
+from services.triggers.specs import KINESIS, MAPPING
+from services.triggers.window_states import WindowStates
+from topology import job_kinds as kinds
+from topology.members import REPLICATION, others_of, own_member
+from topology.reset import is_needed
+from topology.tables import SYSTEM_REGION, TableInfo
+from wire import catalog_pb2 as pb
+from wire.levels import may_command, needs_finished_upgrade
+
+# How long a job gets to stop, such as a function in the middle of a batch. Then it loses its lease.
+STOP_S_MAX: Final = 3.0
+STOP_POLL_S: Final = 0.01
+# Deleting a table with point-in-time recovery takes a last backup first.
+DELETE_MS_MAX: Final = 60_000
+
+_ALWAYS_DELETED: Final = (MAPPING, KINESIS, REPLICATION, kinds.SCHEDULE, kinds.RESTORE, kinds.IMPORT, kinds.BULK_PUT)
+# Backups, and what writes, reads or decrypts them.
+_KEPT_WITH_BACKUPS: Final = (
+    *(kinds.TAKE_BACKUP, kinds.RECOVERY, kinds.BACKUP, kinds.UPKEEP, kinds.EXPORT),
+    *(kinds.KMS_KEY, kinds.KMS_ALIAS, kinds.KMS_DELETION, kinds.KMS_DELETED_KEY),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResetRequest:
+    keeps_backups: bool
+    # The regions of the other clusters that are reset together with this one.
+    regions: Collection[str] = ()
+
+
+async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[], None]) -> list[TableInfo]:
+    """Returns the deleted tables once they are gone. Raises DynamoError, StoreUnavailable and what `authorize` does."""
+    await cluster.confirm()
+    authorize()
+    _check(cluster, request)
+    jobs = await _stop_jobs(cluster, request)
+    tables = _user_tables(cluster)
+    if is_needed(cluster.copy.catalog):
+        # Stopping the jobs takes time, in which tables and policies may have changed.
+        authorize()
+        await _reset_catalog(cluster, request)
+        # Workers derive some jobs from the catalog, and may have added one meanwhile.
+        jobs = await _stop_jobs(cluster, request)
+    await _delete_jobs(cluster, jobs)
+    await _close_witnesses(cluster, tables)
+    await _wait_until_gone(cluster, tables)
+    return tables
+
+
+def _user_tables(cluster: Cluster) -> list[TableInfo]:
+    return [table for table in cluster.copy.tables.by_id.values() if table.region != SYSTEM_REGION]
+
+
+def _check(cluster: Cluster, request: ResetRequest) -> None:
+    if not may_command(pb.CatalogCommand(reset=pb.Reset()), cluster.copy.level):
+        raise validation(needs_finished_upgrade("Reset"))
+    for table in _user_tables(cluster):
+        for member in others_of(table.global_table) if table.global_table is not None else ():
+            if not cluster.regions.is_local(member.region) and member.region not in request.regions:
+                raise validation(
+                    f"global table {table.name} is also in {member.region}, which is not being reset; "
+                    "reset all regions together, or remove that region from the table first"
+                )
+
+
+async def _reset_catalog(cluster: Cluster, request: ResetRequest) -> None:
+    command = pb.Reset(number=cluster.copy.catalog.resets + 1, keeps_backups=request.keeps_backups)
+    result = await cluster.command(pb.CatalogCommand(reset=command))
+    if result.outcome != pb.CATALOG_OK:
+        raise validation("a node does not support reset; run `trizone upgrade`")
+
+
+async def _wait_until_gone(cluster: Cluster, tables: list[TableInfo]) -> None:
+    def remaining() -> list[str]:
+        return [table.name for table in tables if table.table_id in cluster.copy.tables.by_id]
+
+    await cluster.wait_for(lambda: not remaining(), DELETE_MS_MAX)
+    if names := remaining():
+        raise service_unavailable(f"table {names[0]} is still being deleted")
+
+
+async def _close_witnesses(cluster: Cluster, tables: list[TableInfo]) -> None:
+    """Free the journals of witnesses. Unlike a replica, a witness has no job that would do it."""
+    groups = [table.global_table for table in tables if table.global_table is not None]
+    witnesses = {one.id: (group, one) for group in groups for one in group.members if one.is_witness}
+    for group, witness in witnesses.values():
+        # A journal that stays open is small, and no client can see it.
+        with suppress(DynamoError):
+            await close_journal(cluster, own_member(group).region, witness)
+
+
+async def _list_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
+    """The jobs and records that this reset deletes."""
+    if cluster.copy.tables.find(SYSTEM_REGION, TABLE) is None:
+        return []
+    wanted = _ALWAYS_DELETED if request.keeps_backups else _ALWAYS_DELETED + _KEPT_WITH_BACKUPS
+    found = await asyncio.gather(*map(cluster.jobs.all_of, wanted))
+    return [job for jobs in found for job in jobs if not _is_kept(job)]
+
+
+def _is_kept(job: Job) -> bool:
+    if job.kind == REPLICATION:
+        # It ends by itself, after it has told the other regions and closed its journal.
+        return job.is_active
+    return bool(job.spec.get("is_adopted") or job.spec.get("is_aws_managed"))
+
+
+async def _stop_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
+    """Returns the jobs to delete, once no worker runs any of them or the time is up."""
+    deadline_s = cluster.clock.monotonic() + STOP_S_MAX
+    while True:
+        jobs = await _list_jobs(cluster, request)
+        if not any(job.is_active or job.owner for job in jobs) or cluster.clock.monotonic() >= deadline_s:
+            return jobs
+        if active := [job for job in jobs if job.is_active]:
+            await cluster.jobs.deactivate(active)
+        else:
+            await asyncio.sleep(STOP_POLL_S)
+
+
+async def _delete_jobs(cluster: Cluster, jobs: list[Job]) -> None:
+    if any(job.kind == MAPPING for job in jobs):
+        states = WindowStates(cluster.client)
+        await states.remove(await states.names())
+    for job in jobs:
+        # The objects go first: a manifest without a record would be listed as another cluster's backup.
+        await _delete_from_archive(cluster, job)
+        await cluster.jobs.discard(job)
+
+
+async def _delete_from_archive(cluster: Cluster, job: Job) -> None:
+    backup_id = job.id if job.kind in (kinds.TAKE_BACKUP, kinds.BACKUP) else None
+    if job.kind == kinds.RECOVERY:
+        await delete_objects(cluster, await names_below(cluster, recovery_root(cluster, job.id)))
+        backup_id = job.progress.get("backup_id")
+    elif job.kind == kinds.KMS_KEY:
+        await delete_from_archive(cluster, key_of(job))
+    if backup_id:
+        await delete_objects(cluster, [manifest_name(backup_id), *await names_below(cluster, backup_root(backup_id))])
