@@ -212,9 +212,9 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "dax.nodes.listen_host": "Address to listen on, if different from `host`.",
         "dax.nodes.advertised_address": "IP address that clients are told to connect to, if they cannot reach `host`.",
         "dax.nodes.advertised_port": "Port that clients are told to connect to. If 0, it is `port`.",
-        "dynamodb_local.shared_db": "Serve every client's requests in `us-east-1`, whichever region they are signed "
-        "for, so that all regions see the same tables, as with DynamoDB Local's `-sharedDb`. ARNs and "
-        "`aws:RequestedRegion` then name that region.",
+        "dynamodb_local.shared_db": "Serve every client's requests in one region (`regions.own`, or else `us-east-1`), "
+        "whichever region they are signed for. All regions then see the same tables, as with DynamoDB Local's "
+        "`-sharedDb`. ARNs and `aws:RequestedRegion` name that region.",
         "dynamodb_local.reject_ping": "Respond to `GET /` with status 400 instead of 200, as DynamoDB Local does. "
         "Health checks that were written for it expect that status.",
         "fault_injection.enabled": "Allow `trizone fault` and the console to inject faults into nodes. Never enable "

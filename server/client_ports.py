@@ -97,7 +97,7 @@ class PortBuilder:
             gate=gate,
             recordings=recordings,
             rate_limit=rate_limit,
-            shared_region=settings.dynamodb_local.shared_region,
+            shared_region=settings.shared_region,
             rejects_ping=settings.dynamodb_local.reject_ping,
         )
         rpc = RpcServer(
@@ -115,7 +115,7 @@ class PortBuilder:
             recordings=recordings,
             rate_limit=rate_limit,
             tls=self._tls(link, "h2"),
-            shared_region=settings.dynamodb_local.shared_region,
+            shared_region=settings.shared_region,
         )
         listener = HttpListener(http, self._tls(link, "http/1.1"))
         return ClientPorts(name, bind_host, ports.http_port, ports.grpc_port, listener, rpc, counts, gate)

@@ -15,8 +15,3 @@ class DynamoDbLocalSettings(Section):
 
     shared_db: bool = False
     reject_ping: bool = False
-
-    @property
-    def shared_region(self) -> str:
-        """The region that serves the requests of all regions. Empty if each region has its own tables."""
-        return SHARED_REGION if self.shared_db else ""

@@ -92,8 +92,6 @@ def _regions(settings: ClusterSettings) -> Iterator[Finding]:
         yield Finding(("regions", "others"), "requires regions.own, the region name of this cluster")
     if regions.others and not regions.token:
         yield Finding(("regions", "others"), "requires regions.token, a secret shared by all regions")
-    if settings.dynamodb_local.shared_db and regions.own:
-        yield Finding(("dynamodb_local", "shared_db"), "cannot be combined with regions.own, which separates regions")
     names = {regions.own: "this cluster (regions.own)"}
     for number, other in enumerate(regions.others):
         path: Path = ("regions", "others", number)

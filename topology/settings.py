@@ -8,6 +8,7 @@ Units are in the names: `_ms` milliseconds, `_us` microseconds, `_bytes` bytes.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Annotated, Any, Literal
 
 from pydantic import (
@@ -26,7 +27,7 @@ from topology import relations
 from topology.addresses import Host, Identifier, ListenHost, Port, join_address
 from topology.archive_settings import ArchiveSettings, S3Settings
 from topology.dax_settings import CacheNodeSettings, DaxSettings, built_in_cache_nodes
-from topology.dynamodb_local_settings import DynamoDbLocalSettings
+from topology.dynamodb_local_settings import SHARED_REGION, DynamoDbLocalSettings
 from topology.function_settings import DestinationSettings, FunctionSettings, KinesisSettings
 from topology.reasons import reason_of
 from topology.region_settings import OtherRegion, RegionSettings
@@ -44,6 +45,7 @@ MemoryBytes = Annotated[int, Field(ge=0, le=1024 * 1024 * MIB)]
 DAY_MS = 24 * 3600 * 1000
 STREAM_RETENTION_MS_MIN = 1000
 STREAM_DELAY_MS_MAX = 3_600_000
+_PARSED_FILES_MAX = 8
 
 
 class ClusterIdentity(Section):
@@ -305,6 +307,11 @@ class ClusterSettings(Section):
         return len({node.host for node in self.nodes}) == 1 and not self.fault_injection.enabled
 
     @property
+    def shared_region(self) -> str:
+        """The region that serves the requests for all regions. Empty if each region has its own tables."""
+        return (self.regions.own or SHARED_REGION) if self.dynamodb_local.shared_db else ""
+
+    @property
     def scheme(self) -> str:
         """`https` if the cluster's ports use TLS, else `http`."""
         return "https" if self.security.certificates else "http"
@@ -391,6 +398,12 @@ def _with_built_in_cache_nodes(section: Any, azs: list[str]) -> Any:
     return section
 
 
+@lru_cache(maxsize=_PARSED_FILES_MAX)
+def _parse_once(text: str | bytes) -> Document:
+    """Commands read the same file at every poll, and parsing is most of the cost. Do not modify the result."""
+    return parse(text)
+
+
 def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) -> ClusterSettings:
     """Parse and validate a cluster.yaml, its text or its bytes; `source` is the file name shown in errors.
 
@@ -399,7 +412,7 @@ def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) 
 
     `is_resolved`: the file was written by `trizone up`. If it lacks nodes or routers it is damaged, and is refused.
     """
-    document = parse(text)
+    document = _parse_once(text)
     if document.value is None and not document.problems:
         document.value = {}
     if document.value is None:

@@ -82,7 +82,7 @@ class DaxListener:
             tasks=tasks,
             buffers=Budget(min(BUFFERED_BYTES_MAX, memory.bytes_max)),
             connections_max=settings.limits.connections_max,
-            shared_region=settings.dynamodb_local.shared_region,
+            shared_region=settings.shared_region,
         )
         tls = None if certificates is None else certificates.server("dax", "none")
         self._sockets = ListeningSockets(partial(DaxConnection, self.server), tls)

@@ -6,7 +6,7 @@ import pytest
 from http_peer import Peer, post
 from signed_peer import BODY, SignedPeer, signed
 
-from topology.settings import SettingsError, load_settings
+from topology.settings import load_settings
 
 pytestmark = pytest.mark.unit
 
@@ -35,6 +35,13 @@ def test_only_the_ping_of_a_ready_router_is_rejected() -> None:
     assert [status for status, _, _ in peer.answers()] == [503, 400, 200, 200]
 
 
-def test_one_region_among_several_cannot_share_its_tables() -> None:
-    with pytest.raises(SettingsError, match=r"dynamodb_local\.shared_db: cannot be combined with regions\.own"):
-        load_settings("dynamodb_local: {shared_db: true}\nregions: {own: eu-west-1}", "cluster.yaml")
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("regions: {own: eu-west-1}", ""),
+        ("dynamodb_local: {shared_db: true}", "us-east-1"),
+        ("dynamodb_local: {shared_db: true}\nregions: {own: eu-west-1}", "eu-west-1"),
+    ],
+)
+def test_the_shared_region_is_the_clusters_default_region(text: str, expected: str) -> None:
+    assert load_settings(text, "cluster.yaml").shared_region == expected
