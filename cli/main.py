@@ -19,6 +19,12 @@ from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, Interrupte
 # To add a command, add it here. The help lists the panels and their commands in this order.
 COMMANDS = {
     "Run a cluster": (
+        Command(
+            "run",
+            "cli.run:run",
+            "Run a command against a temporary cluster, and delete the cluster afterwards.",
+            wraps_program=True,
+        ),
         Command("up", "cli.up:up", "Start a cluster, or its stopped processes, and supervise it until Ctrl-C."),
         Command("down", "cli.up:down", "Stop a cluster, or all regions in a data directory."),
         Command(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from dataclasses import replace
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Annotated
 
@@ -12,112 +12,132 @@ import typer
 from cli.access import link_lines, show_access
 from cli.console import out, say, show
 from cli.options import DataOption, DaxOption, SecureOption
-from cli.regions.lifecycle import say_of, up_regions
-from local.dax_choice import remember_dax, with_dax
+from cli.start_options import DurabilityOption, PartitionsOption, RegionsOption, SeedOption
 from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 from local.processes import ProcessRecord, send, wait_for_end
 from local.secure_settings import is_secured
 from local.signals import StopRequests
-from local.starting import bring_up, first_command, installed_client, resolve_here, warn_of_risks, with_faults
+from local.start.options import StartOptions
+from local.start.plans import SINGLE, plan_for
+from local.start.running import Running, running
+from local.starting import first_command, in_region, installed_client
 from local.status_text import process_table
 from local.supervisor import Say, Supervisor
-from runtime import compiled
+from local.temporary.cluster import temporary_cluster
+from local.temporary.directory import remove
 from topology.settings import ClusterSettings
 
 # How long `down` waits for a foreground `up` to stop everything, beyond what its processes may take.
 SUPERVISOR_MARGIN_S = 10.0
 
+ConfigOption = Annotated[
+    Path | None, typer.Option("--config", help="Settings file (default: cluster.yaml, except with --temporary).")
+]
+HttpPortOption = Annotated[
+    int | None,
+    typer.Option(
+        "--http-port", min=0, max=65535, help="First of the routers' consecutive HTTP ports; 0 selects free ones."
+    ),
+]
+
 
 def up(
-    config: Annotated[Path, typer.Option("--config", help="Settings file.")] = DEFAULT_CONFIG,
+    context: typer.Context,
+    config: ConfigOption = None,
     data: DataOption = DEFAULT_FOLDER,
-    http_port: Annotated[
-        int | None, typer.Option("--http-port", min=1, max=65535, help="First of the routers' consecutive HTTP ports.")
-    ] = None,
+    http_port: HttpPortOption = None,
     detach: Annotated[
         bool, typer.Option("--detach", help="Run in the background and return once the cluster is ready.")
     ] = False,
     fault_injection: Annotated[
         bool, typer.Option("--fault-injection", help="Enable `trizone fault` and chaos faults for this run only.")
     ] = False,
-    regions: Annotated[
-        str | None, typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster.")
-    ] = None,
+    regions: RegionsOption = None,
     secure: SecureOption = None,
     dax: DaxOption = None,
+    seed: SeedOption = None,
+    temporary: Annotated[
+        bool, typer.Option("--temporary", help="Start a cluster for tests, which is deleted when it stops.")
+    ] = False,
+    partitions: PartitionsOption = None,
+    durability: DurabilityOption = None,
 ) -> None:
     """Start a cluster, or its stopped processes, and supervise it until Ctrl-C.
 
     Example: trizone up                                  uses ./cluster.yaml
     Example: trizone up --data other --http-port 8001    a second cluster
+    Example: trizone up --temporary --seed tables.json   for tests
     Example: trizone up --secure                         for a shared network
     Example: trizone up --dax                            with a DAX cache
     Example: trizone up --fault-injection                for failure testing
     Example: trizone up --regions us-east-1,us-west-1    for global tables
     """
-    folder = ClusterFolder(data)
-    if regions is not None or folder.regions():
-        up_regions(folder, regions, config, http_port, detach=detach, faults=fault_injection, secure=secure, dax=dax)
-        return
-    if root := folder.regions_root:
-        # By another file, or on other ports, it would be cut off from the rest.
+    options = StartOptions(
+        config=config,
+        http_port=http_port,
+        regions=regions,
+        fault_injection=fault_injection,
+        secure=secure,
+        dax=dax,
+        partitions=partitions,
+        durability=durability,
+        seeds=tuple(seed or ()),
+        detach=detach,
+    )
+    with _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster:
+        _supervise(cluster, detach=detach)
+
+
+def _temporary(context: typer.Context, options: StartOptions) -> AbstractContextManager[Running]:
+    source = context.get_parameter_source("data")
+    if source is not None and source.name == "COMMANDLINE":
         raise CommandError(
-            f"{folder.path} belongs to a multi-region setup and cannot be configured separately",
-            hint=f"{TRIZONE} start {folder.path.name}{root.option}",
+            "--temporary cannot be used with --data, because a temporary cluster has a directory of its own",
+            hint="omit --data; TMPDIR selects where that directory is created",
             exit_code=EXIT_USAGE,
         )
-    # A folder knows its own cluster: `up` works from anywhere once it was made.
-    is_own = folder.exists and (
-        config.resolve() == folder.settings_path or (config == DEFAULT_CONFIG and not config.exists())
+    return temporary_cluster(options, say)
+
+
+def _lasting(folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[Running]:
+    if options.partitions or options.durability:
+        raise CommandError(
+            "--partitions and --durability require --temporary",
+            hint=f"set partitions.count or durability in cluster.yaml (`{TRIZONE} init` creates it)",
+            exit_code=EXIT_USAGE,
+        )
+    plan = plan_for(folder, options)
+    if plan.source is not None and not plan.source.exists():
+        say(f"{plan.source} not found; using built-in settings (`{TRIZONE} init` writes them to a file you can edit)")
+    return running(folder, plan, options, say)
+
+
+def _supervise(cluster: Running, *, detach: bool) -> None:
+    folder, single = cluster.folder, cluster.clusters.get(SINGLE)
+    if single is not None:
+        _show_cluster(single, folder)
+    else:
+        _show_regions(folder)
+    if detach:
+        say(f"stop {'it' if single else 'them'} with: {folder.commands.down}")
+        return
+    effect = "deletes" if folder.is_temporary else "keeps"
+    say(
+        f"Ctrl-C stops the cluster and {effect} its data."
+        if single
+        else f"Ctrl-C stops all regions and {effect} their data."
     )
-    wanted = with_dax(folder, folder.own_settings() if is_own else settings_to_start(config), dax)
-    if not is_own and not config.exists():
-        say(f"{config} not found; using built-in settings (`{TRIZONE} init` writes them to a file you can edit)")
-    for_one_run = fault_injection and not wanted.fault_injection.enabled
-    if for_one_run:
-        wanted = with_faults(wanted)
-    folder.create()
-    with folder.lock(), StopRequests() as stops:
-        settings = _resolve(folder, wanted, None if is_own else config, http_port, for_one_run, secure)
-        remember_dax(folder, dax)
-        warn_of_risks(settings, say)
-        cluster = Supervisor(folder, settings, stops, say, die_with_parent=not detach)
-        say(f"execution mode: {compiled.describe()}")
-        bring_up(cluster, folder, say)
-        if detach:
-            _show_cluster(cluster, folder)
-            say(f"stop it with: {TRIZONE} down{folder.option}")
-            return
-        try:
-            _show_cluster(cluster, folder)
-            say("Ctrl-C stops the cluster and keeps its data.")
-            cluster.watch()
-        finally:
-            try:
-                say("stopping")
-            finally:
-                cluster.stop_all()
-
-
-def _resolve(
-    folder: ClusterFolder,
-    wanted: ClusterSettings,
-    config: Path | None,
-    http_port: int | None,
-    faults_for_one_run: bool,
-    secure: bool | None,
-) -> ClusterSettings:
-    """The settings to run with, remembered in the folder. `config`: the file they come from; None: the folder's own."""
-    commands = folder.commands
-    if config is not None:
-        commands = replace(commands, up=f"{TRIZONE} up{config_option(config)}{folder.option}")
-    resolved = resolve_here(folder, wanted, http_port, commands, secure=secure)
-    folder.remember(resolved, faults_for_one_run=faults_for_one_run)
-    if config is not None:
-        folder.remember_source(config)
-    return resolved.settings
+    try:
+        if not Supervisor.watch_all(list(cluster.clusters.values()), cluster.stops):
+            again = f"{TRIZONE} up --temporary" if folder.is_temporary else folder.commands.up
+            raise CommandError(
+                f"all processes {'of the cluster' if single else 'in all regions'} have exited",
+                hint=f"restart {'it' if single else 'them'} with `{again}`",
+            )
+    finally:
+        say("stopping")
 
 
 def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
@@ -139,22 +159,48 @@ def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
     say(f"monitor   {monitor} or {TRIZONE} status{folder.option}")
 
 
+def _show_regions(root: ClusterFolder) -> None:
+    regions = [folder.settings() for folder in root.regions().values()]
+    width = max(len(one.regions.own) for one in regions)
+    say("")
+    for one in regions:
+        name, router = one.regions.own, one.routers[0]
+        urls = f"endpoint {one.endpoint_of(router)}  console {one.console_of(router)}"
+        say(f"{name:{width}}  {urls}  SDK {router.grpc_address}")
+        if one.dax.nodes:
+            say(f"{name:{width}}  DAX {one.dax_endpoint_of(one.dax.nodes[0])}")
+        for line in link_lines(one):
+            say(f"{name:{width}}  {line}")
+    last = f"{regions[-1].regions.own}{root.option}"
+    say("")
+    if is_secured(regions[0]):
+        show_access(root, regions[0])
+        say(f"console   {TRIZONE} console{root.option} prints a link that signs you in")
+    say(f"try       {first_command(regions[0], installed_client())}")
+    say(f"monitor   {TRIZONE} status{root.option}")
+    say(f"outage    simulate with {TRIZONE} kill {last}, recover with {TRIZONE} start {last}")
+
+
 def down(data: DataOption = DEFAULT_FOLDER) -> None:
     """Stop a cluster, or all regions in a data directory.
 
-    The data is kept. The command does nothing if the cluster is already stopped.
+    The data is kept, unless the cluster is temporary. The command does nothing if the cluster is already stopped.
 
     Example: trizone down
     """
     folder = ClusterFolder(data)
-    places: list[tuple[ClusterFolder, Say]] = [(one, say_of(name)) for name, one in folder.regions().items()]
+    places: list[tuple[ClusterFolder, Say]] = [(one, in_region(name, say)) for name, one in folder.regions().items()]
     clusters = [(one, one.settings(), tell) for one, tell in places or [(folder, say)] if one.exists]
     if not clusters:
         say(f"nothing is running in {folder.path}: the directory contains no cluster; select another with --data")
         return
-    holder = folder.supervisor()
+    holder, temporary = folder.supervisor(), folder.temporary_directory
     if holder is not None:
         _stop_supervisor(holder, [settings for _, settings, _ in clusters])
+    if folder.path.parent == temporary:
+        remove(folder.path.parent)
+        say("the temporary cluster was deleted")
+        return
     with folder.lock(), StopRequests() as stops:
         stopped = sum(
             Supervisor(one, settings, stops, tell, die_with_parent=False).stop_all() for one, settings, tell in clusters

@@ -11,13 +11,17 @@ import subprocess
 from collections.abc import Callable, Sequence
 
 from local.errors import CommandError
-from local.processes import ProcessRecord, ProcessTable, exit_text, send, wait_for_end
+from local.forking.client import ForkedProcess
+from local.processes import ProcessRecord, ProcessTable, exit_text, identify, send, wait_for_end
 from local.signals import StopRequests
 from runtime.clock import SystemClock
 
 # A process gets its own drain time and this to end; then SIGKILL.
 STOP_MARGIN_S = 2.0
 KILL_TIMEOUT_S = 10.0
+_ON_PURPOSE = (None, 0, -signal.SIGTERM, -signal.SIGKILL)
+
+Child = subprocess.Popen[bytes] | ForkedProcess
 
 
 class Children:
@@ -31,17 +35,31 @@ class Children:
         self._stops = stops
         self._patience_s = drain_ms / 1000 + STOP_MARGIN_S
         self._report = report
-        self._own: dict[int, subprocess.Popen[bytes]] = {}
+        self._own: dict[int, Child] = {}
+        self._names: dict[int, str] = {}
         self._clock = SystemClock()
 
-    def add(self, child: subprocess.Popen[bytes]) -> None:
+    def add(self, name: str, child: Child) -> None:
         """Remember a process that this one has started."""
         self._own[child.pid] = child
+        self._names[child.pid] = name
+
+    def crashed(self) -> list[ProcessRecord]:
+        """The children that have exited with an error, as opposed to being stopped or killed."""
+        ended = [ProcessRecord(name, pid, 0.0) for pid, name in self._names.items() if identify(name, pid) is None]
+        return [record for record in ended if self.exit_code(record) not in _ON_PURPOSE]
+
+    def exit_code(self, record: ProcessRecord) -> int | None:
+        """The exit status of a process that has ended, negative for a signal. Only known if this process started it."""
+        child = self._own.get(record.pid)
+        try:
+            return None if child is None else child.wait(KILL_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            return None
 
     def exit_status(self, record: ProcessRecord) -> str:
-        """How a process ended. Only its parent is told."""
-        child = self._own.get(record.pid)
-        return "exited" if child is None else exit_text(child, KILL_TIMEOUT_S)
+        """The same in words."""
+        return exit_text(self.exit_code(record))
 
     def stop(self, records: Sequence[ProcessRecord]) -> None:
         """SIGTERM, time to drain, then SIGKILL; a further Ctrl-C ends the waiting."""
@@ -78,6 +96,7 @@ class Children:
         # A pid file that stays names a process that has ended: nobody takes it for a live one.
         with contextlib.suppress(OSError):
             self._table.remove(record)
+        self._names.pop(record.pid, None)
         child = self._own.pop(record.pid, None)
         if child is not None:
             with child:

@@ -35,11 +35,12 @@ from pydantic import ValidationError
 
 from archive.locations import with_absolute_folders
 from local.errors import EXIT_USAGE, CommandError
-from local.invocation import TRIZONE, Commands, option, shortest
+from local.invocation import DATA_VARIABLE, TRIZONE, Commands, option, shortest
 from local.members import Members, RemoteNode
 from local.processes import ProcessRecord, identify
 from local.resolve import PortUse, Previous, Resolved, with_ports
 from local.secure_settings import with_absolute_paths
+from local.temporary.directory import is_temporary
 from runtime.files import write_whole
 from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
 from wire import catalog_pb2
@@ -118,7 +119,7 @@ class ClusterFolder:
         self._given_path = path
         self._regions_path = self.path / "trizone-regions.json"
         # What to add to a command so that it finds this folder.
-        self.option = "" if path == DEFAULT_FOLDER else option("--data", path)
+        self.option = "" if path == Path(os.environ.get(DATA_VARIABLE) or DEFAULT_FOLDER) else option("--data", path)
         self.settings_path = self.path / "cluster.yaml"
         self.run_path = self.path / "run"
         self._ports_path = self.path / "ports.json"
@@ -160,6 +161,16 @@ class ClusterFolder:
         return self.settings_path.exists()
 
     @property
+    def temporary_directory(self) -> Path | None:
+        """The directory around a temporary cluster, or around the temporary regions that this is one of."""
+        return next(filter(is_temporary, self.path.parents[:2]), None)
+
+    @property
+    def is_temporary(self) -> bool:
+        """Whether the data is deleted when the cluster ends."""
+        return self.temporary_directory is not None
+
+    @property
     def up_option(self) -> str:
         """What to add to `up` so that it starts this cluster by the settings file that it was last started by."""
         if root := self.regions_root:
@@ -185,7 +196,7 @@ class ClusterFolder:
         )
 
     def region(self, name: str) -> ClusterFolder:
-        """Where `up --regions` keeps the cluster of a region."""
+        """Where `up --regions` keeps the cluster of a region. The empty name means this directory itself."""
         return ClusterFolder(self._given_path / name)
 
     def regions(self) -> dict[str, ClusterFolder]:

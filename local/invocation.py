@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 NAME = "trizone"
+# The default of `--data`.
+DATA_VARIABLE = "TRIZONE_DATA"
 
 
 def spelling(called_as: str, folder: Path, on_path: str | None) -> str:

@@ -17,16 +17,15 @@ import sys
 PR_SET_PDEATHSIG = 1
 
 
-def main() -> None:
-    """Tie this process to its parent, then exec."""
-    parent, program = int(sys.argv[1]), sys.argv[2:]
+def die_with(parent: int) -> None:
+    """Have the kernel kill this process when its parent, which has this pid, exits."""
     if sys.platform == "linux":
         ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         # The parent may have died before the line above: then no signal will ever come.
         if os.getppid() != parent:
             sys.exit(1)
-    os.execv(program[0], program)
 
 
 if __name__ == "__main__":
-    main()
+    die_with(int(sys.argv[1]))
+    os.execv(sys.argv[2], sys.argv[2:])

@@ -9,7 +9,7 @@ import errno
 import os
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from hashlib import blake2b
 from pathlib import Path
 
@@ -45,6 +45,50 @@ def is_free(host: str, port: int) -> bool:
                 if error.errno in _BUSY:
                     return False
     return True
+
+
+class PortClaims:
+    """Keeps other clusters from choosing ports that nothing listens on at the moment; close it.
+
+    A port is probed some time before its process binds it, and is free again while that process is down. A claim is a
+    socket in Linux's abstract namespace, which leaves no file and ends with its process.
+    """
+
+    def __init__(self) -> None:
+        self._sockets: dict[int, socket.socket] = {}
+
+    def __enter__(self) -> PortClaims:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        while self._sockets:
+            self._sockets.popitem()[1].close()
+
+    def claim(self, port: int) -> bool:
+        """False if another cluster has claimed the port."""
+        if port not in self._sockets:
+            claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+            try:
+                claim.bind(f"\0trizone-port-{port}")
+            except OSError as error:
+                claim.close()
+                return error.errno != errno.EADDRINUSE
+            self._sockets[port] = claim
+        return True
+
+
+def free_ports(folder: Path, host: str, count: int, taken: Collection[int], claim: Callable[[int], bool]) -> int:
+    """The first of `count` consecutive free ports for the routers of a data directory. Raises CommandError."""
+    # The search for the directory's other ports starts elsewhere.
+    ports = spare_ports(folder / "http")
+    usable = set(ports).difference(taken)
+    for port in ports:
+        if all(one in usable and is_free(host, one) and claim(one) for one in range(port, port + count)):
+            return port
+    raise CommandError(
+        f"cannot find {count} consecutive free ports between {min(ports)} and {max(ports)}",
+        hint=f"stop the processes that use these ports, or set {RANGE_VARIABLE}",
+    )
 
 
 def is_own_host(host: str) -> bool:

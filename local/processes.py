@@ -15,11 +15,13 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from io import FileIO
 from pathlib import Path
 
 import psutil
 
 from local.errors import CommandError
+from runtime.clock import SystemClock
 from runtime.files import write_whole
 
 # psutil computes start times from the boot time, which may shift by a second when the clock is corrected.
@@ -114,6 +116,10 @@ class ProcessTable:
         """Those of `names` that run, in the given order."""
         return [record for name in names if (record := self.find(name)) is not None]
 
+    def all_live(self) -> list[ProcessRecord]:
+        """Every running process that has a pid file here."""
+        return self.live(path.stem for path in self._folder.glob("*.pid"))
+
 
 def module_command(module: str, *arguments: str) -> list[str]:
     """How a module of ours is started as a process of its own.
@@ -144,15 +150,11 @@ def start(
     A process that is `held` runs `command` only after `release`, and exits if this process ends first.
     `environment` is added to the variables of this process.
     """
-    with contextlib.suppress(FileNotFoundError):
-        if log_path.stat().st_size > LOG_BYTES_MAX:
-            log_path.replace(log_path.with_suffix(".log.1"))
     if held:
         command = [*_GATE, *command]
     if die_with_parent:
         command = [sys.executable, "-I", "-S", str(LAUNCHER), str(os.getpid()), *command]
-    with log_path.open("a+b", buffering=0) as log:
-        _end_last_line(log.fileno())
+    with open_log(log_path) as log:
         return subprocess.Popen(
             command,
             stdin=subprocess.PIPE if held else subprocess.DEVNULL,
@@ -163,6 +165,16 @@ def start(
             pass_fds=pass_fds,
             env={**os.environ, **(environment or {}), "PYTHONUNBUFFERED": "1"},
         )
+
+
+def open_log(path: Path) -> FileIO:
+    """Open a log for a new process to append to, after rotating it if it is too large."""
+    with contextlib.suppress(FileNotFoundError):
+        if path.stat().st_size > LOG_BYTES_MAX:
+            path.replace(path.with_suffix(".log.1"))
+    log = path.open("a+b", buffering=0)
+    _end_last_line(log.fileno())
+    return log
 
 
 def _end_last_line(log: int) -> None:
@@ -182,11 +194,9 @@ def release(child: subprocess.Popen[bytes]) -> None:
         gate.write(b"\n")
 
 
-def exit_text(child: subprocess.Popen[bytes], timeout_s: float) -> str:
-    """How a child has ended, to be read after its name."""
-    try:
-        code = child.wait(timeout=timeout_s)
-    except subprocess.TimeoutExpired:
+def exit_text(code: int | None) -> str:
+    """How a process with this exit status has ended, to be read after its name. None stands for an unknown status."""
+    if code is None:
         return "exited"
     if code >= 0:
         return f"terminated with exit status {code}"
@@ -248,6 +258,14 @@ def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int |
             for handle in opened:
                 os.close(handle)
     return [record for record in records if not record.is_alive]
+
+
+def wait_for_all(records: Sequence[ProcessRecord], timeout_s: float) -> None:
+    """Wait until all the processes have ended, or the time is over."""
+    deadline = SystemClock.monotonic() + timeout_s
+    for record in records:
+        while record.is_alive and (left_s := deadline - SystemClock.monotonic()) > 0:
+            wait_for_end([record], left_s)
 
 
 def last_lines(path: Path, count: int) -> list[str]:

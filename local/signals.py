@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from types import FrameType, TracebackType
 
 # SIGHUP: the terminal was closed.
@@ -44,6 +46,20 @@ class StopRequests:
         except BlockingIOError:
             # Full of requests nobody took: one more changes nothing.
             return
+
+    @contextmanager
+    def interrupting(self) -> Iterator[None]:
+        """Make a stop signal raise KeyboardInterrupt within the block, for work that cannot select on `wake`."""
+        handled = [number for number in STOP_SIGNALS if signal.getsignal(number) == self._note]
+        try:
+            for number in handled:
+                signal.signal(number, signal.default_int_handler)
+            if self.take():
+                raise KeyboardInterrupt
+            yield
+        finally:
+            for number in handled:
+                signal.signal(number, self._note)
 
     def take(self) -> bool:
         """Was a stop requested since the last call?"""

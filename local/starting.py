@@ -30,6 +30,11 @@ FINISH_TIMEOUT_S = 3.0
 FINISH_POLL_S = 0.2
 
 
+def in_region(region: str, say: Say) -> Say:
+    """Prefix each line with the region's name, if there is one."""
+    return (lambda line: say(f"{region}: {line}")) if region else say
+
+
 def with_faults(settings: ClusterSettings) -> ClusterSettings:
     """The same with fault injection."""
     return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
@@ -51,10 +56,12 @@ def resolve_here(
     taken: Collection[int] = (),
     keeps_ports: bool = False,
     secure: bool | None = None,
+    claim: Callable[[int], bool] = lambda _port: True,
 ) -> Resolved:
     """local.resolve for this machine. `taken` are ports of clusters that may not listen yet.
 
     `secure` is `--secure` or `--no-secure`. Afterwards, the files that the security settings name exist and are valid.
+    `claim` reserves a port against other clusters that are starting (local.ports.PortClaims).
     """
     previous, members = folder.previous(), folder.members()
     running = running_in(folder, wanted)
@@ -74,7 +81,7 @@ def resolve_here(
         previous=previous,
         http_port=http_port,
         running=running,
-        is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port)),
+        is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port) and claim(port)),
         spare_ports=spare_ports(folder.path),
         cores=usable_cores(),
         commands=commands,
@@ -89,7 +96,7 @@ def resolve_here(
     return resolved
 
 
-def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
+def warn_of_risks(settings: ClusterSettings, say: Say, *, is_temporary: bool = False) -> None:
     """Say who else can change or break the cluster."""
     listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
     listening += [f"{node.id} on {node.bind_host}" for node in settings.dax.nodes if not is_loopback(node.bind_host)]
@@ -100,7 +107,7 @@ def warn_of_risks(settings: ClusterSettings, say: Say) -> None:
         )
     if settings.security.access_file and not settings.security.certificates:
         say("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
-    if settings.fault_injection.enabled:
+    if settings.fault_injection.enabled and not is_temporary:
         say(
             "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
         )
@@ -116,7 +123,7 @@ def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:
 
     cluster.up(before_cache_nodes=None if cluster.running() else finish_upgrade)
     settings = folder.settings()
-    if settings.security.encryption == "all":
+    if settings.security.encryption == "all" and not folder.is_temporary:
         say(
             f"the root key is {key_path(folder, settings)};"
             " back it up, because encrypted tables and their backups cannot be read without it"

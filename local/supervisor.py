@@ -19,20 +19,13 @@ from local.cache_nodes import ask_cache_nodes
 from local.children import Children
 from local.errors import CommandError, InterruptedByUser, unknown_name
 from local.folder import ClusterFolder
+from local.forking.client import ForkServer
 from local.invocation import TRIZONE
+from local.launcher import Launcher
 from local.leader_waits import await_leaders, await_preferred_leaders
 from local.members import Members
 from local.probe import NodeProbe, ask_cluster, ask_routers
-from local.processes import (
-    ProcessRecord,
-    ProcessTable,
-    identify,
-    last_lines,
-    member_command,
-    release,
-    start,
-    wait_for_end,
-)
+from local.processes import ProcessRecord, ProcessTable, identify, last_lines, member_command, wait_for_end
 from local.root_key import key_path, remember_key_path, require_root_key
 from local.security import require_files
 from local.signals import StopRequests
@@ -45,7 +38,7 @@ from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
-LOOK_INTERVAL_S = 0.1
+LOOK_INTERVAL_S = 0.03
 # How often the foreground looks for processes that others started (`trizone start`). Ends wake it at once.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12
@@ -57,14 +50,21 @@ class Supervisor:
     """All processes of one data folder."""
 
     def __init__(
-        self, folder: ClusterFolder, settings: ClusterSettings, stops: StopRequests, say: Say, *, die_with_parent: bool
+        self,
+        folder: ClusterFolder,
+        settings: ClusterSettings,
+        stops: StopRequests,
+        say: Say,
+        *,
+        die_with_parent: bool,
+        forks: ForkServer | None = None,
     ) -> None:
         self._folder = folder
         self._given_settings = settings
         self._certificates = operator_certificates(settings)
         self._stops = stops
         self._say = say
-        self._die_with_parent = die_with_parent
+        self._launcher = Launcher(forks, die_with_parent)
         self._table = ProcessTable(folder.run_path)
         self._children = Children(
             self._table, stops, settings.timeouts.drain_ms, lambda name, event: say(f"{self.title(name)} {event}")
@@ -100,7 +100,7 @@ class Supervisor:
         started: list[ProcessRecord] = []
         deadline = self._clock.monotonic() + timeout_s
         try:
-            self._start_nodes(required, started, deadline)
+            self._start_nodes(required, started, deadline, next_role="router")
             self._try_to_start([name for name in self.node_names if name not in (*required, *unjoined)], started)
             self._start_missing(self.router_names, started)
             self._await_leaders(started, deadline, is_new=not intact)
@@ -174,11 +174,14 @@ class Supervisor:
             raise
         return len(missing)
 
-    def _start_nodes(self, names: Sequence[str], started: list[ProcessRecord], deadline: float, *options: str) -> None:
-        """Start the processes, and wait for those among them that are nodes."""
+    def _start_nodes(
+        self, names: Sequence[str], started: list[ProcessRecord], deadline: float, *options: str, next_role: str = ""
+    ) -> None:
+        """Start the processes, and wait for those among them that are nodes. Meanwhile, prepare for `next_role`."""
         nodes = [node for node in self._settings.nodes if node.id in names]
         with NodeProbe(nodes, self._folder.cluster_id(), self._certificates) as probe:
             self._start_missing(names, started, *options)
+            self._launcher.prepare(next_role)
             self._await_nodes(probe, started, deadline)
 
     def _start_missing(self, names: Sequence[str], started: list[ProcessRecord], *options: str) -> None:
@@ -199,22 +202,17 @@ class Supervisor:
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
         config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_path
         # It is held until its pid file exists, so that `down` finds it even if this command is killed.
-        child = start(
-            member_command(role, config, name, *options),
-            self._folder.log_path(name),
-            die_with_parent=self._die_with_parent,
-            pass_fds=pass_fds,
-            held=True,
-            environment={ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))},
-        )
-        self._children.add(child)
+        command, log = member_command(role, config, name, *options), self._folder.log_path(name)
+        environment = {ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))}
+        child = self._launcher.start_held(role, command, log, environment, pass_fds)
+        self._children.add(name, child)
         record = identify(name, child.pid)
         if record is None:
             raise self._ended_early(ProcessRecord(name, child.pid, 0.0))
         # Before its pid file: should the disk be full, it is stopped again like the others.
         started.append(record)
         self._table.add(record)
-        release(child)
+        self._launcher.release(child)
         self._say(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
 
     def _options_of(self, node: NodeSettings) -> list[str]:
@@ -350,15 +348,9 @@ class Supervisor:
 
     # --- watch
 
-    def watch(self) -> None:
-        """Report processes that end or come back, until the user asks to stop or no process is left."""
-        if not self.watch_all([self], self._stops):
-            again = f"restart it with `{TRIZONE} up{self._folder.up_option}`"
-            raise CommandError("all processes of the cluster have exited", hint=again)
-
     @staticmethod
     def watch_all(clusters: Sequence[Supervisor], stops: StopRequests) -> bool:
-        """The same for several; whether any process is left."""
+        """Report processes that end or come back, until the user asks to stop (True) or none is left (False)."""
 
         def live() -> dict[tuple[Supervisor, str], ProcessRecord]:
             return {(one, record.name): record for one in clusters for record in one._live()}
@@ -400,6 +392,14 @@ class Supervisor:
         again = f"{TRIZONE} start {record.name}{self._folder.option}"
         self._say(f"the cluster continues without it; restart it with `{again}`")
 
+    def crash_report(self) -> list[str]:
+        """The last log lines of each process that this supervisor started and that has exited with an error."""
+        lines = []
+        for record in self._children.crashed():
+            lines.append(f"{self.title(record.name)} {self._children.exit_status(record)}. Its last log lines:")
+            lines += [f"  {line}" for line in last_lines(self._folder.log_path(record.name), LOG_LINES_SHOWN)]
+        return lines
+
     # --- down
 
     def stop_all(self, but: Collection[str] = ()) -> int:
@@ -425,6 +425,14 @@ class Supervisor:
         records = self._table.live(names)
         self._children.kill(records)
         return len(records)
+
+    def kill_all(self) -> None:
+        """SIGKILL every process, and wait for their end."""
+        self._children.kill(self._table.all_live(), "stopped")
+
+    def exit_code(self, record: ProcessRecord) -> int | None:
+        """The exit status of a process that this supervisor started and that has ended; negative for a signal."""
+        return self._children.exit_code(record)
 
     def _stop_in_order(self, records: Sequence[ProcessRecord]) -> None:
         # Nodes last: clients get their last responses from them, and the cache nodes' leader resigns through them.

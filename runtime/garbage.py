@@ -20,6 +20,11 @@ def tune_allocator_for_tls() -> None:
         mallopt(_M_TRIM_THRESHOLD, 4 * _MIB)
 
 
+def begin_start_up() -> None:
+    """Collect rarely until `end_start_up`. Imports leave little garbage, so looking for it only slows the start."""
+    gc.set_threshold(200_000)
+
+
 def end_start_up(thresholds: tuple[int, int, int]) -> None:
     """Give back what starting left behind, and collect by `thresholds` from now on.
 

@@ -64,6 +64,11 @@ def _own_root_key(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ[root_key.VARIABLE] = str(tmp_path_factory.mktemp("keys") / "root.key")
 
 
+def pytest_sessionstart() -> None:
+    """A command without --data must not reach a cluster that the developer's shell points to."""
+    os.environ.pop("TRIZONE_DATA", None)
+
+
 def pytest_configure() -> None:
     """Let children begin with SIGINT at its default, as under a terminal: a shell's background job ignores it, they
     would inherit that, and no Ctrl-C that a test sends would reach them. A handler of ours is not inherited."""

@@ -6,7 +6,6 @@ starts processes of ours (local.processes.module_command).
 
 from __future__ import annotations
 
-import gc
 import runpy
 import sys
 from types import ModuleType
@@ -16,9 +15,7 @@ from trizone_server import path
 
 # structlog and grpcio import these wherever they are installed. The servers use none, and they take 8 MB.
 UNUSED_BY_SERVERS = ("rich", "colorama", "grpc_tools")
-SERVERS = ("node", "router", "services", "dax")
-# Imports leave little garbage, so looking for it only slows the start. runtime.garbage sets the lasting thresholds.
-GC_THRESHOLD_AT_START = 200_000
+SERVERS = ("node", "router", "services", "dax", "local.forking.server", "local.control")
 
 
 def main() -> None:
@@ -26,11 +23,13 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit("usage: python -P -m trizone_server.run MODULE ARGUMENTS...")
     module = sys.argv.pop(1)
+    path.prepare()
     if module in SERVERS:
-        gc.set_threshold(GC_THRESHOLD_AT_START)
+        from runtime.garbage import begin_start_up
+
+        begin_start_up()
         # With None in its place a module counts as not installed.
         sys.modules.update(dict.fromkeys(UNUSED_BY_SERVERS, cast(ModuleType, None)))
-    path.prepare()
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 
 

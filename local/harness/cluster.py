@@ -26,6 +26,7 @@ from access.signing import Credentials
 from local import membership
 from local.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.folder import ClusterFolder, read_settings
+from local.harness.forks import shared_fork_server
 from local.harness.http import HttpConnection
 from local.harness.settings import (
     HOST,
@@ -111,7 +112,9 @@ class LocalCluster:
         self._require_main_thread()
         settings = self.resolve()
         if self._supervisor is None:
-            self._supervisor = Supervisor(self._folder, settings, self._stops, self.said.append, die_with_parent=True)
+            self._supervisor = Supervisor(
+                self._folder, settings, self._stops, self.said.append, die_with_parent=True, forks=shared_fork_server()
+            )
         self._supervisor.up()
 
     def override(self, overrides: Overrides) -> None:
@@ -221,10 +224,10 @@ class LocalCluster:
         """Wait for the process of `record` to end by itself; its exit status, negative for a signal."""
         if not wait_for_end([record], timeout_s):
             raise RuntimeError(f"{name} (pid {record.pid}) did not exit within {timeout_s:g} s")
-        # Looked at, not reaped: the supervisor is the parent that reports and reaps it.
-        ended = os.waitid(os.P_PID, record.pid, os.WEXITED | os.WNOWAIT)
-        assert ended is not None, "without WNOHANG the call always returns a result"
-        return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
+        code = self.supervisor.exit_code(record)
+        if code is None:
+            raise RuntimeError(f"{name} (pid {record.pid}) was started by another process")
+        return code
 
     def record(self, name: str) -> ProcessRecord:
         """The running process, to be waited for. Raises RuntimeError when it does not run."""

@@ -12,7 +12,7 @@ from typing import Literal
 
 import yaml
 
-from local.ports import is_free, spare_ports
+from local.ports import free_ports
 from local.resolve import CACHE_NODE_PORTS
 
 HOST = "127.0.0.1"
@@ -98,11 +98,5 @@ def with_security(overrides: Overrides, secure: Secure, access_file: Path, certi
 
 
 def free_http_port(folder: Path, count: int, taken: Collection[int] = ()) -> int:
-    """The first of `count` consecutive free ports that a cluster may choose. Raises RuntimeError without any."""
-    # Another place than local.resolve looks for the other ports of this folder.
-    ports = spare_ports(folder / "http")
-    usable = set(ports).difference(taken)
-    for port in ports:
-        if all(one in usable and is_free(HOST, one) for one in range(port, port + count)):
-            return port
-    raise RuntimeError(f"cannot find {count} consecutive free ports between {min(ports)} and {max(ports)}")
+    """The first of `count` consecutive free ports that a cluster may choose. Raises CommandError without any."""
+    return free_ports(folder, HOST, count, taken, lambda _port: True)

@@ -72,7 +72,7 @@ def test_pid_files_that_cannot_be_removed_do_not_keep_the_others_from_being_stop
         child = start_process(WAIT, tmp_path / f"{name}.log", die_with_parent=True)
         record = identify(name, child.pid)
         assert record is not None
-        supervisor._children.add(child)
+        supervisor._children.add(name, child)
         table.add(record)
         records.append(record)
 
@@ -108,7 +108,7 @@ def test_a_removed_node_that_is_stopped_while_it_exits_is_reported_as_removed(tm
         watcher = Supervisor(folder, folder.settings(), stops, said.append, die_with_parent=True)
         child = start_process(WAIT, folder.log_path("n1"), die_with_parent=True)
         record = identify("n1", child.pid)
-        watcher._children.add(child)
+        watcher._children.add("n1", child)
         folder.write_members(folder.members().without_node("n1"))
         child.terminate()
         watcher._report_end(record)

@@ -1,0 +1,88 @@
+"""`trizone run`: run a command against a temporary cluster."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cli.start_options import DurabilityOption, PartitionsOption, RegionsOption, SeedOption
+from local.start.options import FREE_PORT, StartOptions
+from local.start.running import Running
+from local.temporary.cluster import temporary_cluster
+from local.temporary.command import require_program, run_command
+from local.temporary.environment import redirected
+from runtime.logs import LossyFile
+
+
+def run(
+    command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="The command and its arguments.")],
+    seed: SeedOption = None,
+    config: Annotated[
+        Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
+    ] = None,
+    http_port: Annotated[
+        int, typer.Option("--http-port", min=0, max=65535, help="The router's HTTP port; 0 selects a free one.")
+    ] = FREE_PORT,
+    partitions: PartitionsOption = None,
+    durability: DurabilityOption = None,
+    regions: RegionsOption = None,
+    secure: Annotated[
+        bool, typer.Option("--secure", help="Enable TLS, access control and encryption at rest.")
+    ] = False,
+    dax: Annotated[bool, typer.Option("--dax", help="Add a DAX cache node in each AZ.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Do not print the cluster's addresses.")] = False,
+) -> None:
+    """Run a command against a temporary cluster, and delete the cluster afterwards.
+
+    The command gets the AWS endpoint, region and credential variables, and TRIZONE_DATA, which makes other `trizone`
+    commands use this cluster. Signals and the exit status are passed on. Processes that the command leaves running are
+    ended.
+
+    Example: trizone run -- npm test
+    Example: trizone run --seed template.yaml -- go test ./...
+    Example: trizone run -- bash    try things out in a shell
+    """
+    require_program(command[0])
+    options = StartOptions(
+        config=config,
+        http_port=http_port,
+        regions=regions,
+        secure=secure or None,
+        dax=dax or None,
+        partitions=partitions,
+        durability=durability,
+        seeds=tuple(seed or ()),
+    )
+    # Taken first, because libraries may add variables of their own.
+    inherited = dict(os.environ)
+    with temporary_cluster(options, _only_warnings) as cluster:
+        settings = cluster.folder.first_cluster().settings()
+        router = settings.routers[0]
+        if not quiet:
+            _note(f"endpoint {settings.endpoint_of(router)}, console {settings.console_of(router)}")
+        variables = cluster.environment()
+        environment = redirected(inherited, variables, host=router.http_host, keeps_region=not settings.regions.own)
+        status = run_command(command, environment, cluster.folder.path.parent, cluster.stops)
+        _report_crashes(cluster)
+    raise typer.Exit(status)
+
+
+def _report_crashes(cluster: Running) -> None:
+    """The logs are about to be deleted, and a crash may be why the command failed."""
+    for supervisor in cluster.clusters.values():
+        for line in supervisor.crash_report():
+            _note(line)
+
+
+def _only_warnings(line: str) -> None:
+    if "warning: " in line:
+        _note(line)
+
+
+def _note(line: str) -> None:
+    """Standard output belongs to the command."""
+    LossyFile(sys.stderr).write(f"trizone: {line}\n")

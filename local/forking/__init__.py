@@ -1,0 +1,1 @@
+"""Starts server processes by forking one that has already imported their code."""

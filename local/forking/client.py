@@ -1,0 +1,120 @@
+"""The supervisor's side of the fork server (local.forking.server)."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+from local.forking import server
+from local.forking.forks import can_fork, fork, spawn
+from local.processes import open_log
+
+
+class ForkedProcess:
+    """A child of the fork server, with the parts of subprocess.Popen that the supervisor uses."""
+
+    def __init__(self, channel: socket.socket, request: bytes) -> None:
+        """Raises ConnectionError if the server has exited."""
+        self._channel = channel
+        self._request = request
+        self._exit_status: int | None = None
+        self.pid = self._receive_number()
+
+    def __enter__(self) -> ForkedProcess:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._channel.close()
+
+    def release(self) -> None:
+        """Let the process run its command. It exits instead if this process ends first."""
+        # It may have been killed already.
+        with contextlib.suppress(ConnectionError):
+            self._channel.sendall(self._request)
+
+    def wait(self, timeout: float | None = None) -> int:
+        """The exit status, negative for a signal. Raises subprocess.TimeoutExpired."""
+        if self._exit_status is None:
+            poll = select.poll()
+            poll.register(self._channel, select.POLLIN)
+            if not poll.poll(None if timeout is None else 1000 * timeout):
+                raise subprocess.TimeoutExpired(str(self.pid), timeout or 0)
+            try:
+                self._exit_status = self._receive_number()
+            except ConnectionError:
+                # The server was killed, and its children with it.
+                self._exit_status = -signal.SIGKILL
+        return self._exit_status
+
+    def _receive_number(self) -> int:
+        line = b""
+        while not line.endswith(b"\n"):
+            if not (byte := self._channel.recv(1)):
+                raise ConnectionError("the fork server has exited")
+            line += byte
+        return int(line)
+
+
+class ForkServer:
+    """A running fork server; close it. It also exits when this process does."""
+
+    def __init__(self, *, is_fresh: bool = False) -> None:
+        """With `is_fresh`, the server is a new interpreter even if this process could fork."""
+        self._requests, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        with theirs:
+            if is_fresh or not can_fork():
+                self._pid = spawn(theirs.fileno(), server.__name__)
+            else:
+                self._pid = fork(partial(server.serve, theirs), keep=theirs.fileno())
+
+    def __enter__(self) -> ForkServer:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the server, and with it the processes that were started with `die_with_parent`."""
+        self._requests.close()
+        with contextlib.suppress(ProcessLookupError, ChildProcessError):
+            os.kill(self._pid, signal.SIGKILL)
+            os.waitpid(self._pid, 0)
+
+    def preload(self, role: str) -> None:
+        """Have the server import a role's code now, without waiting for it."""
+        with contextlib.suppress(ConnectionError):
+            self._requests.send(role.encode())
+
+    def start(
+        self,
+        role: str,
+        command: Sequence[str],
+        log_path: Path,
+        environment: Mapping[str, str],
+        *,
+        die_with_parent: bool,
+    ) -> ForkedProcess | None:
+        """Like local.processes.start with `held`, for the result of `member_command`. None if the server has exited."""
+        request = {
+            "command": command,
+            "directory": os.getcwd(),
+            "environment": {**os.environ, **environment},
+            "is_tied": die_with_parent,
+        }
+        with open_log(log_path) as log:
+            channel, theirs = socket.socketpair()
+            try:
+                with theirs:
+                    socket.send_fds(self._requests, [role.encode()], [log.fileno(), theirs.fileno()])
+                return ForkedProcess(channel, json.dumps(request).encode() + b"\n")
+            except ConnectionError:
+                channel.close()
+                return None

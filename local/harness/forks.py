@@ -1,0 +1,25 @@
+"""One fork server for all the clusters of this process, so that the servers' code is imported only once."""
+
+from __future__ import annotations
+
+import atexit
+import os
+from functools import cache
+
+from local.forking.client import ForkServer
+
+# These take effect when an interpreter starts or imports a module, so a forked process would ignore a change.
+_START_UP_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "GRPC_", "TRIZONE_COMPILED", "HOME", "TZ")
+
+
+def shared_fork_server() -> ForkServer:
+    """The server for the current environment. It runs until this process exits."""
+    return _server_for(frozenset(item for item in os.environ.items() if item[0].startswith(_START_UP_PREFIXES)))
+
+
+@cache
+def _server_for(_variables: frozenset[tuple[str, str]]) -> ForkServer:
+    # A fork of a test process would carry all of its memory, and any stand-ins that a test has installed.
+    server = ForkServer(is_fresh=True)
+    atexit.register(server.close)
+    return server

@@ -1,0 +1,1 @@
+"""What `trizone up` does: from options and a data directory to running clusters."""

@@ -1,0 +1,31 @@
+"""The options of `trizone up` and `trizone run`, for everything that starts a cluster."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+Durability = Literal["sync", "os"]
+# As `http_port`: any free port.
+FREE_PORT = 0
+
+
+@dataclass(frozen=True, slots=True)
+class StartOptions:
+    """None leaves the choice to the settings file or the data directory."""
+
+    # By default ./cluster.yaml if it exists. A temporary cluster ignores that file unless it is named here.
+    config: Path | None = None
+    # The first of the routers' consecutive HTTP ports.
+    http_port: int | None = None
+    # Names separated by commas. Each region is a cluster of its own.
+    regions: str | None = None
+    fault_injection: bool = False
+    secure: bool | None = None
+    dax: bool | None = None
+    partitions: int | None = None
+    durability: Durability | None = None
+    seeds: tuple[Path, ...] = ()
+    # Whether the cluster outlives the process that starts it.
+    detach: bool = False

@@ -1,0 +1,207 @@
+"""Works out the settings of each cluster in a data directory, and records them there.
+
+Invariant: no settings are written unless those of all regions are valid.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from local.dax_choice import remember_dax, with_dax
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
+from local.invocation import TRIZONE, Commands
+from local.ports import PortClaims, free_ports
+from local.region_layout import connected, for_region, ports_of, region_names
+from local.resolve import Resolved
+from local.secure_settings import with_security
+from local.security import last_security
+from local.start.options import FREE_PORT, StartOptions
+from local.starting import resolve_here, running_in, with_faults
+from topology.settings import ClusterSettings
+
+# In place of a region's name, for a directory with a single cluster.
+SINGLE = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The clusters to start, before their ports are chosen."""
+
+    # By region.
+    wanted: dict[str, ClusterSettings]
+    # The file that they come from. None if they are the directory's own.
+    source: Path | None
+    commands: Commands
+
+
+def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettings | None = None) -> Plan:
+    """`template` replaces the settings file. Raises CommandError."""
+    config = options.config or DEFAULT_CONFIG
+
+    def from_file() -> ClusterSettings:
+        return template or settings_to_start(config)
+
+    if options.regions is not None or root.regions():
+        plan = _plan_regions(root, options.regions, config, from_file)
+    else:
+        plan = _plan_single(root, config, from_file)
+    wanted = {name: _with_options(with_dax(root, one, options.dax), options) for name, one in plan.wanted.items()}
+    return replace(plan, wanted=wanted, source=None if template else plan.source)
+
+
+def _with_options(settings: ClusterSettings, options: StartOptions) -> ClusterSettings:
+    partitions = settings.partitions.model_copy(update={"count": options.partitions or settings.partitions.count})
+    durability = options.durability or settings.durability
+    return settings.model_copy(update={"partitions": partitions, "durability": durability})
+
+
+def _plan_single(folder: ClusterFolder, config: Path, from_file: Callable[[], ClusterSettings]) -> Plan:
+    if root := folder.regions_root:
+        # With another file or other ports, it would be cut off from the other regions.
+        raise CommandError(
+            f"{folder.path} belongs to a multi-region setup and cannot be configured separately",
+            hint=f"{TRIZONE} start {folder.path.name}{root.option}",
+            exit_code=EXIT_USAGE,
+        )
+    # An existing directory has its own settings, so `up` works from anywhere.
+    if folder.exists and (
+        config.resolve() == folder.settings_path or (config == DEFAULT_CONFIG and not config.exists())
+    ):
+        return Plan({SINGLE: folder.own_settings()}, None, folder.commands)
+    commands = replace(folder.commands, up=f"{TRIZONE} up{config_option(config)}{folder.option}")
+    return Plan({SINGLE: from_file()}, config, commands)
+
+
+def _plan_regions(
+    root: ClusterFolder, asked: str | None, config: Path, from_file: Callable[[], ClusterSettings]
+) -> Plan:
+    names = _region_names(root, asked, config)
+    is_own = not config.exists() and (config == DEFAULT_CONFIG or config.resolve() == root.settings_path)
+    kept = {name: folder for name, folder in root.regions().items() if is_own and folder.exists}
+    wanted = {
+        name: kept[name].own_settings() if name in kept else _in_region(name, from_file(), config) for name in names
+    }
+    # The ports of private links are fixed, so only one region can have them.
+    wanted |= {name: wanted[name].model_copy(update={"private_links": ()}) for name in names[1:]}
+    return Plan(wanted, None if kept else config, replace(root.commands, up=_up_command(names, config) + root.option))
+
+
+def _up_command(names: list[str], config: Path) -> str:
+    return f"{TRIZONE} up --regions {','.join(names)}{config_option(config)}"
+
+
+def _region_names(root: ClusterFolder, asked: str | None, config: Path) -> list[str]:
+    """The existing regions come first, so that they keep their ports."""
+    known = list(root.regions())
+    names = known if asked is None else region_names(asked)
+    if root.exists:
+        raise CommandError(
+            f"{root.path} contains a single cluster, which cannot be split into regions",
+            hint=f"use a separate directory for the regions: {_up_command(names, config)} --data world",
+            exit_code=EXIT_USAGE,
+        )
+    if missing := [name for name in known if name not in names]:
+        raise CommandError(
+            f"--regions omits existing regions of {root.path}: {', '.join(missing)}",
+            hint="list all existing regions, or use another directory with --data DIR",
+            exit_code=EXIT_USAGE,
+        )
+    return list(dict.fromkeys(known + names))
+
+
+def _in_region(name: str, settings: ClusterSettings, config: Path) -> ClusterSettings:
+    if settings.regions.own:
+        raise CommandError(
+            f"{config} configures the single region {settings.regions.own} and cannot be used with --regions",
+            hint="remove regions.own and regions.others from the file, or start it without --regions",
+            exit_code=EXIT_USAGE,
+        )
+    return for_region(settings, name)
+
+
+def record_plan(
+    root: ClusterFolder, plan: Plan, options: StartOptions, claims: PortClaims
+) -> dict[str, ClusterSettings]:
+    """Choose the ports and write the settings that the processes read. Hold the lock. Raises CommandError."""
+    wanted = {name: with_faults(one) if options.fault_injection else one for name, one in plan.wanted.items()}
+    http_port = _first_http_port(root, wanted, options.http_port, claims)
+    if SINGLE in wanted:
+        one = resolve_here(root, wanted[SINGLE], http_port, plan.commands, secure=options.secure, claim=claims.claim)
+        resolved = {SINGLE: one}
+    else:
+        resolved = resolve_regions(root, wanted, http_port, plan.commands, options.secure, claims)
+    for name, one in resolved.items():
+        is_for_one_run = options.fault_injection and not plan.wanted[name].fault_injection.enabled
+        root.region(name).create()
+        root.region(name).remember(one, faults_for_one_run=is_for_one_run)
+    if SINGLE not in resolved:
+        root.remember_regions(list(resolved))
+    remember_dax(root, options.dax)
+    if plan.source is not None:
+        root.remember_source(plan.source)
+    return {name: one.settings for name, one in resolved.items()}
+
+
+def _first_http_port(
+    root: ClusterFolder, wanted: Mapping[str, ClusterSettings], asked: int | None, claims: PortClaims
+) -> int | None:
+    if asked != FREE_PORT:
+        return asked
+    if any(running_in(root.region(name), one) for name, one in wanted.items()):
+        # Clients know the ports that it has.
+        return None
+    routers = [router for one in wanted.values() for router in one.routers]
+    taken = ports_of(root.region(name).settings() for name in wanted if root.region(name).exists)
+    return free_ports(root.path, routers[0].bind_host, len(routers), taken, claims.claim)
+
+
+def resolve_regions(
+    root: ClusterFolder,
+    wanted: Mapping[str, ClusterSettings],
+    http_port: int | None,
+    commands: Commands,
+    secure: bool | None,
+    claims: PortClaims,
+) -> dict[str, Resolved]:
+    """The settings of connected regions, with ports that do not overlap. Raises CommandError."""
+    before = {name: root.region(name).settings() for name in wanted if root.region(name).exists}
+    running = [name for name, one in before.items() if running_in(root.region(name), one)]
+    # These follow the first region's, and may pass from one region to another.
+    http_ports = {router.http_port for name in before for router in root.region(name).founding_settings().routers}
+    # All regions, including new ones, share one access file and one authority.
+    security = next((last_security(root.region(name)) for name in before), None)
+    wanted = {name: with_security(one, security, root.path, secure=secure) for name, one in wanted.items()}
+    resolved: dict[str, Resolved] = {}
+    for name, one in wanted.items():
+        taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports
+        taken |= ports_of(done.settings for done in resolved.values())
+        if http_port is not None:
+            # The regions that follow will need these for their routers.
+            routers_left = sum(len(other.routers) for region, other in wanted.items() if region not in resolved)
+            taken |= set(range(http_port + len(one.routers), http_port + routers_left))
+        resolved[name] = resolve_here(
+            root.region(name),
+            one,
+            http_port,
+            commands,
+            taken=taken,
+            keeps_ports=bool(running),
+            secure=secure,
+            claim=claims.claim,
+        )
+        http_port = max(router.http_port for router in resolved[name].settings.routers) + 1
+    tokens = (one.regions.token for one in (*wanted.values(), *before.values()))
+    token = next(filter(None, tokens), secrets.token_hex(32))
+    joined = connected({name: one.settings for name, one in resolved.items()}, token)
+    for name in running:
+        if (before[name].regions.others, before[name].regions.token) != (joined[name].regions.others, token):
+            raise CommandError(
+                f"cannot add a region or change a port or token while {name} is running",
+                hint=f"stop all regions with `{commands.down}`, then try again",
+                exit_code=EXIT_USAGE,
+            )
+    return {name: replace(one, settings=joined[name]) for name, one in resolved.items()}

@@ -1,0 +1,94 @@
+"""Starts the clusters of a data directory, and stops them at the end of a `with` block.
+
+Invariant: if a region does not start or the seed cannot be loaded, everything that was started is stopped again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from local.credentials import client_environment
+from local.folder import ClusterFolder
+from local.forking.client import ForkServer
+from local.invocation import DATA_VARIABLE
+from local.ports import PortClaims
+from local.signals import StopRequests
+from local.start.options import StartOptions
+from local.start.plans import SINGLE, Plan, record_plan
+from local.starting import bring_up, in_region, warn_of_risks
+from local.supervisor import Say, Supervisor
+from runtime import compiled
+
+if TYPE_CHECKING:
+    from local.seed.model import Seed
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """The clusters of one data directory, all serving."""
+
+    folder: ClusterFolder
+    # By region. The key of a single cluster is the empty string.
+    clusters: Mapping[str, Supervisor]
+    stops: StopRequests
+
+    def environment(self) -> dict[str, str]:
+        """The variables that point AWS clients and `trizone` commands at the first cluster."""
+        return {**client_environment(self.folder.first_cluster().settings()), DATA_VARIABLE: str(self.folder.path)}
+
+
+@contextmanager
+def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) -> Iterator[Running]:
+    """Start what is missing and load the seed. Call it from the main thread. Raises CommandError or InterruptedByUser.
+
+    Unless `options.detach` is set, the processes end with the block, or with this process if it is killed.
+    """
+    with ExitStack() as stack:
+        forks = stack.enter_context(ForkServer())
+        forks.preload("node")
+        seed = _read_seed(options)
+        if SINGLE in plan.wanted:
+            root.create()
+        else:
+            root.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        stack.enter_context(root.lock())
+        stops, is_temporary = stack.enter_context(StopRequests()), root.is_temporary
+        settings = record_plan(root, plan, options, stack.enter_context(PortClaims()))
+        warn_of_risks(next(iter(settings.values())), say, is_temporary=is_temporary)
+        say(f"execution mode: {compiled.describe()}")
+        clusters: dict[str, Supervisor] = {}
+        with ExitStack() as undo:
+            for name, one in settings.items():
+                folder, tell = root.region(name), in_region(name, say)
+                clusters[name] = Supervisor(folder, one, stops, tell, die_with_parent=not options.detach, forks=forks)
+                undo.callback(clusters[name].stop_all, but=clusters[name].running())
+                bring_up(clusters[name], folder, tell)
+            if seed is not None:
+                _load_seed(seed, root, options, stops, say)
+            undo.pop_all()
+        if not options.detach:
+            for cluster in clusters.values():
+                # Nobody needs a temporary cluster's data, so there is nothing to drain.
+                stack.callback(cluster.kill_all if is_temporary else cluster.stop_all)
+        yield Running(root, clusters, stops)
+
+
+def _read_seed(options: StartOptions) -> Seed | None:
+    if not options.seeds:
+        return None
+    from local.seed.reading import read_seed
+
+    return read_seed(options.seeds)
+
+
+def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, say: Say) -> None:
+    from local.seed.loading import load_seed
+    from local.seed.remembered import remember_seed
+
+    remember_seed(root, options.seeds)
+    with stops.interrupting():
+        report = load_seed(seed, root)
+    say(str(report))

@@ -1,0 +1,33 @@
+"""Starts a temporary cluster for the duration of a `with` block.
+
+Invariant: however this process ends, no process or file of the cluster is left, unless it was started with `detach`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.start.options import StartOptions
+from local.start.plans import plan_for
+from local.start.running import Running, running
+from local.supervisor import Say
+from local.temporary import directory as directories
+from local.temporary.janitor import janitor
+from local.temporary.settings import for_tests
+
+
+@contextmanager
+def temporary_cluster(options: StartOptions, say: Say) -> Iterator[Running]:
+    """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises."""
+    directory = directories.new_path()
+    settings = read_settings(options.config or SHIPPED_CONFIG)
+    template = for_tests(settings, directory, is_users_file=options.config is not None)
+    root = ClusterFolder(directory / "data")
+    plan = plan_for(root, options, template)
+    directories.remove_abandoned(directory.parent)
+    with janitor(directory), directories.create(directory), running(root, plan, options, say) as cluster:
+        yield cluster
+        if options.detach:
+            directories.detach(directory)

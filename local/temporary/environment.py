@@ -1,0 +1,43 @@
+"""The environment in which a program's AWS clients reach a temporary cluster instead of AWS. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+# These would select other credentials or another endpoint, or are left over from another cluster.
+_REMOVED: Final = frozenset(
+    {
+        "AWS_PROFILE",
+        "AWS_DEFAULT_PROFILE",
+        "AWS_SESSION_TOKEN",
+        "AWS_SECURITY_TOKEN",
+        "AWS_CREDENTIAL_EXPIRATION",
+        "TRIZONE_TLS",
+        "TRIZONE_DAX_ENDPOINT",
+        "TRIZONE_DAX_ENDPOINTS",
+    }
+)
+# These override the same settings in ~/.aws/config. The SDKs refuse FIPS and dual-stack with a custom endpoint.
+_SWITCHED_OFF: Final = ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT")
+_ENDPOINTS: Final = ("AWS_ENDPOINT_URL_DYNAMODB", "AWS_ENDPOINT_URL_DYNAMODB_STREAMS")
+_REGIONS: Final = ("AWS_REGION", "AWS_DEFAULT_REGION")
+
+
+def redirected(
+    environment: Mapping[str, str], cluster: Mapping[str, str], *, host: str, keeps_region: bool
+) -> dict[str, str]:
+    """`environment` with the variables of `cluster`, whose routers are at `host`.
+
+    `keeps_region` is for a cluster that serves every region: a region that the user has set then stays.
+    """
+    result = {name: value for name, value in environment.items() if name not in _REMOVED} | dict(cluster)
+    result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])
+    region = next(filter(None, map(environment.get, _REGIONS)), "")
+    if region and keeps_region:
+        result |= dict.fromkeys(_REGIONS, region)
+    if any(name.lower() in ("http_proxy", "https_proxy", "all_proxy") for name in environment):
+        for name, other in (("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")):
+            direct = environment.get(name) or environment.get(other)
+            result[name] = direct if direct == "*" else f"{direct},{host}" if direct else host
+    return result

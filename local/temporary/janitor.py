@@ -1,0 +1,59 @@
+"""The janitor: a process that removes a temporary cluster if its owner is killed.
+
+It waits for the end of a pipe that only the owner holds. It has a session of its own and ignores the usual signals, so
+it survives Ctrl-C and a kill of the owner's whole process group.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from setproctitle import setproctitle
+
+from local.forking.forks import can_fork, fork, spawn
+from local.signals import STOP_SIGNALS
+from local.temporary import directory as directories
+
+
+@contextlib.contextmanager
+def janitor(directory: Path) -> Iterator[None]:
+    """Remove the directory and its processes when the block or this process ends, unless it has been detached."""
+    theirs, ours = os.pipe()
+    try:
+        work = partial(wait_and_clean, theirs, directory)
+        pid = fork(work, keep=theirs) if can_fork() else spawn(theirs, __name__, str(directory))
+    finally:
+        os.close(theirs)
+    try:
+        yield
+    finally:
+        try:
+            _clean(directory)
+        finally:
+            os.close(ours)
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(pid, 0)
+
+
+def wait_and_clean(pipe: int, directory: Path) -> None:
+    """The work of the janitor process."""
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    setproctitle("trizone janitor")
+    os.read(pipe, 1)
+    _clean(directory)
+
+
+def _clean(directory: Path) -> None:
+    if not directories.is_detached(directory):
+        directories.remove(directory)
+
+
+if __name__ == "__main__":
+    wait_and_clean(sys.stdin.fileno(), Path(sys.argv[1]))

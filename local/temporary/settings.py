@@ -1,0 +1,27 @@
+"""The settings of a temporary cluster. Pure."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from topology.settings import ClusterSettings, FaultInjectionSettings
+
+
+def for_tests(settings: ClusterSettings, directory: Path, *, is_users_file: bool) -> ClusterSettings:
+    """Apply the defaults of a temporary cluster in `directory`, except where the user's settings file has a value.
+
+    One partition gives a stream one shard, as a small table has on AWS. The nodes' data is always in the directory,
+    because the paths in a settings file may belong to a cluster whose data matters.
+    """
+    has_count = is_users_file and "count" in settings.partitions.model_fields_set
+    has_durability = is_users_file and "durability" in settings.model_fields_set
+    root_key_file = settings.security.root_key_file or str(directory / "root.key")
+    return settings.model_copy(
+        update={
+            "nodes": tuple(node.model_copy(update={"data": ""}) for node in settings.nodes),
+            "partitions": settings.partitions if has_count else settings.partitions.model_copy(update={"count": 1}),
+            "durability": settings.durability if has_durability else "os",
+            "security": settings.security.model_copy(update={"root_key_file": root_key_file}),
+            "fault_injection": FaultInjectionSettings(enabled=True),
+        }
+    )
