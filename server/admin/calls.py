@@ -16,7 +16,7 @@ from access.callers import Caller
 from dynamo.errors import DynamoError, internal_server_error
 from router.http.answers import error_body, error_status
 from router.http.server import Dispatching
-from router.operations.registry import TARGET_PREFIX
+from router.operations.registry import target_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class ConsoleCall:
     def __init__(
         self, name: str, body: bytes, *, caller: Caller, region: str, host: str, answering: Callable[[], str]
     ) -> None:
-        self.target = f"{TARGET_PREFIX}{name}".encode()
+        self.target = target_of(name)
         self.body = body
         self.caller = caller
         self.region = region

@@ -79,6 +79,48 @@ def fill(cluster: LocalCluster) -> None:
         client.put_item(TableName="Music", Item=item)
 
 
+def fill_orders(cluster: LocalCluster) -> None:
+    """The table of browser/tables.mjs."""
+    client = cluster.dynamodb(retries=True)
+    client.create_table(
+        TableName="Orders",
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("id", "customer")],
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        GlobalSecondaryIndexes=[
+            {
+                "IndexName": "by-customer",
+                "KeySchema": [{"AttributeName": "customer", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "KEYS_ONLY"},
+            }
+        ],
+        BillingMode="PAY_PER_REQUEST",
+        Tags=[{"Key": "team", "Value": "checkout"}],
+        DeletionProtectionEnabled=True,
+    )
+    client.get_waiter("table_exists").wait(TableName="Orders", WaiterConfig={"Delay": 1})
+    client.update_time_to_live(TableName="Orders", TimeToLiveSpecification={"Enabled": True, "AttributeName": "<i>ttl"})
+    items = [
+        {"id": {"S": f"order-{n}"}, "customer": {"S": "=1+1"}, "total": {"N": f"-{n}.{'1' * 30}"}} for n in range(225)
+    ]
+    for batch in (items[start : start + 25] for start in range(0, len(items), 25)):
+        client.batch_write_item(RequestItems={"Orders": [{"PutRequest": {"Item": item}} for item in batch]})
+
+
+def do_as_asked(cluster: LocalCluster, line: str) -> bool:
+    """Carry out a request of browser/tables.mjs. False if the line is not one."""
+    client = cluster.dynamodb(retries=True)
+    match line.split():
+        case ["please", "put", key]:
+            client.put_item(TableName="Orders", Item={"id": {"S": key}, "note": {"S": "<b>new</b>"}})
+        case ["please", "roll", "over"]:
+            assert run_trizone("stream", "rollover", "Orders", "--data", cluster.data).code == 0
+        case ["please", "unprotect"]:
+            client.update_table(TableName="Orders", DeletionProtectionEnabled=False)
+        case _:
+            return False
+    return True
+
+
 @contextmanager
 def load(cluster: LocalCluster, pause_s: float = 0.2) -> Iterator[None]:
     """Somebody writes and reads all the time, as far as faults let him: followers that are cut off fall behind."""
@@ -119,8 +161,10 @@ def test_a_session_at_the_console(
     packages = npm_packages(SOURCE)
     cluster = make_cluster(routers=2, overrides={"fault_injection": {"enabled": True}})
     fill(cluster)
+    fill_orders(cluster)
     cluster.wait_spread()
     pictures = Path(os.environ.get(PICTURES) or tmp_path)
+    beside(packages, "tables.mjs")
     session = beside(packages, "session.mjs")
     url = f"http://localhost:{cluster.settings.routers[0].metrics_port}/"
     records = {node.id: cluster.record(node.id) for node in cluster.settings.nodes}
@@ -146,13 +190,17 @@ def test_a_session_at_the_console(
                 assert cluster.exit_status(victim, records[victim]) == -signal.SIGKILL
                 assert victim not in cluster.leaders().values()
                 cluster.start_process(victim)
-                person.stdin.write("started\n")
-                person.stdin.flush()
+            elif not do_as_asked(cluster, line):
+                continue
+            person.stdin.write("done\n")
+            person.stdin.flush()
     assert person.returncode == 0, "".join(said)
     assert said[-1] == "session done\n"
     measured("console: " + ", ".join(line.strip() for line in said if line.endswith(" ms\n")))
     found = cluster.dynamodb().scan(TableName="Music", FilterExpression="attribute_exists(note)", ConsistentRead=True)
     assert [item["note"] for item in found["Items"]] == [{"S": "from the console"}]
+    assert cluster.dynamodb().list_tables()["TableNames"] == ["Music"]
+    assert [one["BackupName"] for one in cluster.dynamodb().list_backups()["BackupSummaries"]] == ["before-emptying"]
 
 
 def test_a_second_is_picked_and_restored(
@@ -308,9 +356,14 @@ def test_signing_in_and_being_denied(
 ) -> None:
     session = beside(npm_packages(SOURCE), "sign_in.mjs")
     actions = ["trizone:SignInToConsole", "trizone:DescribeCluster", "dynamodb:ListTables"]
-    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}
+    statements = [
+        {"Effect": "Allow", "Action": actions, "Resource": "*"},
+        {"Effect": "Allow", "Action": "dynamodb:DescribeTable", "Resource": "arn:aws:dynamodb:*:*:table/Orders"},
+    ]
+    policy = {"Version": "2012-10-17", "Statement": statements}
     alice = {"access_keys": [{"id": "ALICE", "secret": "the-secret-key-of-alice"}], "policies": [policy]}
     cluster = make_cluster(secure=True, access=json.dumps({"users": {"alice": alice}}))
     make_table(cluster.dynamodb(), "Music")
+    make_table(cluster.dynamodb(), "Orders", stream_view="KEYS_ONLY")
     link = run_trizone("console", "--user", "alice", "--data", cluster.data).out.strip()
     play(session, browser, cluster, tmp_path, link)

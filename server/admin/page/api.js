@@ -14,18 +14,16 @@ export class ApiError extends Error {
 }
 
 async function post(path, body, headers) {
-  let answer;
   try {
-    answer = await fetch(path, {
+    const answer = await fetch(path, {
       method: "POST",
       headers: { "Content-Type": "application/json", "X-Trizone-Console": token, ...headers },
       body: JSON.stringify(body),
     });
+    return { answer, text: await answer.text() };
   } catch {
     throw new ApiError(0, "NoConnection", "Cannot connect to the router.");
   }
-  const text = await answer.text();
-  return { answer, text };
 }
 
 // One DynamoDB operation. An error has the service's own code and message.
@@ -39,6 +37,9 @@ export async function dynamodb(operation, request, region) {
   }
   return { value, tookMs: performance.now() - began, servedBy: answer.headers.get("X-Trizone-Served-By") };
 }
+
+// A function that runs operations in one region and resolves to their responses.
+export const callsIn = (region) => async (operation, request) => (await dynamodb(operation, request, region)).value;
 
 // What `trizone backup`, `region`, `transactions` and `trigger` print with --json.
 export const backups = () => report("/api/backups");

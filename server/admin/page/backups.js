@@ -78,7 +78,7 @@ export class BackupsView {
     this.jobs.show(jobs.slice(0, JOBS_SHOWN_MAX).map(jobRow), jobs.length ? moreJobs : "No jobs.");
     const all = report.backups.toSorted((one, other) => Boolean(other.damage) - Boolean(one.damage) || other.created_ms - one.created_ms);
     const more = all.length > BACKUPS_SHOWN_MAX ? `To see all ${count(all.length)} backups, run: trizone backup list` : "";
-    this.backups.show(all.slice(0, BACKUPS_SHOWN_MAX).map(backupRow), all.length ? more : "No backups. Create one with: trizone backup create TABLE");
+    this.backups.show(all.slice(0, BACKUPS_SHOWN_MAX).map(backupRow), all.length ? more : "No backups. Select a table under Data and choose Back up, or run: trizone backup create TABLE");
     this.schedules.show(report.schedules.map(scheduleRow), report.schedules.length ? "" : 'No schedules. Add one with: trizone backup schedule TABLE "0 3 * * *" --keep 7');
   }
 

@@ -1,12 +1,13 @@
 // The form of the query builder for one table.
 
-import { h } from "./dom.js";
+import { field, h, options } from "./dom.js";
 import { buildRequest, FILTERS, FILTER_TYPES, SORT_CONDITIONS, valueCount } from "./expressions.js";
 
 const PAGE_SIZES = [25, 100, 500];
 
-const options = (values, text = (value) => value) => values.map((value) => h("option", { value }, text(value)));
-const field = (text, ...controls) => h("label", { class: "field" }, text, ...controls);
+export const consistencyChoice = () =>
+  h("select", {}, options(["eventual", "strong"], (value) => (value === "strong" ? "strong (leader)" : "eventual (nearest replica)")));
+export const pageSizeChoice = () => h("select", {}, options(PAGE_SIZES, (value) => `${value} items`));
 
 export class Builder {
   // `run()` is called when the person asks for items.
@@ -18,8 +19,8 @@ export class Builder {
     this.sources = [{ IndexName: "", KeySchema: table.KeySchema, kind: "table" }, ...locals, ...globals];
     this.source = h("select", { onchange: () => this.showKeys() },
       this.sources.map((one, index) => h("option", { value: index }, one.IndexName ? `${one.IndexName} (${one.kind})` : "the table")));
-    this.consistency = h("select", {}, options(["eventual", "strong"], (value) => (value === "strong" ? "strong (leader)" : "eventual (nearest replica)")));
-    this.limit = h("select", {}, options(PAGE_SIZES, (value) => `${value} items`));
+    this.consistency = consistencyChoice();
+    this.limit = pageSizeChoice();
     this.descending = h("input", { type: "checkbox" });
     this.keys = h("div", { class: "fields" });
     this.filters = h("div", { class: "filters" });
@@ -64,8 +65,8 @@ export class Builder {
     name.focus();
   }
 
-  // The request that the fields ask for, from `start` on.
-  request(start) {
+  // The request that the fields ask for.
+  request() {
     const source = this.sources[this.source.value || 0];
     const texts = (fields) => [...fields.values.children].map((input) => input.value);
     return buildRequest({
@@ -79,7 +80,6 @@ export class Builder {
       limit: Number(this.limit.value),
       descending: this.descending.checked,
       strong: this.consistency.value === "strong",
-      start,
     });
   }
 }

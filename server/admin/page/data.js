@@ -1,158 +1,159 @@
-// Tables and their items: a list, the query builder, a page of results, the editor.
+// The Data view: the list of tables, and the chosen table with its actions and tabs. Its address is #data/TABLE/TAB.
 
 import { OWN_REGION, dynamodb } from "./api.js";
-import { Builder } from "./builder.js";
-import { h, table as tableOf } from "./dom.js";
-import { createTable, editItem, keyOf } from "./editor.js";
-import { shown } from "./expressions.js";
-import { milliseconds, plural } from "./format.js";
+import { alertOf, button, h, setText } from "./dom.js";
+import { createTable, editItem } from "./editor.js";
+import { keyNames } from "./expressions.js";
+import { errorText } from "./format.js";
+import { ItemsTab } from "./items.js";
+import { isTransient } from "./paging.js";
+import { PartiqlTab } from "./partiql.js";
+import { RecordsTab } from "./records.js";
+import { SettingsTab } from "./settings.js";
+import { askToBackUp, askToDelete, askToEmpty } from "./table_dialogs.js";
 
-const COLUMNS_MAX = 12;
-const CELL_CHARACTERS_MAX = 80;
+// A tab has an `element`, and `show(table)` is called whenever it is shown or its table may have changed.
+const TABS = {
+  items: { title: "Items", Tab: ItemsTab },
+  partiql: { title: "PartiQL", Tab: PartiqlTab },
+  stream: { title: "Stream", Tab: RecordsTab },
+  settings: { title: "Settings", Tab: SettingsTab },
+};
+
+const hashOf = (name, tab) => ["#data", name && encodeURIComponent(name), tab].filter(Boolean).join("/");
+
+// What the tabs are built from. They keep their state until it changes.
+const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.GlobalSecondaryIndexes?.map((one) => one.IndexName), table.StreamSpecification, table.LatestStreamArn]);
 
 export class DataView {
   constructor(root) {
-    this.name = null;
-    this.region = h("select", { "aria-label": "Region", hidden: true, onchange: () => this.open("") }, h("option", {}, OWN_REGION));
+    this.root = root;
+    this.region = h("select", { "aria-label": "Region", hidden: true, onchange: () => this.go("") }, h("option", {}, OWN_REGION));
     this.list = h("ul", { class: "tables" });
-    this.detail = h("section", { class: "panel detail", "aria-live": "off" });
+    this.notice = h("p", { class: "notice", role: "status" });
+    this.content = h("div");
+    this.detail = h("section", { class: "panel detail", tabindex: -1 }, this.notice, this.content);
     root.append(
       h("nav", { class: "panel table-list", "aria-label": "Tables" },
         h("div", { class: "panel-head" }, h("h2", {}, "Tables"), this.region,
-          h("button", { type: "button", onclick: () => createTable(this.region.value, (name) => this.go(name)) }, "New table")),
+          button("New table", () => createTable(this.region.value, (name) => this.go(name)))),
         this.list),
       this.detail);
+    document.addEventListener("visibilitychange", () => this.page?.tabs.stream?.show());
   }
 
-  // Regions that have tables: a choice only when there is one.
+  // Regions that have tables: a choice only when there is one. The chosen region stays after its last table is deleted.
   setRegions(regions) {
-    const all = [...new Set([OWN_REGION, ...regions])].sort();
-    if (all.length === this.region.length) return;
     const chosen = this.region.value;
+    const all = [...new Set([OWN_REGION, chosen, ...regions])].sort();
+    if (all.join() === [...this.region.options].map((option) => option.value).join()) return;
     this.region.replaceChildren(...all.map((region) => h("option", { selected: region === chosen }, region)));
     this.region.hidden = all.length < 2;
   }
 
   go(name) {
-    const hash = `#data/${encodeURIComponent(name)}`;
-    if (location.hash === hash) this.open(name);
-    else location.hash = hash;
+    // Unlike an assignment to location.hash, this fires no event, so that the caller can wait for the result.
+    if (location.hash !== hashOf(name)) history.pushState(null, "", hashOf(name));
+    return this.open(name);
   }
 
-  async open(name) {
-    this.name = name;
+  async open(name = "", tab = "") {
+    const wanted = (this.wanted = { name, tab: Object.hasOwn(TABS, tab) ? tab : "items", region: this.region.value });
+    this.notice.replaceChildren();
+    // The buttons of the previous table must not stay while this one loads.
+    if (this.page && (this.page.table.TableName !== name || this.page.region !== wanted.region)) this.showInstead();
     try {
-      await this.showList();
-      if (name) await this.showTable(name);
-      else this.detail.replaceChildren(h("p", { class: "more" }, this.list.children.length ? "Select a table." : "No tables yet. Create one here or with any DynamoDB client."));
+      const names = await tableNames(wanted.region);
+      if (wanted !== this.wanted) return;
+      this.showList(names, name);
+      if (!name) return this.showInstead(h("p", { class: "more" }, names.length ? "Select a table." : "No tables yet. Create one here or with any DynamoDB client."));
+      const { value } = await dynamodb("DescribeTable", { TableName: name }, wanted.region);
+      if (wanted === this.wanted) this.showTable(value.Table, wanted);
     } catch (error) {
-      this.detail.replaceChildren(errorText(error));
+      if (wanted !== this.wanted) return;
+      if (!this.page || !isTransient(error)) return this.showInstead(alertOf(errorText(error)));
+      // An outage must not discard a statement or the stream records.
+      this.page.show(this.page.table, wanted.tab);
+      this.report(h("span", { class: "error" }, errorText(error)));
     }
   }
 
-  async showList() {
-    const names = [];
-    let start;
-    do {
-      const { value } = await dynamodb("ListTables", start ? { ExclusiveStartTableName: start } : {}, this.region.value);
-      names.push(...value.TableNames);
-      start = value.LastEvaluatedTableName;
-    } while (start);
-    this.list.replaceChildren(...names.map((name) =>
-      h("li", {}, h("a", { href: `#data/${encodeURIComponent(name)}`, "aria-current": name === this.name && "true" }, name))));
+  showList(names, chosen) {
+    const hadFocus = this.list.contains(document.activeElement);
+    this.list.replaceChildren(...names.map((name) => h("li", {}, h("a", { href: hashOf(name), "aria-current": name === chosen && "true" }, name))));
+    if (hadFocus) this.list.querySelector("[aria-current]")?.focus();
   }
 
-  async showTable(name) {
-    const { value } = await dynamodb("DescribeTable", { TableName: name }, this.region.value);
-    if (name !== this.name) return;
-    this.table = value.Table;
-    this.builder = new Builder(this.table, () => this.run());
-    this.results = h("div", { class: "results", "aria-live": "polite" });
-    const keys = this.table.KeySchema.map((one) => one.AttributeName).join(", ");
-    this.detail.replaceChildren(
-      h("div", { class: "panel-head" },
-        h("h2", {}, name),
-        h("span", { class: "more" }, `key: ${keys} · ${this.table.TableStatus.toLowerCase()}`),
-        h("button", { type: "button", onclick: () => this.edit(null) }, "New item")),
-      this.builder.form, this.results);
-    await this.run();
+  showInstead(...content) {
+    this.page = null;
+    this.content.replaceChildren(...content);
   }
 
-  edit(item) {
-    editItem(this.table, this.region.value, item, () => this.run(this.start));
-  }
-
-  // A row may be a part of its item (an index) or an old state of it (an eventual read), and saving replaces the whole
-  // item: so the whole one is edited, as it is now.
-  async openItem(row) {
-    const { table, results } = this;
-    results.querySelector(":scope > .error")?.remove();
-    const request = { TableName: table.TableName, Key: keyOf(table, row), ConsistentRead: true };
-    try {
-      const { value } = await dynamodb("GetItem", request, this.region.value);
-      // Meanwhile another table was chosen, or a second click was faster.
-      if (results !== this.results || document.querySelector("dialog[open]")) return;
-      if (value.Item) this.edit(value.Item);
-      else {
-        await this.run(this.start);
-        results.prepend(errorText("This item was deleted after the results were loaded."));
-      }
-    } catch (error) {
-      results.prepend(errorText(error));
+  showTable(table, { region, tab }) {
+    if (!this.page || shapeOf(table) !== shapeOf(this.page.table)) {
+      this.page = new TablePage(table, region, this);
+      this.content.replaceChildren(this.page.element);
     }
+    this.page.show(table, tab);
   }
 
-  // One page of items, from `start` on.
-  async run(start) {
-    this.start = start;
-    const { operation, request } = this.builder.request(start);
-    const { results } = this;
-    results.setAttribute("aria-busy", "true");
-    try {
-      const answer = await dynamodb(operation, request, this.region.value);
-      if (results === this.results) results.replaceChildren(...this.page(operation, request, answer));
-    } catch (error) {
-      results.replaceChildren(errorText(error), requestText(operation, request));
-    }
-    results.removeAttribute("aria-busy");
+  // Reloads the view after a dialog has changed something, and reports the outcome.
+  async changed(...outcome) {
+    await this.open(this.wanted.name, this.wanted.tab);
+    this.report(...outcome);
   }
 
-  page(operation, request, { value, tookMs, servedBy }) {
-    const [node, az] = (servedBy ?? "").split(";");
-    const facts = [
-      plural(value.Items.length, "item"),
-      value.ScannedCount > value.Items.length && `${value.ScannedCount} scanned`,
-      `${operation} in ${milliseconds(tookMs)}`,
-      node && `last served by ${node}${az ? ` in ${az}` : ""}`,
-      value.ConsumedCapacity && `${value.ConsumedCapacity.CapacityUnits} RCU`,
-    ].filter(Boolean);
-    const next = value.LastEvaluatedKey;
-    return [
-      h("div", { class: "result-head" }, h("p", {}, facts.join(" · ")),
-        request.ExclusiveStartKey && h("button", { type: "button", onclick: () => this.run() }, "First page"),
-        next && h("button", { type: "button", onclick: () => this.run(next) }, "Next page")),
-      value.Items.length ? this.itemTable(value.Items) : null,
-      requestText(operation, request),
-    ].filter(Boolean);
+  async deleted(name) {
+    await (this.root.hidden ? this.open() : this.go(""));
+    this.report(`Deleted ${name}.`);
   }
 
-  itemTable(items) {
-    const keys = this.table.KeySchema.map((one) => one.AttributeName);
-    const others = new Set(items.flatMap((item) => Object.keys(item)).filter((name) => !keys.includes(name)).sort());
-    const columns = [...keys, ...others].slice(0, COLUMNS_MAX);
-    const rows = items.map((item) => h("tr", {}, columns.map((name, index) => {
-      const text = cut(shown(item[name]));
-      if (index) return h("td", { class: item[name]?.N !== undefined && "number" }, text);
-      return h("th", { scope: "row" }, h("button", { type: "button", class: "link", title: "Open the full item", onclick: () => this.openItem(item) }, text || "(empty)"));
-    })));
-    return h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": "Items" },
-      tableOf(columns.map((text) => ({ text, number: items.some((item) => item[text]?.N !== undefined) && text !== columns[0] })), rows));
+  report(...outcome) {
+    this.notice.replaceChildren(...outcome);
+    // The button that had the focus may be gone.
+    if (document.activeElement === document.body) this.detail.focus({ preventScroll: true });
   }
 }
 
-const cut = (text) => (text.length > CELL_CHARACTERS_MAX ? `${text.slice(0, CELL_CHARACTERS_MAX)}…` : text);
+async function tableNames(region) {
+  const names = [];
+  let start;
+  do {
+    const { value } = await dynamodb("ListTables", { ExclusiveStartTableName: start }, region);
+    names.push(...value.TableNames);
+    start = value.LastEvaluatedTableName;
+  } while (start);
+  return names;
+}
 
-const errorText = (error) => h("p", { class: "error", role: "alert" }, error.code ? `${error.code}: ${error.message}` : String(error));
+class TablePage {
+  constructor(table, region, view) {
+    Object.assign(this, { table, region, view, tabs: {} });
+    const name = table.TableName;
+    const backupStarted = (backup) => view.report(`Started the backup ${backup}. Follow it under `, h("a", { href: "#backups" }, "Backups"), ".");
+    this.summary = h("span", { class: "more" });
+    this.links = Object.entries(TABS).map(([tab, { title }]) => h("a", { href: hashOf(name, tab), "data-tab": tab }, title));
+    this.body = h("div");
+    this.element = h("div", {},
+      h("div", { class: "panel-head" }, h("h2", {}, name), this.summary,
+        h("div", { class: "actions" },
+          button("New item", () => editItem(this.table, region, null, () => view.changed())),
+          button("Back up", () => askToBackUp(this.table, region, backupStarted)),
+          button("Empty", () => askToEmpty(this.table, region, (outcome) => view.changed(outcome)), { class: "danger" }),
+          button("Delete", () => askToDelete(this.table, region, () => view.deleted(name)), { class: "danger" }))),
+      h("nav", { class: "tabs", "aria-label": "Views of the table" }, this.links),
+      this.body);
+  }
 
-const requestText = (operation, request) =>
-  h("details", {}, h("summary", {}, "Request"), h("pre", {}, `${operation} ${JSON.stringify(request, null, 2)}`));
+  show(table, name) {
+    this.table = table;
+    setText(this.summary, `key: ${keyNames(table).join(", ")} · ${table.TableStatus.toLowerCase()}`);
+    for (const link of this.links) {
+      if (link.dataset.tab === name) link.setAttribute("aria-current", "page");
+      else link.removeAttribute("aria-current");
+    }
+    const tab = (this.tabs[name] ??= new TABS[name].Tab(table, this.region, () => this.view.changed()));
+    if (!tab.element.isConnected) this.body.replaceChildren(tab.element);
+    tab.show(table);
+  }
+}

@@ -28,10 +28,20 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+export const options = (values, text = (value) => value) => values.map((value) => h("option", { value }, text(value)));
+export const field = (text, ...controls) => h("label", { class: "field" }, text, ...controls);
+export const button = (text, onclick, properties) => h("button", { type: "button", onclick, ...properties }, text);
+export const alertOf = (text) => h("p", { class: "error", role: "alert" }, text);
+
+// Prepares a row for a stacking table.
+export function labelled(headings, row) {
+  [...row.cells].forEach((cell, column) => (cell.dataset.label = headings[column].text));
+  return row;
+}
+
 // In a narrow window each row becomes a block of labelled lines (style.css), so that no column is off screen.
 export function stackingTable(headings, rows) {
-  for (const row of rows) [...row.cells].forEach((cell, column) => (cell.dataset.label = headings[column].text));
-  const made = table(headings, rows);
+  const made = table(headings, rows.map((row) => labelled(headings, row)));
   made.className = "stacks";
   return made;
 }

@@ -3,23 +3,36 @@
 import { dynamodb } from "./api.js";
 import { h } from "./dom.js";
 import { FILTER_TYPES } from "./expressions.js";
+import { errorText } from "./format.js";
+
+export const STAY_OPEN = Symbol("stay open");
 
 export function openDialog(title, content, buttons) {
   const error = h("p", { class: "error", role: "alert" });
-  const dialog = h("dialog", { "aria-labelledby": "dialog-title", onclose: () => dialog.remove() },
+  const closing = new AbortController();
+  const onclose = () => {
+    closing.abort();
+    dialog.remove();
+  };
+  const dialog = h("dialog", { "aria-labelledby": "dialog-title", onclose },
     h("h2", { id: "dialog-title" }, title), ...content, error,
     h("div", { class: "dialog-end" }, h("button", { type: "button", onclick: () => dialog.close() }, "Close"), ...buttons));
   document.body.append(dialog);
   dialog.showModal();
-  // Does `work`, then closes; what is refused is said as the service says it.
+  let isWorking = false;
+  // Runs `work(signal)`, then closes the dialog unless the result is STAY_OPEN. An error is shown in the dialog. The signal
+  // is aborted when the dialog closes.
   return async (work) => {
+    // A double click must not send a request twice.
+    if (isWorking) return;
+    isWorking = true;
     error.textContent = "";
     try {
-      await work();
-      dialog.close();
+      if ((await work(closing.signal)) !== STAY_OPEN) dialog.close();
     } catch (refusal) {
-      error.textContent = refusal.code ? `${refusal.code}: ${refusal.message}` : refusal.message;
+      error.textContent = errorText(refusal);
     }
+    isWorking = false;
   };
 }
 

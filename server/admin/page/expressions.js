@@ -52,7 +52,7 @@ class Names {
   }
 }
 
-// `form`: table, index, partition and sort {name, type, condition, values}, filters, limit, descending, strong, start.
+// `form`: table, index, partition and sort {name, type, condition, values}, filters, limit, descending, strong.
 // Without a partition key value it is a Scan.
 export function buildRequest(form) {
   const names = new Names();
@@ -82,9 +82,26 @@ export function buildRequest(form) {
   if (filters.length) request.FilterExpression = filters.join(" AND ");
   if (Object.keys(names.names).length) request.ExpressionAttributeNames = names.names;
   if (Object.keys(names.values).length) request.ExpressionAttributeValues = names.values;
-  if (form.start) request.ExclusiveStartKey = form.start;
   return { operation: isQuery ? "Query" : "Scan", request };
 }
+
+// An attribute's value, or undefined. Attributes may have names such as `constructor`, which every object inherits.
+export const attributeOf = (item, name) => (Object.hasOwn(item, name) ? item[name] : undefined);
+
+// The names of all attributes of `items`: those of `keys` first, then the others in the order of their code points.
+export function columnsOf(items, keys) {
+  const names = new Set(items.flatMap((item) => Object.keys(item)));
+  const others = [...names].filter((name) => !keys.includes(name)).sort(byCodePoints);
+  return [...keys.filter((name) => names.has(name) || !items.length), ...others];
+}
+
+function byCodePoints(one, other) {
+  let index = 0;
+  while (index < one.length && one[index] === other[index]) index++;
+  return (one.codePointAt(index) ?? -1) - (other.codePointAt(index) ?? -1);
+}
+
+export const keyNames = (table) => table.KeySchema.map((one) => one.AttributeName);
 
 // A value as a person reads it in a table cell.
 export function shown(value) {

@@ -45,4 +45,9 @@ export function listed(names) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
+export const cut = (text, charactersMax) => (text.length > charactersMax ? `${text.slice(0, charactersMax)}…` : text);
+
+// An error of the service has a code.
+export const errorText = (error) => (error.code ? `${error.code}: ${error.message}` : error.message);
+
 export const partitionName = (id) => (id === 0 ? "catalog" : `partition ${id}`);

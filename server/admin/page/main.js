@@ -60,7 +60,7 @@ function showView() {
     if (link.hash === `#${view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  if (view === "data") data.open(rest.map(decodeURIComponent).join("/"));
+  if (view === "data") data.open(...rest.map(decodeURIComponent));
   transactions.ask();
   backups.ask();
   regions.ask();

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
+import { createInterface } from "node:readline/promises";
 import { chromium } from "playwright-core";
 
 const [executablePath, url, folder] = process.argv.slice(2);
@@ -25,6 +26,13 @@ page.on("console", (message) => message.type() === "error" && !isWanted(message.
 page.on("request", (request) => request.url().startsWith(url) || problems.push(request.url()));
 
 const say = (text) => console.log(text);
+let input;
+// Asks the test to do something, and waits until it has.
+async function ask(text) {
+  input ??= createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  say(text);
+  await input.next();
+}
 const screenshot = (name, options) => page.screenshot({ path: `${folder}/${name}.png`, ...options });
 // Screenshots for the manual are slow to render, so they are taken only on request.
 const shot = (name, options) => process.env.TRIZONE_PICTURES && screenshot(name, options);
@@ -51,4 +59,4 @@ async function session(...steps) {
   }
 }
 
-export { audit, expectRefusals, page, say, session, shot, url };
+export { ask, audit, expectRefusals, page, say, session, shot, url };

@@ -1,4 +1,4 @@
-// A person delays one link between regions, and pauses another. Called by test_console_browser.py:
+// A person delays one link between regions, pauses another, and works with a replica. Called by test_console_browser.py:
 //   node regions.mjs CHROMIUM URL FOLDER
 
 import { audit, page, session, shot, url } from "./person.mjs";
@@ -37,4 +37,21 @@ async function pause() {
   await row(/us-east-1 us-west-1 .* replicating/);
 }
 
-await session(look, delay, pause);
+async function useAReplica() {
+  await page.goto(`${url}#data`);
+  await page.getByLabel("Region", { exact: true }).selectOption("eu-west-1");
+  await page.getByRole("link", { name: "Music" }).click();
+  await page.getByRole("link", { name: "Settings" }).click();
+  await page.getByText(/^arn:aws:dynamodb:eu-west-1:\d+:table\/Music$/).waitFor();
+  await page.getByRole("term").getByText("us-west-1").waitFor();
+  await shot("console_settings_of_a_replica");
+  await page.getByRole("link", { name: "Stream", exact: true }).click();
+  await page.getByRole("button", { name: "Read from the start" }).click();
+  await page.getByRole("region", { name: "Stream records" }).getByRole("button").last().click();
+  await page.getByText('"awsRegion": "eu-west-1"').waitFor();
+  await press("Close");
+  await press("Empty");
+  await page.getByText(/also deleted in us-\w+-1 and us-\w+-1/).waitFor();
+}
+
+await session(look, delay, pause, useAReplica);

@@ -1,16 +1,15 @@
 // A person's session at the console, in a real browser. Called by test_console_browser.py:
 //   node session.mjs CHROMIUM URL FOLDER
-// Prints a line for each thing done; a line on standard input says that the killed node was started again.
+// Prints a line for each thing done; a line on standard input says that the test has done what was asked of it.
 
 import assert from "node:assert/strict";
-import { createInterface } from "node:readline/promises";
-import { audit, page, say, session, shot, url } from "./person.mjs";
+import { ask, audit, page, say, session, shot, url } from "./person.mjs";
+import { workWithATable } from "./tables.mjs";
 
 const leaderOf = (partition) => page.locator(`[data-partition="${partition}"] .leader`);
 const buttonsOf = (name) => page.getByRole("group", { name: `Faults for ${name}` });
 const summary = page.locator("#summary");
 const tile = (name) => page.locator(".tile", { has: page.getByRole("heading", { name }) });
-const input = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 async function waitFor(what, check) {
   const began = performance.now();
@@ -44,10 +43,7 @@ async function killALeader() {
   await summary.getByText("3 of 3 nodes up").waitFor();
 }
 
-async function startedAgain(victim) {
-  say(`killed ${victim}`);
-  await input.next();
-}
+const startedAgain = (victim) => ask(`killed ${victim}`);
 
 async function loseTheMajority() {
   const victims = ["n1", "n2"];
@@ -129,4 +125,4 @@ async function lookOnAPhoneInTheDark() {
   say("narrow and dark");
 }
 
-await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, lookAtTransactions, lookOnAPhoneInTheDark);
+await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, ...workWithATable, lookAtTransactions, lookOnAPhoneInTheDark);

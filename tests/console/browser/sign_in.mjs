@@ -1,4 +1,4 @@
-// A user of a secure cluster signs in, is denied a table and a view, and signs out. Further argument: the link.
+// A user of a secure cluster signs in, is denied a table, actions and a view, and signs out. Further argument: the link.
 
 import assert from "node:assert/strict";
 import { audit, expectRefusals, page, session, shot, url } from "./person.mjs";
@@ -32,6 +32,34 @@ async function beDenied() {
   await shot("denied_view");
 }
 
+// She may describe Orders, and nothing else.
+async function beDeniedActions() {
+  const denied = (action) => page.getByText(`not authorized to perform: dynamodb:${action} `).waitFor();
+  const press = (name) => page.getByRole("button", { name, exact: true }).click();
+  const open = (name) => page.getByRole("link", { name, exact: true }).click();
+  await open("Data");
+  await open("Orders");
+  await denied("Scan");
+  await open("PartiQL");
+  await press("Run");
+  await denied("PartiQLSelect");
+  await open("Stream");
+  await denied("DescribeStream");
+  await page.getByText(/^Paused · 0 records/).waitFor();
+  await open("Settings");
+  await Promise.all(["DescribeTimeToLive", "DescribeContinuousBackups", "ListTagsOfResource"].map(denied));
+  await page.getByText("pk (string)").waitFor();
+  await shot("denied_settings");
+  for (const [name, text, action] of [["Back up", "nightly", "CreateBackup"], ["Empty", "Orders", "Scan"], ["Delete", "Orders", "DeleteTable"]]) {
+    await press(name);
+    await page.getByRole("dialog").getByRole("textbox").fill(text);
+    await page.keyboard.press("Enter");
+    await denied(action);
+    await press("Close");
+    await page.locator("dialog").waitFor({ state: "detached" });
+  }
+}
+
 async function signOut() {
   await page.getByRole("button", { name: "Sign out" }).click();
   await signedOut.waitFor();
@@ -39,4 +67,4 @@ async function signOut() {
   await page.getByText("has already been used").waitFor();
 }
 
-await session(arrive, signIn, beDenied, signOut);
+await session(arrive, signIn, beDenied, beDeniedActions, signOut);

@@ -1,0 +1,43 @@
+// The Items tab of a table: the query builder, its results and the item editor.
+
+import { dynamodb } from "./api.js";
+import { Builder } from "./builder.js";
+import { alertOf, h } from "./dom.js";
+import { editItem, keyOf } from "./editor.js";
+import { keyNames } from "./expressions.js";
+import { errorText } from "./format.js";
+import { Results } from "./results.js";
+
+export class ItemsTab {
+  constructor(table, region) {
+    Object.assign(this, { table, region });
+    this.results = new Results({ region, fileName: table.TableName, keys: keyNames(table), openItem: (row) => this.openItem(row) });
+    this.builder = new Builder(table, () => this.results.show(this.builder.request()));
+    this.element = h("div", {}, this.builder.form, this.results.element);
+  }
+
+  // Reads the current page again.
+  show() {
+    const { read, position } = this.results.current ?? { read: this.builder.request() };
+    return this.results.show(read, position);
+  }
+
+  // A row may be a part of its item (an index) or an old state of it (an eventual read), and saving replaces the whole
+  // item: so the whole one is edited, as it is now.
+  async openItem(row) {
+    const { table, region, results: { element } } = this;
+    element.querySelector(":scope > .error")?.remove();
+    try {
+      const { value } = await dynamodb("GetItem", { TableName: table.TableName, Key: keyOf(table, row), ConsistentRead: true }, region);
+      // Meanwhile another table was chosen, or a second click was faster.
+      if (!element.isConnected || document.querySelector("dialog[open]")) return;
+      if (value.Item) editItem(table, region, value.Item, () => this.show());
+      else {
+        await this.show();
+        element.prepend(alertOf("This item was deleted after the results were loaded."));
+      }
+    } catch (error) {
+      element.prepend(alertOf(errorText(error)));
+    }
+  }
+}

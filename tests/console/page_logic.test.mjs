@@ -1,0 +1,122 @@
+// The page's pure modules, run by test_console_page_logic.py in a directory that has a copy of them in page/.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { emptyTable } from "./page/emptying.js";
+import { collect, csvLines } from "./page/files.js";
+import { pagesOf, retrying } from "./page/paging.js";
+import { StreamReader } from "./page/stream_reader.js";
+
+const NEVER = new AbortController().signal;
+const noWait = async () => {};
+const failure = (status, code) => Object.assign(new Error(code), { status, code });
+const UNAVAILABLE = failure(503, "ServiceUnavailable");
+const range = (count) => Array.from({ length: count }, (_, index) => index);
+
+// A `call` that expects these requests in order. Each step is [operation, some members of the request, response or error].
+function scripted(...steps) {
+  const call = async (operation, request) => {
+    const [wanted, members, response] = steps.shift() ?? [];
+    assert.equal(operation, wanted);
+    for (const [name, value] of Object.entries(members)) assert.deepEqual(request[name], value, name);
+    if (response instanceof Error) throw response;
+    return response;
+  };
+  return Object.assign(call, { steps });
+}
+
+test("a download continues past empty pages and a failover", async () => {
+  const call = scripted(
+    ["ExecuteStatement", { NextToken: undefined }, { Items: [], NextToken: "a", LastEvaluatedKey: {} }],
+    ["ExecuteStatement", { NextToken: "a", ExclusiveStartKey: undefined }, UNAVAILABLE],
+    ["ExecuteStatement", { NextToken: "a" }, { Items: [{}] }]);
+  assert.deepEqual(await collect(pagesOf(retrying(call, NEVER, noWait), "ExecuteStatement", {}), () => {}), { items: [{}], isComplete: true });
+});
+
+test("a download says whether a limit left items out", async () => {
+  const pages = [{ Items: [{}, {}] }, { Items: [{}] }, { Items: [] }];
+  const lineBytes = '{"Item":{}}\n'.length;
+  for (const [itemsMax, bytesMax, count] of [[3, 3 * lineBytes, 3], [2, Infinity, 2], [3, 3 * lineBytes - 1, 2]]) {
+    const { items, isComplete } = await collect(pages, () => {}, itemsMax, bytesMax);
+    assert.deepEqual([items.length, isComplete], [count, count === 3]);
+  }
+});
+
+test("CSV is refused if attribute names are data", () => {
+  assert.throws(() => csvLines(range(5000).map((index) => ({ [`a${index}`]: { N: "1" } })), []), /too many different attribute names/);
+});
+
+const TABLE = { TableName: "T", KeySchema: [{ AttributeName: "a.b" }] };
+const keys = (count) => range(count).map((index) => ({ "a.b": { N: `${index}` } }));
+const deletes = (some) => ({ T: some.map((Key) => ({ DeleteRequest: { Key } })) });
+
+test("emptying sends unprocessed and failed deletes again, and counts each item once", async () => {
+  const all = keys(27);
+  const call = scripted(
+    ["Scan", { ConsistentRead: true, ExpressionAttributeNames: { "#k0": "a.b" } }, { Items: all.slice(0, 26), LastEvaluatedKey: all[25] }],
+    ["BatchWriteItem", { RequestItems: deletes(all.slice(0, 25)) }, { UnprocessedItems: deletes([all[3]]) }],
+    ["BatchWriteItem", { RequestItems: deletes([all[25], all[3]]) }, UNAVAILABLE],
+    ["BatchWriteItem", { RequestItems: deletes([all[25], all[3]]) }, { UnprocessedItems: {} }],
+    ["Scan", { ExclusiveStartKey: all[25] }, { Items: [all[26]] }],
+    ["BatchWriteItem", { RequestItems: deletes([all[26]]) }, {}]);
+  const counts = [];
+  await emptyTable(call, TABLE, NEVER, (count) => counts.push(count), noWait);
+  assert.deepEqual(counts, [24, 2, 1]);
+});
+
+test("emptying gives up on a table that processes nothing", async () => {
+  const call = async (operation, request) => (operation === "Scan" ? { Items: keys(1) } : { UnprocessedItems: request.RequestItems });
+  await assert.rejects(emptyTable(call, TABLE, NEVER, assert.fail, noWait), /not accepting deletes/);
+});
+
+const shard = (ShardId, ParentShardId, EndingSequenceNumber) => ({ ShardId, ParentShardId, SequenceNumberRange: { EndingSequenceNumber } });
+const listing = (Shards, more) => ["DescribeStream", {}, { StreamDescription: { Shards, StreamStatus: "ENABLED", ...more } }];
+const seek = (ShardId, ShardIteratorType, more) => ["GetShardIterator", { ShardId, ShardIteratorType, ...more }, { ShardIterator: ShardId }];
+const read = (ShardIterator, numbers, NextShardIterator) =>
+  ["GetRecords", { ShardIterator }, { Records: numbers.map((number) => ({ dynamodb: { SequenceNumber: `${number}` } })), NextShardIterator }];
+const failedRead = (ShardIterator, error) => ["GetRecords", { ShardIterator }, error];
+
+// Polls until the script is used up. Resolves to the sequence numbers and error codes in the order in which they came.
+async function follow(nowS, ...steps) {
+  const call = scripted(...steps);
+  const reader = new StreamReader(call, "arn", nowS);
+  const seen = [];
+  for (let polls = steps.length; call.steps.length && polls; polls--) {
+    const { records, error } = await reader.poll(() => true);
+    seen.push(...records.map((record) => Number(record.dynamodb.SequenceNumber)), ...(error ? [error.code] : []));
+  }
+  assert.deepEqual(call.steps, []);
+  return { seen, reader };
+}
+
+test("a reader skips the past, and reads a child shard from its start", async () => {
+  const { seen } = await follow(100,
+    listing([shard("old", undefined, "1")], { LastEvaluatedShardId: "old" }), listing([shard("a", "old")]),
+    seek("a", "LATEST"), read("a", [2]),
+    listing([shard("a", "old", "2"), shard("b", "a")]), seek("b", "TRIM_HORIZON"), read("b", [3], "b"));
+  assert.deepEqual(seen, [2, 3]);
+});
+
+test("a reader finishes a parent before its child, and ends with a disabled stream", async () => {
+  const shards = listing([shard("a", undefined, "2"), shard("b", "a", "3")], { StreamStatus: "DISABLED" });
+  const { seen, reader } = await follow(null, shards, seek("a", "TRIM_HORIZON"), read("a", [1], "a2"), read("a2", [2]), seek("b", "TRIM_HORIZON"), read("b", [3]), shards);
+  assert.deepEqual([seen, reader.hasEnded], [[1, 2, 3], true]);
+});
+
+test("a shard without a leader keeps its position and does not hold back the others", async () => {
+  const { seen } = await follow(100, listing([shard("a"), shard("b")]),
+    seek("a", "LATEST"), failedRead("a", UNAVAILABLE), seek("b", "LATEST"), read("b", [1], "b2"),
+    read("a", [10], "a2"), read("b2", [9], "b3"));
+  assert.deepEqual(seen, [1, "ServiceUnavailable", 9, 10]);
+});
+
+test("an expired iterator loses nothing, and trimmed records are reported", async () => {
+  const expired = failedRead("a", failure(400, "ExpiredIteratorException"));
+  const steps = [
+    listing([shard("a")]), seek("a", "LATEST"), expired, seek("a", "AT_TIMESTAMP", { Timestamp: 100 }), read("a", [1], "a"),
+    expired, seek("a", "AFTER_SEQUENCE_NUMBER", { SequenceNumber: "1" }), read("a", [2], "a")];
+  const whole = await follow(100.5, ...steps);
+  assert.deepEqual([whole.seen, whole.reader.hasGap], [[1, 2], false]);
+  const cut = await follow(100.5, ...steps, failedRead("a", failure(400, "TrimmedDataAccessException")), seek("a", "TRIM_HORIZON"), read("a", [7], "a"));
+  assert.deepEqual([cut.seen, cut.reader.hasGap], [[1, 2, 7], true]);
+});

@@ -1,0 +1,64 @@
+"""The pure JavaScript modules of the console's page, run by Node.js without a browser or a cluster."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cli.transfer.writers import CsvRows, json_line
+from dynamo.values import Item
+from server.admin.app import PAGE
+
+pytestmark = [pytest.mark.integration, pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")]
+
+TEXTS = ("=1+1", "+1", "-1", "@a", "\t=a", "\r=a", "a\n=b", '=HYPERLINK("a","b")', "a,=b", " ", "", "Müller 😀", "\x00")
+ITEMS: list[Item] = [
+    *({"pk": {"S": text}, f"{text}!": {"S": text}} for text in TEXTS),
+    {"pk": {"S": "numbers"}, "n": {"N": f"-0.{'1234567890' * 3}12345678"}, "ns": {"NS": ["1", "9" * 38]}},
+    {"pk": {"S": "others"}, "b": {"B": "+w=="}, "t": {"BOOL": True}, "z": {"NULL": True}, "l": {"L": [{"S": '"'}]}},
+    {
+        "pk": {"S": "names"},
+        "constructor": {"S": "a"},
+        "__proto__": {"M": {"é": {"N": "1"}}},
+        "😀": {"N": "1"},
+        "\uffee": {"N": "2"},
+    },
+]
+WRITE_FILES = """
+import { readFileSync } from "node:fs";
+import { csvLines, jsonLines } from "./page/files.js";
+const items = JSON.parse(readFileSync(0, "utf8"));
+console.log(JSON.stringify([csvLines(items, ["pk"]).join(""), jsonLines(items).join("")]));
+"""
+
+
+@pytest.fixture
+def modules(tmp_path: Path) -> Path:
+    """A directory in which Node.js loads the page's scripts as ES modules."""
+    shutil.copytree(PAGE, tmp_path / "page")
+    (tmp_path / "package.json").write_text('{"type": "module"}')
+    return tmp_path
+
+
+def run_node(directory: Path, *arguments: str, given: str = "") -> str:
+    done = subprocess.run(
+        ["node", *arguments], cwd=directory, input=given, capture_output=True, encoding="utf-8", check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_paging_emptying_and_following_a_stream(modules: Path) -> None:
+    run_node(modules, str(shutil.copy(Path(__file__).parent / "page_logic.test.mjs", modules)))
+
+
+@pytest.mark.parametrize("items", [ITEMS, [{"pk": {"S": ""}}]], ids=["all types", "one empty field"])
+def test_a_download_has_the_text_of_trizone_export(modules: Path, items: list[Item]) -> None:
+    as_csv, as_json = json.loads(run_node(modules, "--input-type=module", "-e", WRITE_FILES, given=json.dumps(items)))
+    rows = CsvRows(["pk", *sorted({name for item in items for name in item} - {"pk"})], ",", escapes_formulas=True)
+    assert as_csv == "\ufeff" + rows.header() + "".join(map(rows.row, items))
+    assert as_json == "".join(map(json_line, items))
