@@ -10,6 +10,7 @@ from datetime import datetime
 
 from local.console_api import Json
 from runtime.listening import reachable_host
+from runtime.texts import printable
 from topology.addresses import is_loopback
 from topology.archive_settings import S3_SCHEME
 from topology.problems import Problem, backup_problems, by_kind, failed_jobs
@@ -20,11 +21,6 @@ from topology.settings import ClusterSettings
 def local_time(time_ms: int | None) -> str:
     """The second on this machine's clock, as `--at` takes it."""
     return f"{datetime.fromtimestamp(time_ms // 1000):%Y-%m-%d %H:%M:%S}" if time_ms else "-"
-
-
-def printable(text: str) -> str:
-    """Without the control characters of a terminal."""
-    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def troubles(report: Json) -> list[list[str]]:

@@ -12,7 +12,6 @@ import typer
 from rich.markup import escape
 
 from cli import console
-from cli.backup_lines import printable
 from cli.completion import default_folder
 from cli.options import DEFAULT_DATA_HELP, JsonOption
 from local.certificate_report import report
@@ -29,6 +28,7 @@ from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
 from local.invocation import TRIZONE, option, shortest
 from local.tables import FittedTable
+from runtime.texts import printable
 from topology.certificates import remembered_directory
 from topology.settings import ClusterSettings, load_settings
 from wire.tls import CA_FILE, CERT_FILE, KEY_FILE, ROLE_CA_FILE

@@ -8,7 +8,6 @@ from typing import Annotated, Final
 import typer
 from rich.markup import escape
 
-from cli.backup_lines import printable
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, SettingOption, run_by_default
 from dax.control.nodes import CacheNodes, FlushFailed, no_response_text
@@ -18,6 +17,7 @@ from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 from local.tables import FittedTable
+from runtime.texts import printable
 from topology.certificates import operator_certificates
 from topology.dax_settings import TTL_MS_MAX
 from topology.settings import ClusterSettings

@@ -10,7 +10,6 @@ from typing import Annotated
 import typer
 from rich.markup import escape
 
-from cli.backup_lines import printable
 from cli.console import note, out, say, show
 from cli.members.waiting import until_complete
 from cli.options import DataOption, JsonOption
@@ -24,6 +23,7 @@ from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.tables import FittedTable
 from runtime.clock import SystemClock
+from runtime.texts import printable
 
 ROTATE_TIMEOUT_S = 60.0
 POLL_S = 0.3

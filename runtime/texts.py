@@ -81,6 +81,11 @@ def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Itera
         raise NotText(number + 1, f"not valid {encoding.upper()}: {error.reason}") from error
 
 
+def printable(text: str) -> str:
+    """The text with escapes in place of the control characters of a terminal."""
+    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+
+
 def codec_name(name: str) -> str:
     """Python's name of a character encoding such as `Windows-1252`; empty if there is no such encoding."""
     try:

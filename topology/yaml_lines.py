@@ -7,6 +7,7 @@ duplicate key is a problem and not a silent overwrite, and every key that was re
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -75,10 +76,19 @@ def render_path(path: Path) -> str:
     return text
 
 
-def parse(source: str | bytes, *, as_text: bool = False, values_max: int = VALUES_MAX) -> Document:
+def parse(
+    source: str | bytes,
+    *,
+    as_text: bool = False,
+    values_max: int = VALUES_MAX,
+    depth_max: int = DEPTH_MAX,
+    tag_key: Callable[[str], str] | None = None,
+) -> Document:
     """Read one YAML document, a text or the bytes of a file. What is wrong becomes a problem; nothing is raised.
 
-    With `as_text`, every scalar but null keeps its spelling: `2012-10-17`, `no` and `007` are strings.
+    With `as_text`, every scalar but null keeps its spelling: `2012-10-17`, `no` and `007` are strings. With `tag_key`
+    as well, the text is read as a CloudFormation template: `!Name value` becomes `{tag_key("Name"): value}`, and
+    `True` and `False` are spelled in lower case.
     """
     document = Document()
     text = ""
@@ -89,7 +99,7 @@ def parse(source: str | bytes, *, as_text: bool = False, values_max: int = VALUE
         try:
             root = loader.get_single_node()
             if root is not None:
-                _Reader(loader, document, as_text, values_max).read(root, ())
+                _Reader(loader, document, as_text, values_max, depth_max, tag_key).read(root, ())
         finally:
             loader.dispose()
     except texts.NotText as error:
@@ -150,7 +160,17 @@ class _Loader(yaml.SafeLoader):
 class _Reader:
     """Walks the node graph once, filling the document."""
 
-    def __init__(self, loader: yaml.SafeLoader, document: Document, as_text: bool, values_max: int) -> None:
+    def __init__(
+        self,
+        loader: yaml.SafeLoader,
+        document: Document,
+        as_text: bool,
+        values_max: int,
+        depth_max: int,
+        tag_key: Callable[[str], str] | None,
+    ) -> None:
+        self._depth_max = depth_max
+        self._tag_key = tag_key
         self._loader = loader
         self._as_text = as_text
         self._values_max = values_max
@@ -163,8 +183,14 @@ class _Reader:
 
     def _value(self, node: yaml.Node, path: Path) -> Any:
         self._values += 1
-        if len(path) > DEPTH_MAX or self._values > self._values_max:
+        if len(path) > self._depth_max or self._values > self._values_max:
             raise yaml.MarkedYAMLError(problem="nested too deeply or too large", problem_mark=node.start_mark)
+        if self._tag_key and node.tag.startswith("!"):
+            key = self._tag_key(node.tag[1:])
+            return {key: self._untagged(node, (*path, key))}
+        return self._untagged(node, path)
+
+    def _untagged(self, node: yaml.Node, path: Path) -> Any:
         if isinstance(node, yaml.MappingNode):
             return self._mapping(node, path)
         if isinstance(node, yaml.SequenceNode):
@@ -198,7 +224,10 @@ class _Reader:
 
     def _text(self, node: yaml.Node, path: Path) -> str | None:
         line = node.start_mark.line + 1
-        if not node.tag.startswith("tag:yaml.org,2002:"):
+        if self._tag_key:
+            if node.tag.endswith(":bool") and node.value.lower() in ("true", "false"):
+                return str(node.value.lower())
+        elif not node.tag.startswith("tag:yaml.org,2002:"):
             self._document.problems.append(Problem(line, path, "a value that starts with ! must be in quotes"))
         elif getattr(node, "style", None) is None and node.value.startswith(("//", "/*")):
             # In a JSON list, YAML would join such a comment with the next value.

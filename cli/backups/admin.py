@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from cli.backup_lines import local_time, printable, table_of
+from cli.backup_lines import local_time, table_of
 from cli.backups.names import check_table_name, no_such_table
 from cli.name_lookup import table_names
 from dynamo.arns import table_arn
@@ -17,6 +17,7 @@ from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from runtime.spelling import did_you_mean
+from runtime.texts import printable
 
 ANSWER_S_MAX = 60.0
 CHOICES_SHOWN_MAX = 10

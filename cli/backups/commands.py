@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from cli.backup_lines import folder_lines, local_time, printable, table_of, troubles
+from cli.backup_lines import folder_lines, local_time, table_of, troubles
 from cli.backups.admin import BackupOperator, find_backup, region_of, rows_of_table
 from cli.backups.listing import tables, window
 from cli.backups.names import check_name
@@ -30,6 +30,7 @@ from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.plurals import counted
 from runtime.spelling import did_you_mean
+from runtime.texts import printable
 from services.backups.timetable import KEEP_MAX, dated_name
 
 ROW_KINDS = ("backups", "recoveries", "jobs", "schedules")

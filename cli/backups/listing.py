@@ -10,11 +10,12 @@ from collections.abc import Iterable, Sequence
 from rich.filesize import decimal
 from rich.text import Text
 
-from cli.backup_lines import local_time, printable, table_of
+from cli.backup_lines import local_time, table_of
 from cli.backups.admin import id_of, region_of
 from local.console_api import Json
 from local.tables import FittedTable
 from router.http.authorization import DEFAULT_REGION
+from runtime.texts import printable
 
 JOBS_SHOWN_MAX = 50
 

@@ -6,11 +6,11 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from cli.backup_lines import printable
 from cli.name_lookup import table_names
 from local.console_api import Json
 from local.errors import EXIT_USAGE, CommandError
 from runtime.spelling import did_you_mean
+from runtime.texts import printable
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9_.-]{3,255}")
 

@@ -8,9 +8,9 @@ from typing import Annotated
 
 import typer
 
-from cli.backup_lines import printable
 from cli.console import say
 from local.console_api import Json
+from runtime.texts import printable
 
 TableArgument = Annotated[str, typer.Argument(help="Table name.")]
 RegionOption = Annotated[str, typer.Option(help="Region of the table.")]

@@ -14,7 +14,7 @@ from archive.locations import open_store, stores_of
 from archive.manifest import Manifest, backup_ids, copy_backup, read_manifest
 from archive.runs import Damaged
 from archive.stores import BadName, BucketMissing, ObjectMissing, ObjectStore, StoreUnavailable
-from cli.backup_lines import local_time, printable
+from cli.backup_lines import local_time
 from cli.backups.admin import BackupOperator, find_backup, id_of, region_of
 from cli.backups.progress import bar
 from cli.console import note
@@ -24,6 +24,7 @@ from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_
 from local.root_key import key_path
 from runtime.clock import SystemClock
 from runtime.root_key import VARIABLE, open_root_key
+from runtime.texts import printable
 from topology.settings import ClusterSettings
 
 _FROM_HINT = "set --from to the directory or s3://bucket/prefix that contains `manifests`, such as data/archive"

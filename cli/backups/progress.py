@@ -11,12 +11,12 @@ from threading import Event
 
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeElapsedColumn
 
-from cli.backup_lines import printable
 from cli.backups.admin import BackupOperator
 from cli.console import err, note
 from local.console_api import Json
 from local.errors import CommandError
 from runtime.clock import SystemClock
+from runtime.texts import printable
 
 LOOK_S_MIN = 0.1
 LOOK_S_MAX = 1.0

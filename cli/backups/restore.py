@@ -9,7 +9,7 @@ from typing import Annotated, NamedTuple
 
 import typer
 
-from cli.backup_lines import local_time, printable, table_of
+from cli.backup_lines import local_time, table_of
 from cli.backups.admin import BackupOperator, find_backup, id_of, region_of, rows_of_table
 from cli.backups.listing import window
 from cli.backups.names import check_name
@@ -26,6 +26,7 @@ from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.plurals import counted
 from runtime.spelling import did_you_mean
+from runtime.texts import printable
 from topology.job_kinds import RESTORE
 
 

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cli.backup_lines import printable
 from cli.inspection.findings import Finding, good, problem, warning
 from cli.inspection.security import is_open_to_others
 from cli.inspection.stores import is_evidence, newest_catalog, node_folders, opened, unheard
@@ -25,6 +24,7 @@ from local.probe import ask_cluster
 from local.root_key import CannotDecrypt, encrypted_stores, key_path, require_matching, require_outside
 from node.storage.sync_mark import kept_logs
 from runtime.root_key import RootKeyUnavailable, open_root_key
+from runtime.texts import printable
 from topology.settings import ClusterSettings
 from topology.table_status import encryption_report
 from topology.tables import tables_of

@@ -16,7 +16,6 @@ import typer
 
 from access.callers import Context, Need, Principal
 from access.least_privilege import compare, policy_for, relocate, to_terraform
-from cli.backup_lines import printable
 from cli.console import note, say
 from cli.options import DataOption
 from cli.policy.inputs import ContextOption, default_context, parse_context, usage_error, user_with_policies
@@ -24,6 +23,7 @@ from cli.policy.recorder import Recorded, Recorder, run_program
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.clock import SystemClock
+from runtime.texts import printable
 
 
 class Format(StrEnum):

@@ -14,7 +14,6 @@ from access.accounts import Accounts, load_accounts
 from access.callers import ROOT, Context, Need, Principal
 from access.evaluation import Decision, denial_message, evaluate, evaluate_trust, principal_key
 from access.policy import Policy
-from cli.backup_lines import printable
 from cli.console import say
 from cli.options import DataOption, JsonOption
 from cli.policy.inputs import (
@@ -31,6 +30,7 @@ from local.errors import EXIT_FAILED, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
+from runtime.texts import printable
 from topology.settings import ClusterSettings
 
 _Named = TypeVar("_Named")

@@ -13,7 +13,6 @@ from typing import Annotated
 
 import typer
 
-from cli.backup_lines import printable
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, run_by_default
 from cli.regions.view import link_line, region_tables
@@ -21,6 +20,7 @@ from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
+from runtime.texts import printable
 from topology.region_links import DELAY_MS_MAX
 
 ANSWER_S_MAX = 30.0

@@ -9,9 +9,9 @@ from collections.abc import Collection
 
 from rich.markup import escape
 
-from cli.backup_lines import printable
 from local.console_api import Json
 from local.tables import FittedTable
+from runtime.texts import printable
 
 
 def time_text(time_ms: int | None) -> str:

@@ -20,7 +20,6 @@ import orjson
 import typer
 
 from archive.zstd import zstd
-from cli.backup_lines import printable
 from cli.backups.names import check_table_name
 from cli.backups.options import tell
 from cli.backups.progress import bar
@@ -41,6 +40,7 @@ from dynamo.values import Item
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
+from runtime.texts import printable
 
 _GZIP_LEVEL: Final = 6
 _STEP_BYTES: Final = 1 << 20
@@ -80,7 +80,7 @@ def export_table(
     encoding = checked_encoding(encoding) or "utf-8"
     delimiter = checked_delimiter(delimiter) or ("\t" if ending_of(file) == ".tsv" else ",")
     with closing(TableClient(ClusterFolder(data), table, region)) as client:
-        if (description := client.describe()) is None:
+        if (description := client.describe(client.table)) is None:
             raise client.missing("check the table name and --region")
         keys = [one["AttributeName"] for one in description["KeySchema"]]
         with _output(file, force=force) as output, closing(_scanned(client, description["ItemCount"])) as items:

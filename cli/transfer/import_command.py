@@ -16,21 +16,22 @@ from typing import Annotated, Final
 
 import typer
 
-from cli.backup_lines import printable
 from cli.backups.names import check_table_name
 from cli.backups.options import tell
 from cli.backups.progress import bar
 from cli.console import note
 from cli.options import DataOption, JsonOption
-from cli.transfer.client import CONNECTIONS_MAX, TableClient, key_members
+from cli.transfer.client import TableClient, key_members
 from cli.transfer.inputs import InputFile, find_inputs, read_inputs
 from cli.transfer.options import FormatOption, RegionOption, checked_delimiter, checked_encoding
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
 from local.console_api import Json
+from local.dynamo_client import CONNECTIONS_MAX
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
+from runtime.texts import printable
 from services.imports.checks import Put, Rules
 from services.imports.csv_items import CsvOptions
 from services.imports.files import Reader
@@ -86,7 +87,7 @@ def import_files(
     csv = CsvOptions((), _typed("--column", column or (), None), checked_delimiter(delimiter), names)
     keys, counts = _typed("--key", key or (), "S"), _Counts()
     with closing(TableClient(ClusterFolder(data), table, region)) as client, TemporaryDirectory() as scratch:
-        description = client.describe()
+        description = client.describe(client.table)
         if description is None and not keys:
             raise client.missing("to create it, specify its key with --key NAME, or --key NAME:N for a number")
         reader = _reader(description, keys, csv)._replace(encoding=named)
@@ -197,7 +198,7 @@ def _write(inputs: Sequence[InputFile], reader: Reader, client: TableClient, cou
                 # A batch has each key once and ends before the next begins, which keeps the order of equal keys.
                 records = list({put.key: put.record for put in puts}.values())
                 requests = [records[at : at + _REQUEST_ITEMS_MAX] for at in range(0, len(records), _REQUEST_ITEMS_MAX)]
-                list(pool.map(client.put_all, requests))
+                list(pool.map(lambda records: client.put_all(client.table, records), requests))
                 counts.written += len(puts)
         if counts.written != counts.valid:
             raise CommandError("a file changed during the import", hint="run the command again")

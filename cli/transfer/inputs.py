@@ -13,10 +13,9 @@ from typing import Final, NamedTuple
 
 from archive.folder_store import FolderStore
 from archive.stores import BadName, ObjectInfo, StoreUnavailable
-from cli.backup_lines import printable
 from cli.transfer.options import Format, format_of
 from local.errors import EXIT_USAGE, CommandError
-from runtime.texts import encoding_of
+from runtime.texts import encoding_of, printable
 from services.imports.batches import Batch, Batcher, Failed, Position, list_input
 from services.imports.files import DAMAGE, Reader, unpacked
 from services.imports.ion_items import BINARY_MARK

@@ -40,7 +40,7 @@ def unpacked(stored: io.BufferedReader, compression: str) -> IO[bytes]:
     return cast("IO[bytes]", gzip.GzipFile(fileobj=stored) if found == "GZIP" else zstd.ZstdFile(stored))
 
 
-class _Metered(io.BufferedIOBase):
+class Metered(io.BufferedIOBase):
     """Counts the bytes since the last record, so that no reader can skip over gigabytes in search of the next."""
 
     def __init__(self, content: IO[bytes]) -> None:
@@ -65,7 +65,7 @@ class Reader(NamedTuple):
 
     def read(self, content: IO[bytes]) -> Iterator[Put | Fault]:
         """One for each record; the same ones whenever the same bytes are read."""
-        metered = _Metered(content)
+        metered = Metered(content)
         for entry in self._entries(cast("IO[bytes]", metered)):
             metered.bytes_left = SKIPPED_BYTES_MAX
             one = self.rules.check(entry) if isinstance(entry, Entry) else entry

@@ -16,7 +16,9 @@ from services.imports.text import TOO_LONG, Text
 
 _CONTENT: Final = re.compile(r"[^\s,\ufeff\x1a]")
 _SCAN_COUNTS: Final = r'(?:"(?:Count|ScannedCount|ConsumedCapacity)"\s*:\s*\w+\s*,\s*)*'
-_ARRAY: Final = re.compile(rf'\[(?=\s*[{{\]])|\{{\s*{_SCAN_COUNTS}"Items"\s*:\s*\[')
+_ARRAY: Final = re.compile(r"\[(?=\s*[{\]])")
+_ARRAY_OR_SCAN: Final = re.compile(rf'{_ARRAY.pattern}|\{{\s*{_SCAN_COUNTS}"Items"\s*:\s*\[')
+_NO_RECORD: Final = 'not DynamoDB JSON; expected a record such as {"Item":{"id":{"S":"a"}}}'
 # A brace too many would part an item from its further attributes, or from its condition.
 _LEFT_OVER: Final = re.compile(r'[ \t]*\}|\s*,\s*"')
 # What follows a record, and a token that the window has cut, are within so many characters.
@@ -37,38 +39,49 @@ _DECODER: Final = json.JSONDecoder(object_pairs_hook=_unique, parse_int=float)
 
 def read_json(text: Text) -> Iterator[Entry | Fault]:
     """One for each record. Raises Unreadable."""
+    for entry, is_scanned in read_objects(text, _DECODER, _NO_RECORD):
+        if isinstance(entry, Entry) and (is_scanned or "Item" not in entry.members):
+            entry = entry._replace(members={"Item": entry.members})
+        yield entry
+
+
+def read_objects(
+    text: Text, decoder: json.JSONDecoder, no_object: str, *, opens_scans: bool = True
+) -> Iterator[tuple[Entry | Fault, bool]]:
+    """Each object as it is written, and whether it is one of the `Items` of a Scan. Raises Unreadable.
+
+    `no_object` is the reason given for other text. Without `opens_scans`, a saved Scan is a single object.
+    """
+    opening = _ARRAY_OR_SCAN if opens_scans else _ARRAY
     opened: Place | None = None
     is_scan = False
     while True:
         text.skip_to(_CONTENT)
         if not (ahead := text.peek(_AHEAD_CHARACTERS)):
             break
-        if not opened and (array := _ARRAY.match(ahead)):
+        if not opened and (array := opening.match(ahead)):
             opened, is_scan = text.place, ahead[0] == "{"
             text.take(array.end())
         elif opened and ahead[0] == "]":
             if not is_scan:
                 text.take(1)
-            elif isinstance(rest := _take_object(text, '{"Items":['), Fault):
-                yield rest
+            elif isinstance(rest := _take_object(text, decoder, '{"Items":['), Fault):
+                yield rest, False
             opened, is_scan = None, False
         elif ahead[0] != "{":
-            yield _broken(text, "", 'not DynamoDB JSON; expected a record such as {"Item":{"id":{"S":"a"}}}')
+            yield _broken(text, "", no_object), False
         else:
-            entry = _take_object(text)
-            if isinstance(entry, Entry) and (is_scan or "Item" not in entry.members):
-                entry = entry._replace(members={"Item": entry.members})
-            yield entry
+            yield _take_object(text, decoder), is_scan
     if opened:
-        yield Fault(text.place, f"the array that begins at {opened} is not closed; the file may be truncated")
+        yield Fault(text.place, f"the array that begins at {opened} is not closed; the file may be truncated"), False
 
 
-def _take_object(text: Text, begun: str = "") -> Entry | Fault:
+def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | Fault:
     """`begun` stands for the part of it that has been passed."""
     for window, is_all in text.windows():
         sure = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
         try:
-            members, end = _DECODER.raw_decode(begun + window)
+            members, end = decoder.raw_decode(begun + window)
         except json.JSONDecodeError as error:
             if is_all or (error.pos < sure and not error.msg.startswith("Unterminated")):
                 return _malformed(text, window, error.pos - len(begun), error.msg)
