@@ -16,9 +16,8 @@ import typer
 
 from local.errors import CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import DATA_VARIABLE
 from topology.settings import ClusterSettings
-
-DATA_VARIABLE = "TRIZONE_DATA"
 
 Completer = Callable[[typer.Context, str], list[str]]
 

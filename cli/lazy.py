@@ -5,6 +5,7 @@ Used by cli.main. Listing commands in the help, completing their names and sugge
 
 from __future__ import annotations
 
+import gc
 import pkgutil
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
@@ -31,6 +32,10 @@ class Command(NamedTuple):
         """Import the command and build its parser."""
         with interrupts.ending_at_once():
             target = pkgutil.resolve_name(self.target)
+        if not gc.isenabled():
+            # trizone_server.__main__ paused the collector for the imports. It need not scan their objects later either.
+            gc.freeze()
+            gc.enable()
         parent = typer.Typer(rich_markup_mode="rich")
         if isinstance(target, typer.Typer):
             parent.add_typer(target, name=self.name)

@@ -12,6 +12,7 @@ import json
 import os
 import sys
 from collections.abc import Sequence
+from functools import cached_property
 from importlib.machinery import EXTENSION_SUFFIXES, ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
@@ -40,56 +41,75 @@ def fingerprint(root: Path, modules: Sequence[str]) -> str:
     return digest.hexdigest()
 
 
-def current_modules(root: Path) -> list[str]:
-    """The modules that have extensions; none if a source has changed since they were made."""
+def _read_manifest(root: Path) -> tuple[list[str], str]:
+    """The modules that were compiled, and the fingerprint of their sources at that time."""
     try:
         manifest = json.loads((folder_of(root) / MANIFEST).read_bytes())
     except (OSError, ValueError):
-        return []
-    modules: list[str] = manifest["modules"]
-    return modules if manifest["fingerprint"] == fingerprint(root, modules) else []
+        return [], ""
+    return manifest["modules"], manifest["fingerprint"]
+
+
+def current_modules(root: Path) -> list[str]:
+    """The modules that have extensions; none if a source has changed since they were made."""
+    modules, expected = _read_manifest(root)
+    return modules if expected == fingerprint(root, modules) else []
 
 
 class ExtensionFinder:
-    """For sys.meta_path: finds extensions before their sources are found."""
+    """For sys.meta_path: finds extensions before their sources are found, provided that they are current."""
 
-    def __init__(self, folder: Path, modules: Sequence[str]) -> None:
-        self._folder = folder
-        self._names = frozenset((*modules, f"{LIBRARY}__mypyc"))
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self.modules, self._fingerprint = _read_manifest(root)
+        self._names = frozenset((*self.modules, f"{LIBRARY}__mypyc"))
+
+    @cached_property
+    def is_current(self) -> bool:
+        """Checked once, when first needed: it reads hundreds of files, and some commands import no hot module."""
+        return self._fingerprint == fingerprint(self._root, self.modules)
 
     def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
-        if name not in self._names:
+        if name not in self._names or not self.is_current:
             return None
-        return spec_from_file_location(name, self._folder / (name.replace(".", "/") + EXTENSION_SUFFIXES[0]))
+        return spec_from_file_location(name, folder_of(self._root) / (name.replace(".", "/") + EXTENSION_SUFFIXES[0]))
 
 
-def _wanted_modules() -> list[str]:
-    return [] if os.environ.get(VARIABLE) == "0" else current_modules(ROOT)
+def _is_disabled() -> bool:
+    return os.environ.get(VARIABLE) == "0"
+
+
+def _active_finder() -> ExtensionFinder | None:
+    return next((finder for finder in sys.meta_path if isinstance(finder, ExtensionFinder)), None)
 
 
 def activate() -> None:
     """From now on import extensions, if there are current ones and none of their sources is imported yet."""
-    modules = [] if form() == COMPILED else _wanted_modules()
-    if modules and sys.modules.keys().isdisjoint(modules):
-        sys.meta_path.insert(0, ExtensionFinder(folder_of(ROOT), modules))
+    if _is_disabled() or _active_finder():
+        return
+    finder = ExtensionFinder(ROOT)
+    if finder.modules and sys.modules.keys().isdisjoint(finder.modules):
+        sys.meta_path.insert(0, finder)
 
 
 def form() -> str:
     """COMPILED or INTERPRETED: what this process runs."""
-    return COMPILED if any(isinstance(finder, ExtensionFinder) for finder in sys.meta_path) else INTERPRETED
+    finder = _active_finder()
+    return COMPILED if finder and finder.is_current else INTERPRETED
 
 
 def form_of_children() -> str:
     """The same for processes of ours that this one starts now."""
-    return COMPILED if _wanted_modules() else INTERPRETED
+    return COMPILED if not _is_disabled() and current_modules(ROOT) else INTERPRETED
 
 
 def describe() -> str:
     """That form for people, with the way to the faster one."""
-    if form_of_children() == COMPILED:
-        return COMPILED
-    if os.environ.get(VARIABLE) == "0":
+    if _is_disabled():
         return f"{INTERPRETED}, because {VARIABLE}=0 is set"
+    # If this process runs the extensions, it has checked them already.
+    if form() == COMPILED or form_of_children() == COMPILED:
+        return COMPILED
     if not (ROOT / "Makefile").exists():
         return f"{INTERPRETED}; `make wheel` in a clone builds a compiled wheel, which is faster"
     if (folder_of(ROOT) / MANIFEST).exists():

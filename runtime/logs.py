@@ -11,10 +11,13 @@ import json
 import logging
 import os
 import sys
-from typing import Any, TextIO, cast
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TextIO, cast
 
 import orjson
-import structlog
+
+if TYPE_CHECKING:
+    import structlog
 
 
 def _to_json(value: Any, default: Any = None, **_: Any) -> str:
@@ -81,6 +84,8 @@ def _name_component(component: str) -> structlog.typing.Processor:
 
 def configure(*, component: str, level: str = "info", json_lines: bool = True) -> None:
     """Send structured logs to standard error, each with the component's name (`node:n1`, `router:r1`)."""
+    import structlog
+
     number = logging.getLevelNamesMapping()[level.upper()]
     renderer: structlog.typing.Processor = (
         structlog.processors.JSONRenderer(serializer=_to_json) if json_lines else structlog.dev.ConsoleRenderer()
@@ -101,7 +106,22 @@ def configure(*, component: str, level: str = "info", json_lines: bool = True) -
     )
 
 
+class _DeferredLogger:
+    """Imports structlog when it is first used. Commands import many modules that have a logger, but rarely log.
+
+    A server does not wait for this on its event loop, because `configure` has imported structlog before.
+    """
+
+    @cached_property
+    def _logger(self) -> Any:
+        import structlog
+
+        return structlog.get_logger()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._logger, name)
+
+
 def get_logger() -> structlog.typing.FilteringBoundLogger:
     """A logger that takes an event name and fields: `log.info("leader_elected", partition=3, term=7)`."""
-    logger: structlog.typing.FilteringBoundLogger = structlog.get_logger()
-    return logger
+    return cast("structlog.typing.FilteringBoundLogger", _DeferredLogger())

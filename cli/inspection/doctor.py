@@ -16,7 +16,6 @@ import orjson
 import typer
 from rich.markup import escape
 
-from cli.completion import DATA_VARIABLE
 from cli.console import out, say, show
 from cli.inspection.condition import check_folder, port_finding
 from cli.inspection.encryption import check_encryption
@@ -27,6 +26,7 @@ from cli.inspection.security import check_security
 from cli.options import JsonOption
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.invocation import DATA_VARIABLE
 from local.ports import is_free
 from local.processes import ProcessTable, usable_cores
 from runtime.clock import SystemClock

@@ -87,3 +87,22 @@ def test_without_a_compiler_one_line_says_what_is_missing(tmp_path: Path) -> Non
         "cannot compile: C compiler `no-cc` not found"
     ]
     assert not (tmp_path / "extensions").exists()
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_sources_are_checked_once_when_the_first_hot_module_is_imported(tmp_path: Path, is_changed: bool) -> None:
+    source = tmp_path / "node" / "hot.py"
+    source.parent.mkdir()
+    source.write_text("A = 1\n")
+    manifest = compiled.folder_of(tmp_path) / compiled.MANIFEST
+    manifest.parent.mkdir(parents=True)
+    modules = ["node.hot", "node.other"]
+    manifest.write_text(json.dumps({"modules": modules, "fingerprint": compiled.fingerprint(tmp_path, modules)}))
+    finder = compiled.ExtensionFinder(tmp_path)
+    assert finder.find_spec("json", None) is None
+    if is_changed:
+        source.write_text("A = 2\n")
+    assert (finder.find_spec("node.hot", None) is None) == is_changed
+    # A process never mixes the two forms.
+    source.write_text("A = 1\n" if is_changed else "A = 2\n")
+    assert (finder.find_spec("node.other", None) is None) == is_changed

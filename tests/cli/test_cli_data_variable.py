@@ -1,0 +1,41 @@
+"""TRIZONE_DATA selects the data directory unless the command line does."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+
+pytestmark = pytest.mark.unit
+
+
+@pytest.fixture(autouse=True)
+def _variable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("TRIZONE_DATA", str(tmp_path / "from-variable"))
+
+
+@pytest.mark.parametrize("line", ["status", "kill n1", "backup", "backup list", "node add"])
+def test_the_variable_is_the_default(line: str, tmp_path: Path) -> None:
+    assert f"there is no cluster in {tmp_path / 'from-variable'}" in run_trizone(*line.split()).err
+
+
+@pytest.mark.parametrize("line", ["status --data typed", "backup list --data typed", "backup --data typed list"])
+def test_the_option_overrides_the_variable(line: str, tmp_path: Path) -> None:
+    assert f"there is no cluster in {tmp_path / 'typed'}" in run_trizone(*line.split()).err
+
+
+def test_a_hint_names_the_usual_directory_if_the_variable_names_another() -> None:
+    assert "up --data data" in run_trizone("status", "--data", "data").err
+
+
+def test_init_writes_the_settings_first_and_then_prepares_the_directory(tmp_path: Path) -> None:
+    assert run_trizone("init").code == 0
+    assert [path.name for path in tmp_path.iterdir()] == ["cluster.yaml"]
+    assert run_trizone("init").code == 0
+    assert (tmp_path / "from-variable" / "cluster-id").exists()
+
+
+def test_a_joining_node_does_not_move_into_the_directory_of_the_cluster() -> None:
+    assert "--join needs --data" in run_trizone("node", "add", "--join", "127.0.0.1:1").err
