@@ -34,6 +34,7 @@ class Running:
     # By region. The key of a single cluster is the empty string.
     clusters: Mapping[str, Supervisor]
     stops: StopRequests
+    forks: ForkServer
 
     def environment(self) -> dict[str, str]:
         """The variables that point AWS clients and `trizone` commands at the first cluster."""
@@ -73,7 +74,7 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
             for cluster in clusters.values():
                 # Nobody needs a temporary cluster's data, so there is nothing to drain.
                 stack.callback(cluster.kill_all if is_temporary else cluster.stop_all)
-        yield Running(root, clusters, stops)
+        yield Running(root, clusters, stops, forks)
 
 
 def _read_seed(options: StartOptions) -> Seed | None:
