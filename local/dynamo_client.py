@@ -83,6 +83,8 @@ class DynamoClient:
 
     def attempts(self) -> Iterator[None]:
         """Yields at once, and then after growing pauses until RETRY_S_MAX have passed or the client is closed."""
+        if self._closed.is_set():
+            return
         deadline_s, pause_s = SystemClock.monotonic() + RETRY_S_MAX, _PAUSE_S_MIN
         yield
         while SystemClock.monotonic() < deadline_s and not self._closed.wait(pause_s):

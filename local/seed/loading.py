@@ -1,30 +1,241 @@
-"""Creates the tables and items of a seed in a running cluster."""
+"""Creates the tables and items of a seed in a running cluster, through its HTTP API. Blocking.
+
+Invariant: a table has the tag INCOMPLETE_TAG from its creation until it is complete. A later load finishes a table that
+has the tag, and leaves any other existing table untouched. Loading never deletes anything.
+"""
 
 from __future__ import annotations
 
-import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
+from typing import Final
 
-from local.credentials import RouterClient
+from dynamo.arns import table_arn
+from dynamo.limits import TAGS_PER_TABLE_MAX
+from local.credentials import DEFAULT_REGION
+from local.dynamo_client import CONNECTIONS_MAX, DynamoClient, Json, Rejected
+from local.errors import CommandError
 from local.folder import ClusterFolder
-from local.seed.model import Seed
+from local.seed.definitions import replica_updates
+from local.seed.model import Seed, SeedTable
+from local.seed.reading import read_seed
+from local.seed.remembered import environment_region, loading, remembered_region, remembered_seed
+from runtime.texts import printable
+from topology.settings import ClusterSettings
+
+INCOMPLETE_TAG: Final = "trizone:seed-incomplete"
+_BATCH_ITEMS: Final = 25
+# A batch ends with the item that exceeds this, so that it stays below the limit of a request.
+_BATCH_BYTES: Final = 4 << 20
+_NAMES_SHOWN_MAX: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
 class SeedReport:
-    """What a load did."""
+    """What a load did. `kept` are the tables that existed already."""
 
+    region: str
     created: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
+    items: int = 0
 
     def __str__(self) -> str:
-        return f"seeded {len(self.created)} tables"
+        parts = []
+        if self.created:
+            items = f"{self.items} item{'' if self.items == 1 else 's'}"
+            parts.append(f"seeded {_tables(self.created)} with {items}")
+        if self.kept:
+            parts.append(f"kept the existing {_tables(self.kept)}")
+        return f"{' and '.join(parts) or 'seeded no tables'} in {self.region}"
+
+
+def _tables(names: tuple[str, ...]) -> str:
+    if len(names) > _NAMES_SHOWN_MAX:
+        return f"{len(names)} tables"
+    return f"table{'' if len(names) == 1 else 's'} {', '.join(names)}"
 
 
 def load_seed(seed: Seed, folder: ClusterFolder, region: str = "") -> SeedReport:
-    """Create the tables that do not exist, with their items. Raises CommandError."""
-    settings = folder.first_cluster().settings()
-    client = RouterClient(settings, settings.routers[0], 30)
-    headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": "DynamoDB_20120810.CreateTable"}
-    for table in seed.tables:
-        client.request("POST", "/", json.dumps(table).encode(), headers, region=region)
-    return SeedReport(tuple(table["TableName"] for table in seed.tables))
+    """Load a seed once; see SeedLoader."""
+    with closing(SeedLoader(folder, region)) as loader:
+        return loader.load(seed)
+
+
+class SeedLoader:
+    """Loads seeds into one cluster, and keeps its connections open between loads. Raises CommandError.
+
+    The region is, in this order: the first of a `--regions` directory, `region`, the one remembered with the seed, that
+    of the environment, or the cluster's default.
+    """
+
+    def __init__(self, folder: ClusterFolder, region: str = "") -> None:
+        self._folder = folder
+        cluster = folder.first_cluster()
+        self._settings = settings = cluster.settings()
+        self._commands = cluster.commands
+        region = region or (remembered_region(folder) if remembered_seed(folder) else environment_region())
+        self.region = _region_of(settings, region)
+        self._client: DynamoClient | None = None
+        # The last seed that had to be read again for this region, and the result.
+        self._reread = (Seed(), Seed())
+
+    def close(self) -> None:
+        """Close the connections, and end the requests of a load that is in progress."""
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+    def load(self, seed: Seed) -> SeedReport:
+        """Create the tables that do not exist, and return when they are usable."""
+        if seed.region not in ("", self.region):
+            if self._reread[0] is not seed:
+                self._reread = (seed, read_seed(seed.paths, self.region))
+            seed = self._reread[1]
+        self._client = self._client or DynamoClient(self._settings, self._settings.routers, self.region, self._commands)
+        # Tables have threads of their own, because they wait for their batches.
+        with (
+            loading(self._folder),
+            ThreadPoolExecutor(CONNECTIONS_MAX) as batch_pool,
+            ThreadPoolExecutor(CONNECTIONS_MAX) as table_pool,
+        ):
+            load = _Load(self._client, batch_pool, has_regions=not self._settings.shared_region)
+            try:
+                results = list(table_pool.map(load.table, seed.tables))
+            except BaseException:
+                # The other threads then end after their current request.
+                self.close()
+                raise
+        created = [table for table, is_created in zip(seed.tables, results, strict=True) if is_created]
+        kept = tuple(table.name for table, is_created in zip(seed.tables, results, strict=True) if not is_created)
+        items = sum(len(table.records) for table in created)
+        return SeedReport(self.region, tuple(table.name for table in created), kept, items)
+
+
+def _region_of(settings: ClusterSettings, wanted: str) -> str:
+    if settings.regions.others:
+        wanted = ""
+    return settings.shared_region or wanted or settings.regions.own or DEFAULT_REGION
+
+
+class _Load:
+    def __init__(self, client: DynamoClient, pool: ThreadPoolExecutor, *, has_regions: bool) -> None:
+        self._client = client
+        self._pool = pool
+        self._has_regions = has_regions
+
+    def table(self, table: SeedTable) -> bool:
+        """Create or finish a table. Returns false if it was complete already."""
+        try:
+            return self._create(table)
+        except CommandError as error:
+            hint = "fix the seed or the cluster's settings, then try again" if isinstance(error, Rejected) else ""
+            reason = printable(f"{table.origin}: cannot seed the table {table.name!r}: {error}")
+            raise CommandError(reason, hint=hint or error.hint) from error
+
+    def _create(self, table: SeedTable) -> bool:
+        client, arn = self._client, table_arn(self._client.region, table.name)
+        regions = [name for name in table.replicas.regions if name != client.region and self._has_regions]
+        has_steps = bool(table.records or table.ttl_attribute or regions)
+        tags: list[Json] = table.request.get("Tags", [])
+        request = table.request
+        if has_steps:
+            request = request | {"Tags": [{"Key": INCOMPLETE_TAG, "Value": "true"}, *tags[: TAGS_PER_TABLE_MAX - 1]]}
+        try:
+            client.call("CreateTable", **request)
+            client.wait_until_active(table.name)
+        except Rejected as error:
+            if error.code != "ResourceInUseException":
+                raise
+            client.wait_until_active(table.name)
+            if INCOMPLETE_TAG not in self._tag_keys(arn):
+                return False
+            has_steps = True
+        if has_steps:
+            self._fill(table, regions)
+            client.call("UntagResource", ResourceArn=arn, TagKeys=[INCOMPLETE_TAG])
+            if len(tags) == TAGS_PER_TABLE_MAX:
+                client.call("TagResource", ResourceArn=arn, Tags=tags[-1:])
+        return True
+
+    def _tag_keys(self, arn: str) -> list[str]:
+        keys: list[str] = []
+        request = {"ResourceArn": arn}
+        while True:
+            page = self._client.call("ListTagsOfResource", **request)
+            keys += [tag["Key"] for tag in page.get("Tags", ())]
+            if "NextToken" not in page:
+                return keys
+            request["NextToken"] = page["NextToken"]
+
+    def _fill(self, table: SeedTable, regions: list[str]) -> None:
+        """Every step can be repeated."""
+        # A strongly consistent table gets all its replicas at once, while it is empty.
+        if regions and table.replicas.is_strong:
+            self._add_replicas(table, regions)
+        list(self._pool.map(partial(self._client.put_all, table.name), _batches(table.records)))
+        for index, count in table.index_counts.items():
+            self._wait_for_index(table.name, index, count)
+        if table.ttl_attribute:
+            self._enable_ttl(table)
+        if not table.replicas.is_strong:
+            for region in regions:
+                self._add_replicas(table, [region])
+
+    def _wait_for_index(self, table: str, index: str, count: int) -> None:
+        """Global indexes are written in the background, and a test may query one at once."""
+        for _ in self._client.attempts():
+            request: Json = {"TableName": table, "IndexName": index, "Select": "COUNT"}
+            found = 0
+            while request:
+                page = self._client.call("Scan", **request)
+                found += page["Count"]
+                request = request | {"ExclusiveStartKey": key} if (key := page.get("LastEvaluatedKey")) else {}
+            # An earlier load may have enabled time to live, which deletes items.
+            if found >= count or self._ttl_attribute(table):
+                return
+        raise CommandError(f"the index {index} did not receive its items in time", hint="remove any index delay")
+
+    def _enable_ttl(self, table: SeedTable) -> None:
+        wanted = {"AttributeName": table.ttl_attribute, "Enabled": True}
+        try:
+            self._client.call("UpdateTimeToLive", TableName=table.name, TimeToLiveSpecification=wanted)
+        except Rejected:
+            if self._ttl_attribute(table.name) != table.ttl_attribute:
+                raise
+
+    def _ttl_attribute(self, table: str) -> str:
+        description = self._client.call("DescribeTimeToLive", TableName=table)["TimeToLiveDescription"]
+        return str(description.get("AttributeName", ""))
+
+    def _add_replicas(self, table: SeedTable, regions: list[str]) -> None:
+        try:
+            self._client.call("UpdateTable", TableName=table.name, **replica_updates(table.replicas, regions))
+        except Rejected:
+            if not self._replicas(table.name).keys() >= set(regions):
+                raise
+        for _ in self._client.attempts():
+            replicas = self._replicas(table.name)
+            states = [replicas.get(region, {}) for region in regions]
+            if failed := [one for one in states if one.get("ReplicaStatus") == "CREATION_FAILED"]:
+                raise Rejected("", f"{failed[0]['RegionName']}: {failed[0].get('ReplicaStatusDescription')}")
+            if all(one.get("ReplicaStatus") == "ACTIVE" for one in states):
+                return
+        reason = f"the replica in {', '.join(regions)} did not become ACTIVE in time"
+        raise CommandError(reason, hint="check that every region is running, then try again")
+
+    def _replicas(self, table: str) -> dict[str, Json]:
+        return {one["RegionName"]: one for one in (self._client.describe(table) or {}).get("Replicas", ())}
+
+
+def _batches(records: tuple[bytes, ...]) -> list[list[bytes]]:
+    batches: list[list[bytes]] = []
+    size_bytes = 0
+    for record in records:
+        if not batches or len(batches[-1]) == _BATCH_ITEMS or size_bytes > _BATCH_BYTES:
+            batches.append([])
+            size_bytes = 0
+        batches[-1].append(record)
+        size_bytes += len(record)
+    return batches

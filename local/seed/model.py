@@ -2,12 +2,46 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 
 @dataclass(frozen=True, slots=True)
-class Seed:
-    """Tables with their items. It can be loaded any number of times."""
+class Replicas:
+    """The regions of a global table. They may include the region that is seeded."""
 
-    tables: tuple[dict[str, Any], ...] = ()
+    regions: tuple[str, ...] = ()
+    witnesses: tuple[str, ...] = ()
+    is_strong: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SeedTable:
+    """A table and its items."""
+
+    # A valid CreateTable request.
+    request: dict[str, Any]
+    # The file and line of its definition.
+    origin: str
+    ttl_attribute: str = ""
+    replicas: Replicas = Replicas()
+    # Its items (dynamo.records), with different keys.
+    records: tuple[bytes, ...] = field(default=(), repr=False)
+    # The number of items in each global index that has any.
+    index_counts: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def name(self) -> str:
+        """The table's name."""
+        return str(self.request["TableName"])
+
+
+@dataclass(frozen=True, slots=True)
+class Seed:
+    """Tables with their items. A seed can be loaded any number of times."""
+
+    tables: tuple[SeedTable, ...] = ()
+    paths: tuple[Path, ...] = ()
+    # The value of AWS::Region, if a template used it. The files must be read again for another region.
+    region: str = ""

@@ -1,14 +1,196 @@
-"""Reads and validates the files of a seed, before any process starts."""
+"""Reads and validates the files of a seed, before any process starts. Blocking.
+
+Tables are read first and items second, so the order of the files does not matter.
+"""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
+from functools import partial
 from pathlib import Path
+from typing import Any, Final
 
+from local.credentials import DEFAULT_REGION
+from local.seed.definitions import Definition, is_table, read_table
+from local.seed.files import SeedFile, Syntax, find_files, json_records, opened, refusal_of, syntax_of, yaml_records
+from local.seed.items import Budget, TableItems
 from local.seed.model import Seed
+from local.seed.nodes import Node, refusal
+from local.seed.remembered import environment_region
+from local.seed.templates import is_template, read_template
+from local.seed.workbench import is_model, read_model
+from runtime.spelling import did_you_mean
+from services.imports.entries import Fault
+from services.imports.files import Reader
+
+TABLES_MAX: Final = 2500
+_DEFINITIONS: Final = "a CreateTable request, a CloudFormation or SAM template, or a NoSQL Workbench model"
+_SCAN_MEMBERS: Final = {"Items", "Count", "ScannedCount", "LastEvaluatedKey", "NextToken"}
+_RESPONSE_MEMBERS: Final = {"ConsumedCapacity", "ResponseMetadata", "$metadata"}
+_WRITE_REQUESTS: Final = ({"PutRequest"}, {"DeleteRequest"})
 
 
-def read_seed(paths: Sequence[Path]) -> Seed:
-    """The seed in these files and directories. Raises CommandError with file, line and cause."""
-    return Seed(tuple(json.loads(path.read_bytes()) for path in paths))
+def read_seed(paths: Sequence[Path], region: str = "", *, budget: Budget | None = None) -> Seed:
+    """The seed in these files and directories. Raises CommandError with file, line and cause.
+
+    `region` is the value of AWS::Region in templates, by default the region of the environment.
+    """
+    reader = _SeedReader(region or environment_region() or DEFAULT_REGION, budget or Budget())
+    files = {file: syntax_of(file) for file in find_files(paths)}
+    item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
+    for file in item_files:
+        reader.read_items(file, files[file])
+    if paths and not reader.tables:
+        raise refusal(str(paths[0]), "the seed defines no table", f"add {_DEFINITIONS}")
+    tables = tuple(table.table() for table in reader.tables.values())
+    return Seed(tables, tuple(path.absolute() for path in paths), reader.used_region)
+
+
+class _SeedReader:
+    def __init__(self, region: str, budget: Budget) -> None:
+        self.tables: dict[str, TableItems] = {}
+        self.used_region = ""
+        self._region = region
+        self._budget = budget
+
+    def _use_region(self) -> str:
+        self.used_region = self._region
+        return self._region
+
+    def read_tables(self, file: SeedFile, syntax: Syntax) -> bool:
+        """Add the tables of a file. Returns false if it is a file of items instead."""
+        if syntax is Syntax.YAML:
+            self._add_tables(file, yaml_records(file))
+            return True
+        if syntax is not Syntax.JSON:
+            return False
+        with closing(json_records(file)) as records:
+            first = next(records, None)
+            if first is None or not (is_table(first.value) or is_template(first.value) or is_model(first.value)):
+                return False
+            self._add_tables(file, [first])
+            self._add_tables(file, records)
+        return True
+
+    def _add_tables(self, file: SeedFile, records: Iterable[Node]) -> None:
+        for record in records:
+            definitions = list(self._definitions(record))
+            # A directory may hold the templates of other stacks too.
+            if not definitions and not file.directories:
+                raise record.refuse("the file defines no table, or only tables whose conditions are false")
+            for definition in definitions:
+                self._add_table(definition)
+
+    def _definitions(self, record: Node) -> Iterable[Definition]:
+        members = record.value if isinstance(record.value, dict) else {}
+        if is_template(members):
+            return read_template(record, self._use_region)
+        if is_model(members):
+            return read_model(record)
+        if is_table(members):
+            return [read_table(record)]
+        raise record.refuse(f"expected {_DEFINITIONS}", "put items in a JSON or CSV file of their own")
+
+    def _add_table(self, definition: Definition) -> None:
+        name, origin = definition.table.name, definition.table.origin
+        if name in self.tables:
+            raise refusal(origin, f"table {name!r} is already defined at {self.tables[name].definition.table.origin}")
+        if len(self.tables) >= TABLES_MAX:
+            raise refusal(origin, f"a seed can have at most {TABLES_MAX} tables")
+        self.tables[name] = TableItems(definition, self._budget)
+        for item in definition.items:
+            self.tables[name].add_json(item)
+
+    def read_items(self, file: SeedFile, syntax: Syntax) -> None:
+        """Add the items of a file to their tables."""
+        if syntax is Syntax.EMPTY:
+            # The export of an empty table is an empty file.
+            if self._named_table(file) is None:
+                raise refusal(f"{file}:1", "the file is empty", "remove the file, or add tables or items to it")
+        elif syntax is Syntax.CSV:
+            self._read_csv(file, self._table_of(file))
+        else:
+            self._read_json(file)
+
+    def _read_csv(self, file: SeedFile, table: TableItems) -> None:
+        title = str(file)
+        with opened(file) as content:
+            for one in Reader("CSV", table.rules, table.csv).read(content):
+                if isinstance(one, Fault):
+                    raise refusal_of(title, one._replace(reason=f"table {table.definition.table.name!r}: {one.reason}"))
+                table.add(one, title, partial("{}:{}".format, title, one.place.line))
+
+    def _read_json(self, file: SeedFile) -> None:
+        table = None
+        with closing(json_records(file)) as records:
+            for record in records:
+                if _is_batch(record["RequestItems"].value):
+                    self._read_batch(record["RequestItems"])
+                elif _is_batch(record.value):
+                    self._read_batch(record)
+                else:
+                    table = table or self._table_of(file)
+                    for item in _items_in(record):
+                        table.add_json(item)
+
+    def _read_batch(self, batch: Node) -> None:
+        for name, requests in batch.members().items():
+            if name not in self.tables:
+                raise requests.refuse(f"the seed does not define the table {name!r}{did_you_mean(name, self.tables)}")
+            for request in requests.elements():
+                self.tables[name].add_json(_item_of_request(request))
+
+    def _table_of(self, file: SeedFile) -> TableItems:
+        if table := self._named_table(file):
+            return table
+        if len(self.tables) == 1:
+            return next(iter(self.tables.values()))
+        if not self.tables:
+            reason = "the file does not define a table, and the seed has no table that its items could belong to"
+            raise refusal(f"{file}:1", reason, f"add {_DEFINITIONS}")
+        reason = f"cannot tell which table these items belong to; the seed has {', '.join(self.tables)}"
+        example = f"{next(iter(self.tables))}{file.path.suffix}"
+        raise refusal(f"{file}:1", reason, f"name the file after its table, as in {example}")
+
+    def _named_table(self, file: SeedFile) -> TableItems | None:
+        """The table that the file's name begins with, or else the one that a directory around it is named after."""
+        parts = file.path.name.split(".")
+        for name in (*(".".join(parts[:count]) for count in range(len(parts), 0, -1)), *file.directories):
+            if name in self.tables:
+                return self.tables[name]
+            similar = [
+                key for key, one in self.tables.items() if name.lower() in (key.lower(), one.definition.alias.lower())
+            ]
+            if name and len(similar) > 1:
+                reason = f"the name {name!r} matches several tables: {', '.join(similar)}"
+                raise refusal(f"{file}:1", reason, "use the exact name of the table")
+            if name and similar:
+                return self.tables[similar[0]]
+        return None
+
+
+def _is_batch(value: Any) -> bool:
+    """Whether a value is the RequestItems of BatchWriteItem."""
+    if not isinstance(value, dict) or not all(isinstance(requests, list) for requests in value.values()):
+        return False
+    return any(isinstance(one, dict) and one.keys() in _WRITE_REQUESTS for some in value.values() for one in some)
+
+
+def _item_of_request(request: Node) -> Node:
+    if request.members().keys() != {"PutRequest"}:
+        raise request.refuse("expected a PutRequest; a seed can only add items")
+    return request["PutRequest"]["Item"]
+
+
+def _items_in(record: Node) -> Iterator[Node]:
+    """The items of a Scan or Query response, an export line or a write request; otherwise the record is an item."""
+    names = record.value.keys() - _RESPONSE_MEMBERS
+    if isinstance(record["Items"].value, list) and names <= _SCAN_MEMBERS:
+        yield from record["Items"].elements()
+    elif names == {"Item"} and isinstance(record["Item"].value, dict):
+        yield record["Item"]
+    elif names in _WRITE_REQUESTS:
+        yield _item_of_request(record)
+    else:
+        yield record

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +14,7 @@ from local.folder import ClusterFolder
 from runtime.files import write_whole
 
 _FILE: Final = "seed.json"
+_LOADING_FILE: Final = "seed.loading"
 
 
 def environment_region(environment: Mapping[str, str] = os.environ) -> str:
@@ -34,6 +36,23 @@ def remembered_seed(folder: ClusterFolder) -> tuple[Path, ...]:
 def remembered_region(folder: ClusterFolder) -> str:
     """The region of the seed, or "" for the cluster's default. Raises CommandError."""
     return _read(folder)[1]
+
+
+def unfinished_seed(folder: ClusterFolder) -> tuple[Path, ...]:
+    """The remembered paths if the last load failed or was interrupted, so that a start can finish it; else none."""
+    return remembered_seed(folder) if (folder.path / _LOADING_FILE).exists() else ()
+
+
+@contextmanager
+def loading(folder: ClusterFolder) -> Iterator[None]:
+    """Mark the seed as unfinished until the block ends without an exception."""
+    mark = folder.path / _LOADING_FILE
+    # The directory is read-only in a container that only runs commands.
+    with suppress(OSError):
+        mark.touch()
+    yield
+    with suppress(OSError):
+        mark.unlink()
 
 
 def _read(folder: ClusterFolder) -> tuple[tuple[Path, ...], str]:

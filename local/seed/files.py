@@ -1,0 +1,177 @@
+"""Finds the files of a seed, tells their syntax, and reads them as a stream of records. Blocking."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import contextmanager
+from enum import Enum
+from itertools import islice
+from pathlib import Path
+from typing import IO, Final, NamedTuple, cast
+
+from local.errors import CommandError
+from local.seed.nodes import JsonNodes, Node, refusal, yaml_node
+from runtime.texts import encoding_of
+from services.imports.entries import Fault
+from services.imports.files import DAMAGE, Metered, unpacked
+from services.imports.json_items import read_objects
+from services.imports.text import (
+    RECORD_CHARACTERS_MAX,
+    SKIPPED_BYTES_MAX,
+    TOO_LONG,
+    Encoding,
+    NoRecordEnd,
+    Text,
+    Unreadable,
+)
+
+FILES_MAX: Final = 1000
+# The limit of CloudFormation.
+YAML_BYTES_MAX: Final = 1 << 20
+_HEAD_BYTES: Final = 1 << 14
+_COMPRESSED: Final = (".gz", ".zst")
+_JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
+_YAML_ENDINGS: Final = (".yaml", ".yml")
+_CSV_ENDINGS: Final = (".csv", ".tsv")
+_ENDINGS: Final = (*_JSON_ENDINGS, *_YAML_ENDINGS, *_CSV_ENDINGS, ".template")
+_EXPORT_MANIFEST: Final = re.compile(r"manifest-(?:summary|files)\.json")
+_JSON_START: Final = re.compile(r"\s*[\[{]")
+_YAML_START: Final = re.compile(r"""(?:\s|#.*+)*+(?:---|%YAML|(?:- +)?["']?\w+["']?:\s)""")
+# The readers of `trizone import` continue after a fault, and suggest options that a seed does not have.
+_IMPORT_ADVICE: Final = re.compile(
+    r"; skipped up to line .*|; line \d+ was read as a new row|, or specify its encoding with [^)]*\)"
+    r"|, or specify a HeaderList|, or specify the Delimiter .*|; this line would match with the Delimiter .*"
+)
+_RECORD_TOO_LONG: Final = (
+    f"the JSON object does not end within {RECORD_CHARACTERS_MAX} characters; split it, or put its items in a list"
+)
+
+
+class Syntax(Enum):
+    """How a file is parsed."""
+
+    JSON = "JSON"
+    YAML = "YAML"
+    CSV = "CSV"
+    EMPTY = "empty"
+
+
+class SeedFile(NamedTuple):
+    """`directories` are the names of those between the given path and the file, innermost first."""
+
+    path: Path
+    directories: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return str(self.path)
+
+
+def find_files(paths: Sequence[Path]) -> list[SeedFile]:
+    """Each file once. A directory contributes the files with known extensions, at any depth. Raises CommandError."""
+    found: dict[Path, SeedFile] = {}
+    for path in paths:
+        with _explained(str(path)):
+            files = list(islice(_files_in(path), FILES_MAX + 1)) if path.is_dir() else [SeedFile(path)]
+        if not files:
+            raise refusal(str(path), f"the directory has no files that end in {', '.join(_ENDINGS)}")
+        for file in files:
+            with _explained(str(file)):
+                file.path.stat()
+                if not file.path.is_file():
+                    raise refusal(str(file), "not a regular file", "save the seed to a file; it is read more than once")
+            found.setdefault(file.path.resolve(), file)
+        if len(found) > FILES_MAX:
+            raise refusal(str(path), f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
+    return list(found.values())
+
+
+def _files_in(root: Path) -> Iterator[SeedFile]:
+    def fail(error: OSError) -> None:
+        raise error
+
+    for directory, inner, names in os.walk(root, onerror=fail):
+        inner[:] = sorted(name for name in inner if not name.startswith("."))
+        if "cdk.out" in names:
+            # The output of `cdk synth` also contains manifests, and the code of functions.
+            inner[:] = [name for name in inner if name.startswith("assembly-")]
+            names = [name for name in names if name.endswith(".template.json")]
+        directories = (*reversed(Path(directory).relative_to(root).parts), root.resolve().name)
+        for name in sorted(names):
+            if _ending(Path(name)) in _ENDINGS and not name.startswith(".") and not _EXPORT_MANIFEST.fullmatch(name):
+                yield SeedFile(Path(directory, name), directories)
+
+
+def _ending(path: Path) -> str:
+    return (path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path).suffix.lower()
+
+
+@contextmanager
+def _explained(file: str) -> Iterator[None]:
+    try:
+        yield
+    except DAMAGE as error:
+        raise refusal(file, f"the compressed file is damaged or truncated: {error}") from error
+    except OSError as error:
+        raise refusal(file, f"cannot read the seed: {error.strerror or error}", "check the path") from error
+    except Unreadable as error:
+        raise refusal_of(file, error.fault) from error
+    except NoRecordEnd as error:
+        raise refusal(file, str(error)) from error
+
+
+@contextmanager
+def opened(file: SeedFile) -> Iterator[IO[bytes]]:
+    """The uncompressed content. Failures to read it are raised as CommandError."""
+    with _explained(str(file)), file.path.open("rb") as stored:
+        assert isinstance(stored, io.BufferedReader)
+        yield unpacked(stored, "")
+
+
+def refusal_of(file: str, fault: Fault) -> CommandError:
+    """The error for what a reader of `trizone import` has found."""
+    reason = _IMPORT_ADVICE.sub("", fault.reason)
+    return refusal(f"{file}:{fault.place.line}", reason)
+
+
+def syntax_of(file: SeedFile) -> Syntax:
+    """The syntax that the extension names or, failing that, the content suggests."""
+    with opened(file) as content:
+        head = content.read(_HEAD_BYTES)
+    encoding, mark_bytes = encoding_of(head)
+    text, ending = head[mark_bytes:].decode(encoding, "replace"), _ending(file.path)
+    if len(head) < _HEAD_BYTES and not text.strip():
+        return Syntax.EMPTY
+    if ending in _CSV_ENDINGS:
+        return Syntax.CSV
+    if ending in _YAML_ENDINGS or _YAML_START.match(text):
+        return Syntax.YAML
+    return Syntax.JSON if ending in _JSON_ENDINGS or _JSON_START.match(text) else Syntax.CSV
+
+
+def yaml_records(file: SeedFile) -> list[Node]:
+    """The document, or the elements of the list that it is."""
+    with opened(file) as content:
+        data = content.read(YAML_BYTES_MAX + 1)
+    if len(data) > YAML_BYTES_MAX:
+        raise refusal(str(file), f"a YAML file can have at most {YAML_BYTES_MAX >> 20} MiB")
+    root = yaml_node(data, str(file))
+    return root.elements() if isinstance(root.value, list) else [root]
+
+
+def json_records(file: SeedFile) -> Generator[Node]:
+    """The objects of a file, which may follow each other or be in a list. Only one of them is in memory at a time."""
+    nodes = JsonNodes(str(file))
+    with opened(file) as content:
+        metered = Metered(content)
+        text = Text(content.read(4), cast("IO[bytes]", metered), Encoding())
+        # A Scan is read in pieces only if it must be: in pieces, it looks like an item whose first attribute is Items.
+        is_large = len(text.peek(RECORD_CHARACTERS_MAX)) == RECORD_CHARACTERS_MAX
+        reason = "expected a JSON object, or a list of objects"
+        for entry, _ in read_objects(text, nodes.decoder, reason, opens_scans=is_large):
+            if isinstance(entry, Fault):
+                raise refusal_of(str(file), entry._replace(reason=entry.reason.replace(TOO_LONG, _RECORD_TOO_LONG)))
+            metered.bytes_left = SKIPPED_BYTES_MAX
+            yield nodes.node(entry)

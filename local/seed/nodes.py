@@ -1,0 +1,179 @@
+"""Values of a seed file that know their line, so that any of them can be refused by file and line. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from local.errors import EXIT_USAGE, CommandError
+from runtime.texts import printable
+from services.imports.entries import Entry, excerpt
+from topology import yaml_lines
+from topology.yaml_lines import Path, render_path
+
+# Each level of an intrinsic function counts twice. The limits also stop aliases that expand without end.
+YAML_DEPTH_MAX: Final = 100
+YAML_VALUES_MAX: Final = 200_000
+_MERGE_KEY: Final = "<<"
+_JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
+
+
+def refusal(where: str, reason: str, hint: str = "") -> CommandError:
+    """The error for a seed that cannot be used. `where` is a file, usually with `:line`."""
+    hint = hint or "fix the seed, then run the command again"
+    return CommandError(printable(f"{where}: {excerpt(reason)}"), hint=hint, exit_code=EXIT_USAGE)
+
+
+class Number(str):
+    """A JSON number, as it was written."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """A value and its path in a document. The value of a missing member is None."""
+
+    value: Any
+    file: str
+    # May be slow, so it is called only for definitions and errors.
+    line_of: Callable[[Path], int]
+    path: Path = ()
+
+    @property
+    def where(self) -> str:
+        """`file:line`."""
+        return f"{self.file}:{self.line_of(self.path)}"
+
+    def refuse(self, reason: str, hint: str = "") -> CommandError:
+        """The error for this value."""
+        return refusal(self.where, f"{render_path(self.path)}: {reason}" if self.path else reason, hint)
+
+    def holding(self, value: Any) -> Node:
+        """Another value at the same place."""
+        return replace(self, value=value)
+
+    def __getitem__(self, name: str) -> Node:
+        return Node(self._mapping().get(name), self.file, self.line_of, (*self.path, name))
+
+    def members(self) -> dict[str, Node]:
+        """The members of an object; none if it is missing."""
+        return {name: self[name] for name in self._mapping()}
+
+    def elements(self) -> list[Node]:
+        """The elements of a list; none if it is missing."""
+        if not isinstance(self.value, list | None):
+            raise self.refuse("expected a list")
+        return [Node(one, self.file, self.line_of, (*self.path, at)) for at, one in enumerate(self.value or ())]
+
+    def text(self) -> str:
+        """The text of a string, number or boolean that is required."""
+        if isinstance(self.value, bool):
+            return str(self.value).lower()
+        if not isinstance(self.value, str):
+            raise self.refuse("a value is required" if self.value is None else "expected a string")
+        return str(self.value)
+
+    def flag(self) -> bool:
+        """A boolean, which may be written as a string; false if it is missing."""
+        word = "false" if self.value is None else self.text().lower()
+        if word not in ("true", "yes", "on", "false", "no", "off"):
+            raise self.refuse(f"expected true or false, got {self.value!r}")
+        return word in ("true", "yes", "on")
+
+    def _mapping(self) -> dict[str, Any]:
+        if not isinstance(self.value, dict | None):
+            raise self.refuse("expected an object with named members")
+        return self.value or {}
+
+
+def yaml_node(data: bytes, file: str) -> Node:
+    """A YAML document in which every scalar is a string, and short tags have their long form. Raises CommandError."""
+    document = yaml_lines.parse(
+        data, as_text=True, values_max=YAML_VALUES_MAX, depth_max=YAML_DEPTH_MAX, tag_key=_function_name
+    )
+    if document.problems:
+        problem = document.problems[0]
+        raise Node(None, file, lambda _: problem.line, problem.path).refuse(problem.reason)
+    return Node(_merged(document.value), file, document.line_of)
+
+
+def _function_name(tag: str) -> str:
+    return tag if tag in ("Ref", "Condition") else f"Fn::{tag}"
+
+
+def _merged(value: Any) -> Any:
+    """The value with lists in place of tuples, and with its merge keys applied."""
+    if isinstance(value, tuple):
+        return [_merged(one) for one in value]
+    if not isinstance(value, dict):
+        return value
+    members = {name: _merged(one) for name, one in value.items()}
+    bases = members.get(_MERGE_KEY)
+    bases = bases if isinstance(bases, list) else [bases]
+    if all(isinstance(base, dict) for base in bases):
+        members.pop(_MERGE_KEY)
+        for base in bases:
+            members = base | members
+    return members
+
+
+class JsonNodes:
+    """Turns the records of one JSON file into nodes. The records must have been parsed with `decoder`."""
+
+    def __init__(self, file: str) -> None:
+        self._file = file
+        self._has_duplicate = False
+        self.decoder = json.JSONDecoder(
+            object_pairs_hook=self._object, parse_int=Number, parse_float=Number, parse_constant=Number
+        )
+
+    def _object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        members = dict(pairs)
+        self._has_duplicate |= len(members) < len(pairs)
+        return members
+
+    def node(self, entry: Entry) -> Node:
+        """Raises CommandError if an object has the same key twice."""
+
+        def line_at(offset: int) -> int:
+            return entry.place.behind(entry.text[:offset]).line
+
+        def line_of(path: Path) -> int:
+            # A missing member has the line of its nearest ancestor.
+            nearest = 0
+            for found, offset in _json_places(entry.text) if path else ():
+                if found == path[: len(found)]:
+                    nearest = offset
+                    if found == path:
+                        break
+            return line_at(nearest)
+
+        if self._has_duplicate:
+            seen: dict[Path, int] = {}
+            for path, offset in _json_places(entry.text):
+                if seen.setdefault(path, offset) != offset:
+                    reason = f"{render_path(path)}: duplicate key, first defined on line {line_at(seen[path])}"
+                    raise refusal(f"{self._file}:{line_at(offset)}", reason)
+        return Node(entry.members, self._file, line_of)
+
+
+def _json_places(text: str) -> Iterator[tuple[Path, int]]:
+    """The path and offset of each member of valid JSON, and of each object or list in a list."""
+    path: list[str | int] = []
+    for token in _JSON_TOKEN.finditer(text):
+        position = path[-1] if path else ""
+        if token[2]:
+            path[-1] = json.loads(token[1])
+            yield tuple(path), token.start()
+        elif token[0] in ("{", "["):
+            if isinstance(position, int):
+                yield tuple(path), token.start()
+            path.append("" if token[0] == "{" else 0)
+        elif token[0] in ("}", "]"):
+            path.pop()
+        elif token[0] == "," and isinstance(position, int):
+            path[-1] = position + 1

@@ -1,0 +1,204 @@
+"""The tables of a CloudFormation or SAM template. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED
+from local.seed.definitions import Definition, check_names, define, region_name
+from local.seed.intrinsics import Evaluator, Unresolved
+from local.seed.model import Replicas
+from local.seed.nodes import Node
+
+# Properties that have the same form in CreateTable.
+_COMMON: Final = ("AttributeDefinitions", "KeySchema", "BillingMode", "LocalSecondaryIndexes", "WarmThroughput")
+_TABLE: Final = (*_COMMON, "ProvisionedThroughput", "OnDemandThroughput", "TableClass", "DeletionProtectionEnabled")
+_INDEX: Final = ("IndexName", "KeySchema", "Projection", "WarmThroughput")
+_TABLE_INDEX: Final = (*_INDEX, "ProvisionedThroughput", "OnDemandThroughput")
+# Properties that are converted.
+_CONVERTED: Final = (
+    "TableName",
+    "GlobalSecondaryIndexes",
+    "SSESpecification",
+    "StreamSpecification",
+    "TimeToLiveSpecification",
+)
+_WRITE_SETTINGS: Final = ("WriteProvisionedThroughputSettings", "WriteOnDemandThroughputSettings")
+_READ_SETTINGS: Final = ("ReadProvisionedThroughputSettings", "ReadOnDemandThroughputSettings")
+_GLOBAL: Final = ("Replicas", "MultiRegionConsistency", "GlobalTableWitnesses", *_WRITE_SETTINGS, *_READ_SETTINGS)
+_SIMPLE: Final = ("TableName", "PrimaryKey", "ProvisionedThroughput", "SSESpecification", "Tags")
+# Properties that usually refer to other resources, and do not change what an application reads and writes.
+_IGNORED: Final = (
+    "ContributorInsightsSpecification",
+    "KinesisStreamSpecification",
+    "PointInTimeRecoverySpecification",
+    "ResourcePolicy",
+)
+_SIMPLE_TYPES: Final = {"String": "S", "Number": "N", "Binary": "B"}
+
+
+def is_template(record: dict[str, Any]) -> bool:
+    """Whether a record is a template."""
+    resources = record.get("Resources")
+    types = [one.get("Type") for one in resources.values() if isinstance(one, dict)] if type(resources) is dict else []
+    return "AWSTemplateFormatVersion" in record or any(isinstance(kind, str) and "::" in kind for kind in types)
+
+
+def read_template(template: Node, region: Callable[[], str]) -> Iterator[Definition]:
+    """The tables whose conditions hold. `region` is called if they depend on the region. Raises CommandError."""
+    tables = _Tables(template, region)
+    readers = {
+        "AWS::DynamoDB::Table": tables.table,
+        "AWS::DynamoDB::GlobalTable": tables.global_table,
+        "AWS::Serverless::SimpleTable": tables.simple_table,
+    }
+    for logical_id, resource in template["Resources"].members().items():
+        if logical_id.startswith("Fn::"):
+            if logical_id == "Fn::Transform" or any(kind in str(resource.value) for kind in readers):
+                raise resource.refuse("macros and loops are not expanded", "list the tables as separate resources")
+            continue
+        kind = resource["Type"].text().strip()
+        if kind not in readers:
+            if kind.lower().startswith("aws::dynamodb::"):
+                raise resource["Type"].refuse(f"unknown type {kind!r}; expected one of {', '.join(readers)}")
+        elif resource["Condition"].value is None or tables.values.condition(resource["Condition"]):
+            yield replace(readers[kind](resource["Properties"], logical_id), alias=logical_id)
+
+
+class _Tables:
+    def __init__(self, template: Node, region: Callable[[], str]) -> None:
+        self.values = Evaluator(template, region)
+        self._template = template
+        self._region = region
+
+    def table(self, properties: Node, logical_id: str) -> Definition:
+        if (source := self._at(properties, "ImportSourceSpecification")).value is not None:
+            raise source.refuse("a seed cannot import from S3", "remove the property, and put the items in a file")
+        check_names(properties, (*_TABLE, *_CONVERTED, *_IGNORED, "Tags", "ImportSourceSpecification"))
+        indexes = []
+        for index in self._list(properties, "GlobalSecondaryIndexes"):
+            check_names(index, (*_TABLE_INDEX, *_IGNORED))
+            indexes.append(self._picked(index, _TABLE_INDEX))
+        request = self._picked(properties, _TABLE) | self._converted(properties, logical_id, indexes)
+        request["Tags"] = self._tags(properties)
+        if request["BillingMode"] == PAY_PER_REQUEST:
+            # Templates with a choice of billing modes set the units to 0, as CloudFormation's reference tells them to.
+            for one in (request, *indexes):
+                if isinstance(units := one["ProvisionedThroughput"], dict) and all(n == "0" for n in units.values()):
+                    del one["ProvisionedThroughput"]
+        return define(properties.holding(request), ttl_attribute=self._ttl_attribute(properties))
+
+    def global_table(self, properties: Node, logical_id: str) -> Definition:
+        check_names(properties, (*_COMMON, *_CONVERTED, *_GLOBAL))
+        replicas = {region_name(self._at(one, "Region")): one for one in self._list(properties, "Replicas")}
+        if not replicas:
+            raise properties.refuse("Replicas is required")
+        own = replicas.get(self._region()) or next(iter(replicas.values()))
+        is_on_demand = self._at(properties, "BillingMode").value == PAY_PER_REQUEST
+        own_indexes = {self._at(one, "IndexName").text(): one for one in self._list(own, "GlobalSecondaryIndexes")}
+        indexes = []
+        for index in self._list(properties, "GlobalSecondaryIndexes"):
+            check_names(index, (*_INDEX, *_WRITE_SETTINGS, *_READ_SETTINGS))
+            reads = [own_indexes.get(self._at(index, "IndexName").text(), index), index, own, properties]
+            indexes.append(self._picked(index, _INDEX) | self._throughput(reads, index, is_on_demand))
+        request = self._picked(properties, _COMMON) | self._converted(properties, logical_id, indexes)
+        request |= self._picked(own, ("TableClass", "DeletionProtectionEnabled")) | {"Tags": self._tags(own)}
+        request |= self._throughput([own, properties], properties, is_on_demand)
+        witnesses = [region_name(self._at(one, "Region")) for one in self._list(properties, "GlobalTableWitnesses")]
+        is_strong = self._at(properties, "MultiRegionConsistency").value == "STRONG"
+        return define(
+            properties.holding(request),
+            ttl_attribute=self._ttl_attribute(properties),
+            replicas=Replicas(tuple(replicas), tuple(witnesses), is_strong),
+        )
+
+    def simple_table(self, properties: Node, logical_id: str) -> Definition:
+        check_names(properties, (*_SIMPLE, *_IGNORED))
+        key = self.values.resolved(properties["PrimaryKey"])
+        key = key.holding({"Name": "id", "Type": "String"}) if key.value is None else key
+        if (kind := _SIMPLE_TYPES.get(key["Type"].text())) is None:
+            raise key["Type"].refuse(f"expected one of {', '.join(_SIMPLE_TYPES)}, got {key['Type'].value!r}")
+        request = self._picked(properties, ("ProvisionedThroughput",)) | self._converted(properties, logical_id, [])
+        request["BillingMode"] = PROVISIONED if request["ProvisionedThroughput"] else PAY_PER_REQUEST
+        request["KeySchema"] = [{"AttributeName": key["Name"].text(), "KeyType": "HASH"}]
+        request["AttributeDefinitions"] = [{"AttributeName": key["Name"].text(), "AttributeType": kind}]
+        if properties["SSESpecification"].value is None:
+            request["SSESpecification"] = self._encryption(self._template["Globals"]["SimpleTable"])
+        tags = [{"Key": name, "Value": one.value} for name, one in self._at(properties, "Tags").members().items()]
+        request["Tags"] = self._tags(properties.holding({"Tags": tags}))
+        return define(properties.holding(request))
+
+    def _at(self, node: Node, *names: str) -> Node:
+        """A nested property. Its siblings are not evaluated."""
+        for name in names:
+            node = self.values.shallow(node[name])
+        return node
+
+    def _list(self, node: Node, name: str) -> list[Node]:
+        elements = map(self.values.shallow, self._at(node, name).elements())
+        return [element for element in elements if element.value is not None]
+
+    def _picked(self, node: Node, names: tuple[str, ...]) -> dict[str, Any]:
+        values = {name: self.values.resolved(node[name]).value for name in names}
+        return {name: None if value == [] else value for name, value in values.items()}
+
+    def _converted(self, properties: Node, logical_id: str, indexes: list[dict[str, Any]]) -> dict[str, Any]:
+        name, stream = self.values.resolved(properties["TableName"]), self._at(properties, "StreamSpecification")
+        view = None if stream.value is None else self._at(stream, "StreamViewType").text()
+        return {
+            "TableName": logical_id if name.value is None else name.value,
+            "GlobalSecondaryIndexes": indexes or None,
+            "StreamSpecification": None if view is None else {"StreamEnabled": True, "StreamViewType": view},
+            "SSESpecification": self._encryption(properties),
+        }
+
+    def _encryption(self, properties: Node) -> dict[str, bool] | None:
+        return {"Enabled": True} if self._at(properties, "SSESpecification", "SSEEnabled").flag() else None
+
+    def _ttl_attribute(self, properties: Node) -> str:
+        ttl = self._at(properties, "TimeToLiveSpecification")
+        check_names(ttl, ("AttributeName", "Enabled"))
+        if ttl.value is not None and self._at(ttl, "Enabled").value is None:
+            raise ttl.refuse("Enabled is required")
+        if not self._at(ttl, "Enabled").flag():
+            return ""
+        if not 1 <= len(name := self._at(ttl, "AttributeName").text()) <= 255:
+            raise ttl["AttributeName"].refuse("expected 1 to 255 characters")
+        return name
+
+    def _tags(self, properties: Node) -> list[Any] | None:
+        """The tags that can be resolved. The others do not justify refusing the table."""
+        tags = []
+        with suppress(Unresolved):
+            for tag in self._at(properties, "Tags").elements():
+                with suppress(Unresolved):
+                    if (resolved := self.values.resolved(tag))["Value"].value is not None:
+                        tags.append(resolved.value)
+        return tags or None
+
+    def _throughput(self, reads: list[Node], writes: Node, is_on_demand: bool) -> dict[str, Any]:
+        """The throughput of a global table or index. The first of `reads` that has read settings applies."""
+        if is_on_demand:
+            limits = {
+                "MaxReadRequestUnits": self._first(reads, _READ_SETTINGS[1], "MaxReadRequestUnits"),
+                "MaxWriteRequestUnits": self._first([writes], _WRITE_SETTINGS[1], "MaxWriteRequestUnits"),
+            }
+            return {"OnDemandThroughput": limits if any(limits.values()) else None}
+        units = {"ReadCapacityUnits": self._units(reads, "Read"), "WriteCapacityUnits": self._units([writes], "Write")}
+        return {"ProvisionedThroughput": units}
+
+    def _first(self, nodes: list[Node], *names: str) -> Any:
+        return next((value for node in nodes if (value := self._at(node, *names).value) is not None), None)
+
+    def _units(self, nodes: list[Node], direction: str) -> Any:
+        name = f"{direction}ProvisionedThroughputSettings"
+        for node in nodes:
+            settings = self._at(node, name)
+            scaling = [self._at(settings, f"{direction}CapacityAutoScalingSettings")]
+            fixed = self._first([settings], f"{direction}CapacityUnits")
+            if units := fixed or self._first(scaling, "SeedCapacity") or self._first(scaling, "MinCapacity"):
+                return units
+        raise nodes[0].refuse(f"{name} is required unless BillingMode is {PAY_PER_REQUEST}")
