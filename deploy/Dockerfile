@@ -1,5 +1,7 @@
 # One image for nodes, routers and the `trizone` command. Build it from the repository root:
 #   docker build --file deploy/Dockerfile --tag trizone:dev .
+# The target `single` runs a whole cluster in one container, in place of amazon/dynamodb-local:
+#   docker build --file deploy/Dockerfile --target single --tag trizone-single .
 # This file uses only basic instructions, so it works with both BuildKit and the legacy builder.
 #
 # BASE must provide Python 3.11 to 3.14 as python3, including venv. If no registry is reachable, deploy/image.py builds
@@ -45,6 +47,29 @@ RUN set -eu; \
         > "$packages/trizone-modules.pth"; \
     $pip uninstall --quiet --yes jsonconversion numpy setuptools pip
 
+# The user, home directory, port and entry point are those of amazon/dynamodb-local, whose users rely on them.
+FROM ${BASE} AS single
+RUN command -v curl || { apt-get -qq update && apt-get -qq install --yes --no-install-recommends curl \
+    && rm -rf /var/lib/apt/lists/*; } || echo "curl is not available, so health checks cannot use it."
+RUN useradd --uid 1000 --non-unique --user-group --no-create-home --home-dir /home/dynamodblocal dynamodblocal \
+    && install --directory --owner dynamodblocal --group dynamodblocal /home/dynamodblocal /home/dynamodblocal/data
+COPY --from=build /opt/trizone /opt/trizone
+# Testcontainers modules and Kubernetes manifests call the entry point by the name `java`.
+RUN printf '#!/bin/sh\nexec /opt/trizone/bin/python -P -m deploy.single "$@"\n' > /usr/local/bin/java \
+    && chmod 755 /usr/local/bin/java \
+    && ln -s /opt/trizone/lib/python3.*/site-packages/trizone_server/deploy/single/health.py /opt/trizone/health.py
+# TRIZONE_DATA is a link to the data directory, so that commands in the container need no --data.
+ENV PATH=/opt/trizone/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 \
+    TRIZONE_DATA=/tmp/trizone/data
+WORKDIR /home/dynamodblocal
+USER 1000:1000
+EXPOSE 8000
+HEALTHCHECK --interval=2s --timeout=5s --start-period=5m --retries=5 \
+    CMD ["python3", "-I", "-S", "/opt/trizone/health.py"]
+ENTRYPOINT ["java"]
+CMD ["-jar", "DynamoDBLocal.jar"]
+
+# The default target.
 FROM ${BASE}
 # The user and group ids are fixed because they own the files in the volumes. They are unused on a typical host.
 RUN groupadd --gid 10001 trizone \

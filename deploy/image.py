@@ -26,6 +26,8 @@ OWN_BUILDER = "trizone-builder:bookworm"
 OWN_BASE_PYTHON = (3, 11)
 DEBIAN = "bookworm"
 DEBIAN_MIRROR = "http://deb.debian.org/debian"
+# The Dockerfile's stage for a whole cluster in one container.
+SINGLE = "single"
 LABEL = "org.trizone.source"
 BUILD_TIMEOUT_S = 1800.0
 # On a busy machine with slow packages a quarter of an hour was not enough.
@@ -69,10 +71,14 @@ def source_digest(root: Path = ROOT) -> str:
     return digest.hexdigest()[:16]
 
 
-def ensure_image(say: Say, cache: Path | None = None) -> str:
-    """The name of an image of this source tree, built now unless the engine has it. Raises EngineError."""
+def ensure_image(say: Say, cache: Path | None = None, target: str = "") -> str:
+    """The name of an image of this source tree, built now unless the engine has it. Raises EngineError.
+
+    `target` selects a stage of the Dockerfile other than the last.
+    """
     digest = source_digest()
-    name = f"trizone:{digest}"
+    repository = f"trizone-{target}" if target else "trizone"
+    name = f"{repository}:{digest}"
     if has_image(name):
         return name
     cache = cache or cache_folder()
@@ -88,19 +94,19 @@ def ensure_image(say: Say, cache: Path | None = None) -> str:
     if base == OWN_BASE and not has_image(OWN_BUILDER):
         import_debian(OWN_BUILDER, ("python3-venv", "python3-dev", "gcc", "libc6-dev"), say, cache)
     say(f"building the image {name} on {base}")
-    _build(name, digest, base, wheels)
-    _drop_old_images(digest)
+    _build(name, digest, base, wheels, target)
+    _drop_old_images(repository, digest)
     return name
 
 
-def _build(name: str, digest: str, base: str, wheels: Path | None) -> None:
+def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) -> None:
     with tempfile.TemporaryDirectory(prefix="trizone-build-") as folder:
         context = Path(folder)
         for path in source_files():
-            target = context / path
-            target.parent.mkdir(parents=True, exist_ok=True)
+            copy = context / path
+            copy.parent.mkdir(parents=True, exist_ok=True)
             # Modes of a checkout depend on its owner's umask; in the image everybody reads.
-            shutil.copyfile(ROOT / path, target)
+            shutil.copyfile(ROOT / path, copy)
         for wheel in sorted(wheels.glob("*.whl")) if wheels is not None else ():
             shutil.copyfile(wheel, context / "deploy" / "wheelhouse" / wheel.name)
         # With wheels and a compiler nothing is fetched, and the build shows that it needs no network.
@@ -115,6 +121,7 @@ def _build(name: str, digest: str, base: str, wheels: Path | None) -> None:
             f"BASE={base}",
             "--label",
             f"{LABEL}={digest}",
+            *(["--target", target] if target else []),
             *offline,
             folder,
             timeout_s=BUILD_TIMEOUT_S,
@@ -122,11 +129,11 @@ def _build(name: str, digest: str, base: str, wheels: Path | None) -> None:
         )
 
 
-def _drop_old_images(digest: str) -> None:
+def _drop_old_images(repository: str, digest: str) -> None:
     """Forget images of earlier states of the source tree; one that a container uses stays."""
     listed = docker("image", "ls", "--filter", f"label={LABEL}", "--format", "{{.Repository}}:{{.Tag}}")
     for name in listed.split():
-        if name.startswith("trizone:") and name != f"trizone:{digest}" and "<none>" not in name:
+        if name.startswith(f"{repository}:") and name != f"{repository}:{digest}" and "<none>" not in name:
             subprocess.run(["docker", "image", "rm", name], capture_output=True, check=False, timeout=BUILD_TIMEOUT_S)
 
 
@@ -144,7 +151,7 @@ def ensure_base(say: Say, cache: Path) -> str:
             return REGISTRY_BASE
         except EngineError as error:
             say(f"cannot pull the image from a registry: {str(error).splitlines()[-1]}")
-    import_debian(OWN_BASE, ("python3", "python3-venv"), say, cache)
+    import_debian(OWN_BASE, ("python3", "python3-venv", "curl"), say, cache)
     return OWN_BASE
 
 

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from deploy.beside import ensure_beside
 from deploy.docker import PULL_VARIABLE, EngineError, compose_command, docker, reason_without_engine, run
-from deploy.image import ROOT, cache_folder, ensure_image
+from deploy.image import ROOT, SINGLE, cache_folder, ensure_image
 from deploy.project import PROJECT_LABEL
 from scripts.compose.engine import PrivateEngine, reason_not_to_start
 
@@ -108,6 +108,7 @@ def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
             before = left_behind()
             # Whatever has to be downloaded is downloaded here, before the tests.
             ensure_image(say)
+            ensure_image(say, target=SINGLE)
             ensure_beside(say, cache_folder())
             passed = _run("boto3 session and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
             for name in scenarios:

@@ -1,0 +1,166 @@
+"""The container's command line: that of `java -jar DynamoDBLocal.jar`, plus options of `trizone up`. Pure.
+
+Invariant: every argument takes effect, is reported as having none, or is refused by name.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path, PurePath
+from typing import Final, Literal
+
+from local.errors import EXIT_USAGE, CommandError
+from local.start.options import StartOptions
+from runtime.spelling import did_you_mean
+
+# More arguments, for CI services, which cannot be given a command.
+OPTIONS_VARIABLE: Final = "TRIZONE_OPTIONS"
+JAR: Final = "DynamoDBLocal.jar"
+_PORT_MAX: Final = 65535
+_PARTITIONS_MAX: Final = 1024
+# A system property must contain a dot, so that a misspelled -dbPath is not taken for one.
+_JVM_OPTION: Final = re.compile(r"-D[^=]*\..*|-X.+|-(server|ea|da)|-(verbose|javaagent|agentlib):.+|--add-\w+=.+")
+
+
+@dataclass(frozen=True, slots=True)
+class _Flag:
+    name: str
+    # What its value is called in the help. Empty if it takes none.
+    value: str
+    help: str
+
+
+_EFFECTIVE: Final = (
+    _Flag("-inMemory", "", "Delete all data when the container stops (default)."),
+    _Flag("-dbPath", "DIR", "Keep the data in DIR/trizone, and sync every write to disk."),
+    _Flag("-sharedDb", "", "Let all regions see the same tables."),
+    _Flag("-port", "PORT", "Serve clients on this port (default: 8000)."),
+    _Flag("--seed", "PATH", "Create tables and items from this file or directory. Can be repeated."),
+    _Flag("--partitions", "N", "Number of partitions (default: 1)."),
+    _Flag("--durability", "sync|os", "Whether writes are synced to disk (default: sync with -dbPath, else os)."),
+    _Flag("--regions", "A,B", "Run a connected cluster for each region, on consecutive ports."),
+    _Flag("--config", "FILE", "Read the cluster's settings from this file."),
+    _Flag("--fault-injection", "", "Enable `trizone fault` with -dbPath. It is always enabled without."),
+    _Flag("--secure", "", "Use TLS, check signatures, enforce policies and encrypt all tables."),
+    _Flag("--no-secure", "", "Undo an earlier --secure in the same -dbPath."),
+    _Flag("--dax", "", "Start DAX cache nodes."),
+    _Flag("--no-dax", "", "Undo an earlier --dax in the same -dbPath."),
+    _Flag("-version", "", "Print the version."),
+    _Flag("-help", "", "Print this text."),
+)
+_WITHOUT_EFFECT: Final = (
+    _Flag("-cors", "ORIGINS", "Trizone allows every origin"),
+    _Flag("-delayTransientStatuses", "", "tables and indexes keep a transient status for as long as the work takes"),
+    _Flag("-disableTelemetry", "", "Trizone sends no telemetry"),
+    _Flag("-optimizeDbBeforeStartup", "", "Trizone compacts its data in the background"),
+)
+# By name without dashes, because DynamoDB Local accepts one or two.
+_FLAGS: Final = {flag.name.lstrip("-"): flag for flag in (*_EFFECTIVE, *_WITHOUT_EFFECT)}
+_ALIASES: Final = {"h": "help", "http-port": "port"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Launch:
+    """What the container is asked to do. `notes` has a line for each argument that has no effect."""
+
+    action: Literal["serve", "help", "version"]
+    options: StartOptions
+    db_path: Path | None
+    shared_db: bool
+    notes: tuple[str, ...]
+
+
+def usage() -> str:
+    """The text of -help."""
+    lines = [f"Usage: [-jar {JAR}] [OPTIONS]", "", "Run a Trizone cluster in place of DynamoDB Local.", ""]
+    lines += [f"  {f'{flag.name} {flag.value}':<22}{flag.help}" for flag in _EFFECTIVE]
+    lines += ["", f"Accepted without effect: JVM options, {', '.join(flag.name for flag in _WITHOUT_EFFECT)}."]
+    return "\n".join([*lines, f"Options can also be given in the environment variable {OPTIONS_VARIABLE}."])
+
+
+def parse(arguments: Sequence[str], variable: str = "") -> Launch:
+    """`variable` is the value of OPTIONS_VARIABLE. `arguments` override it. Raises CommandError."""
+    try:
+        from_variable = shlex.split(variable)
+    except ValueError as error:
+        raise _refusal(f"cannot read {OPTIONS_VARIABLE}: {str(error).lower()}") from error
+    pairs = [*_pairs(from_variable), *_pairs(arguments)]
+    given = dict(pairs)
+    for first, second in (("-inMemory", "-dbPath"), ("-sharedDb", "--regions")):
+        if first in given and second in given:
+            raise _refusal(f"{first} cannot be combined with {second}")
+    options = StartOptions(
+        config=Path(given["--config"]) if "--config" in given else None,
+        http_port=_number("-port", given.get("-port"), _PORT_MAX),
+        regions=given.get("--regions"),
+        fault_injection="--fault-injection" in given,
+        secure=_switch("secure", pairs),
+        dax=_switch("dax", pairs),
+        partitions=_number("--partitions", given.get("--partitions"), _PARTITIONS_MAX),
+        durability=_durability(given.get("--durability")),
+        seeds=tuple(Path(value) for name, value in pairs if name == "--seed"),
+    )
+    reasons = {flag.name: flag.help for flag in _WITHOUT_EFFECT}
+    reasons |= {name: "Trizone does not run on a JVM" for name in given if _JVM_OPTION.fullmatch(name)}
+    return Launch(
+        action="help" if "-help" in given else "version" if "-version" in given else "serve",
+        options=options,
+        db_path=Path(given["-dbPath"]) if "-dbPath" in given else None,
+        shared_db="-sharedDb" in given,
+        notes=tuple(f"{name} has no effect: {reasons[name]}" for name in given if name in reasons),
+    )
+
+
+def _pairs(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """The flags by their usual names, each with its value."""
+    rest = iter(arguments)
+    for argument in rest:
+        if _JVM_OPTION.fullmatch(argument):
+            yield argument, ""
+        elif argument.startswith("-") and argument != "-jar":
+            yield _pair(argument, rest)
+        elif argument != "-jar" and PurePath(argument).name != JAR:
+            hint = "to run another program in this image, name it as the entry point"
+            raise CommandError(f"unexpected argument {argument!r}", hint=hint, exit_code=EXIT_USAGE)
+
+
+def _pair(argument: str, rest: Iterator[str]) -> tuple[str, str]:
+    written, equals, value = argument.partition("=")
+    name = written.removeprefix("-").removeprefix("-")
+    flag = _FLAGS.get(_ALIASES.get(name, name))
+    if flag is None:
+        raise _refusal(f"unknown option {written}{did_you_mean(written, [one.name for one in _FLAGS.values()])}")
+    if not flag.value:
+        if equals:
+            raise _refusal(f"{written} does not take a value")
+        return flag.name, ""
+    value = value if equals else next(rest, "")
+    if not value or (value.startswith("-") and not equals):
+        raise _refusal(f"{written} needs a value: {flag.name} {flag.value}")
+    return flag.name, value
+
+
+def _number(name: str, text: str | None, highest: int) -> int | None:
+    if text is None:
+        return None
+    if not re.fullmatch(r"[0-9]{1,9}", text) or not 1 <= int(text) <= highest:
+        raise _refusal(f"{name} must be a number from 1 to {highest}, not {text!r}")
+    return int(text)
+
+
+def _durability(text: str | None) -> Literal["sync", "os"] | None:
+    if text not in (None, "sync", "os"):
+        raise _refusal(f"--durability must be sync or os, not {text!r}")
+    return None if text is None else "sync" if text == "sync" else "os"
+
+
+def _switch(name: str, pairs: Sequence[tuple[str, str]]) -> bool | None:
+    """Whether the last of --NAME and --no-NAME turns it on. None if neither is given."""
+    return next((flag == f"--{name}" for flag, _ in reversed(pairs) if flag in (f"--{name}", f"--no-{name}")), None)
+
+
+def _refusal(message: str) -> CommandError:
+    return CommandError(message, hint="-help lists the options", exit_code=EXIT_USAGE)

@@ -1,0 +1,144 @@
+"""Starts the container's cluster, opens it to clients, and supervises it until the container is stopped.
+
+Invariant: the routers' public ports are closed until the cluster is ready and its seed is loaded, because
+Testcontainers and many scripts only wait for the port. Until then, the routers listen on other ports.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import yaml
+
+from deploy.single.flags import Launch
+from deploy.single.health import ready_file
+from deploy.single.settings import like_dynamodb_local, opened, with_file_values, with_root_key
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.invocation import DATA_VARIABLE, TRIZONE
+from local.ports import is_free
+from local.processes import ProcessTable, send, wait_for_all
+from local.resolve import Resolved
+from local.start.options import FREE_PORT, StartOptions
+from local.start.plans import plan_for
+from local.start.running import Running, running
+from local.starting import in_region
+from local.supervisor import Say, Supervisor
+from local.temporary.cluster import temporary_cluster
+from runtime.files import write_whole
+from runtime.listening import has_ipv6
+from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
+from topology.settings import ClusterSettings, RouterSettings
+
+ROUTER_STOP_TIMEOUT_S: Final = 5.0
+# Testcontainers for Rust and others wait for DynamoDB Local's first log line.
+READY_LINE: Final = 'ready (for tools that wait for "Initializing DynamoDB Local with the following configuration:")'
+
+
+def serve(launch: Launch, link: Path, say: Say) -> None:
+    """Run until a stop signal. `link` is made to point to the data directory. Raises CommandError and OSError."""
+    if link.exists() and not link.is_symlink():
+        hint = f"leave {DATA_VARIABLE} as the image sets it, and choose a directory with -dbPath"
+        raise CommandError(f"{DATA_VARIABLE} must not name an existing path: {link}", hint=hint, exit_code=EXIT_USAGE)
+    link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    ready = Path(ready_file(str(link)))
+    ready.unlink(missing_ok=True)
+    settings = like_dynamodb_local(read_settings(launch.options.config or SHIPPED_CONFIG), shared_db=launch.shared_db)
+    first = settings.routers[0]
+    first = first.model_copy(update={"http_port": launch.options.http_port or first.http_port})
+    with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster:
+        link.unlink(missing_ok=True)
+        link.symlink_to(cluster.folder.path)
+        say("moving the routers to their public ports")
+        clusters = _open(cluster, first, launch.options, say)
+        routers = [(one.scheme, router) for one in clusters.values() for router in one.routers]
+        write_whole(ready, "".join(f"{scheme} {one.http_host} {one.http_port}\n" for scheme, one in routers))
+        _describe(clusters, launch, say)
+        try:
+            if not Supervisor.watch_all(list(cluster.clusters.values()), cluster.stops):
+                raise CommandError("all processes of the cluster have exited", hint="restart the container")
+        finally:
+            ready.unlink(missing_ok=True)
+        say("stopping")
+
+
+def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) -> AbstractContextManager[Running]:
+    """`config` is where the settings are written."""
+    options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
+    if launch.db_path is None:
+        _write(config, settings)
+        options = replace(options, partitions=options.partitions or 1, durability=options.durability or "os")
+        return temporary_cluster(options, say)
+    home = _home_in(launch.db_path, say)
+    _write(config, with_root_key(settings, Path(os.environ.get(ROOT_KEY_VARIABLE) or home / "root.key")))
+    root = ClusterFolder(home / "data")
+    existing = root.first_cluster()
+    count = existing.founding_settings().partitions.count if existing.exists else 1
+    options = replace(options, partitions=options.partitions or count)
+    return running(root, plan_for(root, options), options, say)
+
+
+def _write(path: Path, settings: ClusterSettings) -> None:
+    write_whole(path, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
+
+
+def _home_in(db_path: Path, say: Say) -> Path:
+    """Trizone's directory inside -dbPath. Nothing else there is read or changed."""
+    db_path = db_path.resolve()
+    if not db_path.is_dir():
+        # If it were created, a typo would put the data outside the volume.
+        raise CommandError(f"-dbPath: {db_path} is not a directory", hint="mount a volume there", exit_code=EXIT_USAGE)
+    home = db_path / "trizone"
+    used = home if home.exists() else db_path
+    if not os.access(used, os.W_OK | os.X_OK):
+        raise CommandError(
+            f"-dbPath: user {os.geteuid()} cannot write to {used}",
+            hint="mount it writable and make that user its owner, or run the container with `user: root`",
+        )
+    if files := sorted(path.name for path in db_path.glob("*.db")):
+        say(f"DynamoDB Local's files in {db_path} are not read or changed: {', '.join(files)}")
+    home.mkdir(mode=0o700, exist_ok=True)
+    return home
+
+
+def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: Say) -> dict[str, ClusterSettings]:
+    """Restart the routers on their public ports. Returns the new settings by region."""
+    folders = {name: cluster.folder.region(name) for name in cluster.clusters}
+    for name, supervisor in cluster.clusters.items():
+        # Supervisor.stop_all would swallow a stop signal that arrives meanwhile.
+        routers = ProcessTable(folders[name].run_path).live(supervisor.router_names)
+        wait_for_all([router for router in routers if send(router, signal.SIGTERM)], ROUTER_STOP_TIMEOUT_S)
+        supervisor.kill_some(supervisor.router_names)
+    closed = {name: folder.founding_settings() for name, folder in folders.items()}
+    clusters = opened(closed, first, "::" if has_ipv6() else "0.0.0.0", is_free)
+    for name, settings in clusters.items():
+        previous = folders[name].previous()
+        assert previous is not None, "the cluster is running"
+        folders[name].remember(Resolved(settings, dict(previous.ports)), faults_for_one_run=options.fault_injection)
+    for name, settings in clusters.items():
+        tell = in_region(name, say)
+        supervisor = Supervisor(folders[name], settings, cluster.stops, tell, die_with_parent=True, forks=cluster.forks)
+        supervisor.start_some(supervisor.router_names)
+    return clusters
+
+
+def _describe(clusters: dict[str, ClusterSettings], launch: Launch, say: Say) -> None:
+    for name, settings in clusters.items():
+        router = settings.routers[0]
+        ports = f"port {router.http_port} (console: {router.metrics_port}, SDK: {router.grpc_port})"
+        say(f"{name or 'the cluster'} serves {settings.scheme.upper()} on {ports}")
+    settings = next(iter(clusters.values()))
+    if settings.security.access_file:
+        say(f"run `{TRIZONE} env` in the container for the credentials")
+    if settings.shared_region:
+        say(f"all regions see the same tables, which are in {settings.shared_region}")
+    if launch.db_path is None:
+        say("the data is deleted when the container stops; -dbPath keeps it")
+    else:
+        say(f"the data is kept in {launch.db_path.resolve() / 'trizone'}")
+    say(READY_LINE)

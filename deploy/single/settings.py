@@ -1,0 +1,65 @@
+"""The settings of the container's cluster, before and after it is opened to clients. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from local.errors import CommandError
+from local.region_layout import connected, ports_of
+from local.resolve import IsFree
+from local.start.options import StartOptions
+from topology.dynamodb_local_settings import DynamoDbLocalSettings
+from topology.settings import ClusterSettings, RouterSettings
+
+_PORT_MAX: Final = 65535
+
+
+def like_dynamodb_local(settings: ClusterSettings, *, shared_db: bool) -> ClusterSettings:
+    """Add the section `dynamodb_local`. The keys that a settings file has are kept, unless -sharedDb is given."""
+    given = settings.dynamodb_local.model_dump(exclude_unset=True) | ({"shared_db": True} if shared_db else {})
+    return settings.model_copy(update={"dynamodb_local": DynamoDbLocalSettings(**{"reject_ping": True, **given})})
+
+
+def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartOptions:
+    """Fill in the partition count and the durability, if the user's own settings file has them."""
+    if options.config is None:
+        return options
+    count = settings.partitions.count if "count" in settings.partitions.model_fields_set else None
+    durability = settings.durability if "durability" in settings.model_fields_set else None
+    return replace(options, partitions=options.partitions or count, durability=options.durability or durability)
+
+
+def with_root_key(settings: ClusterSettings, default: Path) -> ClusterSettings:
+    """Name a root key file, unless the settings already do."""
+    security = settings.security.model_copy(update={"root_key_file": settings.security.root_key_file or str(default)})
+    return settings.model_copy(update={"security": security})
+
+
+def opened(
+    clusters: Mapping[str, ClusterSettings], first: RouterSettings, all_addresses: str, is_free: IsFree
+) -> dict[str, ClusterSettings]:
+    """Move the routers of all regions to consecutive ports from those of `first`, and let them listen publicly.
+
+    A router keeps its gRPC or console port if the wanted one is in use. Raises CommandError if an HTTP port is.
+    """
+    count = sum(len(settings.routers) for settings in clusters.values())
+    taken = ports_of(clusters.values()) | set(range(first.http_port, first.http_port + count))
+    numbers = iter(range(count))
+
+    def move(router: RouterSettings) -> RouterSettings:
+        number, host = next(numbers), router.listen_host or all_addresses
+        ports = {"http_port": first.http_port + number}
+        if ports["http_port"] > _PORT_MAX or not is_free(host, ports["http_port"]):
+            raise CommandError(f"port {ports['http_port']} is not available", hint="choose another one with -port")
+        for key in ("grpc_port", "metrics_port"):
+            port = getattr(first, key) + number
+            if number < port <= _PORT_MAX and port not in taken and is_free(host, port):
+                ports[key] = port
+                taken.add(port)
+        return router.model_copy(update={"listen_host": host, **ports})
+
+    moved = {name: one.model_copy(update={"routers": tuple(map(move, one.routers))}) for name, one in clusters.items()}
+    return connected(moved, next(iter(moved.values())).regions.token) if len(moved) > 1 else moved

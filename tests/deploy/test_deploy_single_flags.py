@@ -1,0 +1,124 @@
+"""The single container's command line, and the settings that follow from it."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+from deploy.single.flags import parse, usage
+from deploy.single.settings import like_dynamodb_local, opened, with_file_values
+from local.errors import EXIT_USAGE, CommandError
+from local.region_layout import connected
+from local.resolve import with_ports
+from local.start.options import StartOptions
+from topology.settings import load_settings
+
+pytestmark = pytest.mark.unit
+
+JAR = "-jar DynamoDBLocal.jar"
+DEFAULT = load_settings("", "cluster.yaml")
+CLOSED = with_ports(DEFAULT, {"r1.http_port": 20000, "r1.grpc_port": 20001, "r1.metrics_port": 20002})
+
+
+@pytest.mark.parametrize(
+    ("command", "db_path", "shared_db", "port"),
+    [
+        ("", None, False, None),
+        (f"{JAR} -inMemory", None, False, None),
+        (f"{JAR} -sharedDb -dbPath ./data", "data", True, None),
+        ("-jar ./DynamoDBLocal.jar -port 4569 -sharedDb -inMemory", None, True, 4569),
+        ("-jar /home/dynamodblocal/DynamoDBLocal.jar --sharedDb --dbPath=/data/ --port=9000", "/data", True, 9000),
+        ("-Djava.library.path=./DynamoDBLocal_lib -jar -Xmx1G DynamoDBLocal.jar -dbPath .", ".", False, None),
+        ("-sharedDb --http-port 8001", None, True, 8001),
+    ],
+)
+def test_the_usual_commands_keep_their_meaning(command, db_path, shared_db, port) -> None:
+    launch = parse(shlex.split(command))
+    assert (launch.action, launch.shared_db, launch.options.http_port) == ("serve", shared_db, port)
+    assert launch.db_path == (db_path and Path(db_path))
+
+
+def test_each_flag_without_effect_gets_one_line() -> None:
+    flags = ["-Xmx1G", "-cors", "-delayTransientStatuses", "-disableTelemetry", "-optimizeDbBeforeStartup"]
+    launch = parse(shlex.split(f"-Xmx1G {JAR} -cors '*' {' '.join(flags[2:])} -disableTelemetry -sharedDb"))
+    assert [note.partition(" has no effect: ")[0] for note in launch.notes] == flags
+    assert all(flag in usage() for flag in flags[1:])
+
+
+def test_the_command_adds_to_the_variable_and_overrides_it() -> None:
+    variable = "--seed '/my seed' -port 1 --secure --partitions 4 --regions a,b"
+    launch = parse(shlex.split("--seed /more -port 2 --no-secure --dax --durability sync --fault-injection"), variable)
+    assert launch.options == StartOptions(
+        http_port=2,
+        regions="a,b",
+        fault_injection=True,
+        secure=False,
+        dax=True,
+        partitions=4,
+        durability="sync",
+        seeds=(Path("/my seed"), Path("/more")),
+    )
+
+
+@pytest.mark.parametrize(("flag", "action"), [("-help", "help"), ("--help", "help"), ("-version", "version")])
+def test_help_and_version_start_nothing(flag: str, action: str) -> None:
+    assert parse([*JAR.split(), flag]).action == action
+
+
+@pytest.mark.parametrize(
+    ("command", "variable", "message"),
+    [
+        ("-shareDb", "", 'unknown option -shareDb; did you mean "-sharedDb"?'),
+        ("-DbPath=./data", "", "unknown option -DbPath"),
+        ("-jar other.jar", "", "unexpected argument 'other.jar'"),
+        ("-dbPath -sharedDb", "", "-dbPath needs a value"),
+        ("-dbPath ''", "", "-dbPath needs a value"),
+        ("-port", "", "-port needs a value"),
+        ("-port 0", "", "-port must be a number from 1 to 65535, not '0'"),
+        ("-port ８０００", "", "-port must be a number"),
+        ("--durability fast", "", "--durability must be sync or os"),
+        ("-sharedDb=false", "", "-sharedDb does not take a value"),
+        ("-inMemory", "-dbPath data", "-inMemory cannot be combined with -dbPath"),
+        ("-sharedDb --regions a,b", "", "-sharedDb cannot be combined with --regions"),
+        ("", "--seed 'open", "cannot read TRIZONE_OPTIONS: no closing quotation"),
+    ],
+)
+def test_a_wrong_argument_is_refused_by_name(command: str, variable: str, message: str) -> None:
+    with pytest.raises(CommandError) as caught:
+        parse(shlex.split(command), variable)
+    assert (str(caught.value)[: len(message)], caught.value.exit_code) == (message, EXIT_USAGE)
+
+
+def test_the_users_settings_file_overrides_the_defaults_but_not_the_flags() -> None:
+    settings = load_settings("partitions: {count: 3}\ndynamodb_local: {reject_ping: false}", "cluster.yaml")
+    assert with_file_values(StartOptions(), settings).partitions is None
+    options = with_file_values(StartOptions(config=Path("cluster.yaml")), settings)
+    assert (options.partitions, options.durability) == (3, None)
+    assert with_file_values(StartOptions(config=Path("cluster.yaml"), partitions=2), settings).partitions == 2
+    section = like_dynamodb_local(settings, shared_db=True).dynamodb_local
+    assert (section.shared_db, section.reject_ping) == (True, False)
+    section = like_dynamodb_local(DEFAULT, shared_db=False).dynamodb_local
+    assert (section.shared_db, section.reject_ping) == (False, True)
+
+
+def ports(settings) -> tuple[int, int, int]:
+    [router] = settings.routers
+    return router.http_port, router.grpc_port, router.metrics_port
+
+
+def test_only_routers_listen_beyond_loopback_and_regions_learn_their_new_ports() -> None:
+    closed = connected({"east": CLOSED, "west": CLOSED}, "0123456789abcdef")
+    clusters = opened(closed, DEFAULT.routers[0], "::", lambda _host, _port: True)
+    assert [ports(one) for one in clusters.values()] == [(8000, 8100, 7211), (8001, 8101, 7212)]
+    east = clusters["east"]
+    assert [process.bind_host for process in (*east.routers, *east.nodes)] == ["::", *["127.0.0.1"] * 3]
+    assert (east.regions.others[0].routers, east.regions.token) == (("127.0.0.1:8101",), "0123456789abcdef")
+
+
+def test_only_the_http_port_must_be_available() -> None:
+    first = DEFAULT.routers[0].model_copy(update={"http_port": 8100})
+    assert ports(opened({"": CLOSED}, first, "::", lambda _host, port: port != 7211)[""]) == (8100, 20001, 20002)
+    with pytest.raises(CommandError, match="port 8100 is not available"):
+        opened({"": CLOSED}, first, "::", lambda _host, port: port != 8100)

@@ -1,0 +1,127 @@
+"""The single container's entry point, run without a container."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import subprocess
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+import pytest
+import trizone
+
+from deploy.single.health import problem
+from deploy.single.serving import READY_LINE
+from local.folder import ClusterFolder
+from local.harness.clients import client_of
+from local.harness.settings import HOST
+from local.harness.waiting import wait_until
+from local.ports import PortClaims, free_ports
+from local.processes import module_command
+
+TABLE = {
+    "TableName": "Songs",
+    "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
+KEY = {"pk": {"S": "one"}}
+
+
+def entry_point(home: Path, *arguments: str, options: str = "") -> subprocess.Popen[str]:
+    environment = {"TRIZONE_DATA": str(home / "state" / "data"), "TRIZONE_OPTIONS": options, "TMPDIR": str(home)}
+    return subprocess.Popen(
+        module_command("deploy.single", "-jar", "DynamoDBLocal.jar", *arguments),
+        cwd=home,
+        env=os.environ | environment,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+
+
+@contextmanager
+def started(home: Path, port: int, *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    """The entry point with a seed, on loopback. It is killed at the end."""
+    router = {"id": "r1", "az": "az-a", "listen_host": HOST, "http_port": 1, "grpc_port": port + 1}
+    (home / "own.yaml").write_text(json.dumps({"routers": [router | {"metrics_port": port + 2}]}))
+    (home / "seed.json").write_text(json.dumps(TABLE))
+    with entry_point(home, "-port", str(port), *arguments, options="--config own.yaml --seed seed.json") as process:
+        try:
+            yield process
+        finally:
+            children = psutil.Process(process.pid).children(recursive=True) if process.poll() is None else []
+            process.kill()
+            psutil.wait_procs(children, 30)
+
+
+def read_until(process: subprocess.Popen[str], text: str) -> str:
+    output = ""
+    for line in process.stdout:
+        output += line
+        if text in line:
+            return output
+    pytest.fail(f"it exited without saying {text!r}:\n{output}")
+
+
+def is_open(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+@pytest.fixture
+def port(tmp_path: Path) -> Iterator[int]:
+    with PortClaims() as claims:
+        yield free_ports(tmp_path, HOST, 3, (), claims.claim)
+
+
+@pytest.mark.cluster
+@pytest.mark.fast
+def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> None:
+    old_file, link, endpoint = tmp_path / "shared-local-instance.db", tmp_path / "state/data", f"http://{HOST}:{port}"
+    old_file.write_text("SQLite")
+    with started(tmp_path, port, "-sharedDb", "-dbPath", ".") as process:
+        assert problem(str(link)) == "the cluster is starting"
+        assert "are not read or changed: shared-local-instance.db" in read_until(process, READY_LINE)
+        assert problem(str(link)) == ""
+        client_of(endpoint, region="eu-west-1").put_item(TableName="Songs", Item=KEY)
+        with pytest.raises(urllib.error.HTTPError, match="400") as caught:
+            urllib.request.urlopen(endpoint, timeout=30)
+        caught.value.close()
+        assert ClusterFolder(link).settings().durability == "sync"
+    assert "refused" in problem(str(link))
+    with started(tmp_path, port, "-sharedDb", "-dbPath", ".") as process:
+        read_until(process, READY_LINE)
+        with trizone.Client([f"{HOST}:{port + 1}"], region="ap-south-1") as sdk:
+            assert sdk.get_item("Songs", {"pk": "one"}, consistent=True) == {"pk": "one"}
+        process.terminate()
+        assert process.wait(60) == 0
+    assert old_file.read_text() == "SQLite"
+
+
+@pytest.mark.cluster
+def test_the_port_opens_after_the_seed_and_a_stop_deletes_the_data(tmp_path: Path, port: int) -> None:
+    with started(tmp_path, port) as process:
+        read_until(process, "router r1 is serving")
+        wait_until(lambda: is_open(port), timeout_s=60, what="the port to open")
+        assert client_of(f"http://{HOST}:{port}", retries=True).list_tables()["TableNames"] == ["Songs"]
+        assert client_of(f"http://{HOST}:{port}", region="eu-west-1").list_tables()["TableNames"] == []
+        folder = ClusterFolder(tmp_path / "state" / "data")
+        assert (folder.settings().durability, folder.settings().partitions.count) == ("os", 1)
+        process.terminate()
+        assert process.wait(60) == 0
+    assert not folder.path.exists()
+
+
+@pytest.mark.integration
+def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
+    with entry_point(tmp_path, "-dbPath", "typo") as process:
+        output, _ = process.communicate(timeout=60)
+    assert (process.returncode, output.splitlines()[0]) == (2, f"error: -dbPath: {tmp_path}/typo is not a directory")
+    assert not (tmp_path / "typo").exists()
