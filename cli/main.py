@@ -145,8 +145,8 @@ def main() -> None:
 
         # There is nothing to parse, and typer would import pydantic to build a parser for --json.
         run(version)
-    else:
-        run(app)
+        sys.exit(0)
+    run(app)
 
 
 def run(command: Callable[[], object]) -> None:

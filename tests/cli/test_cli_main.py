@@ -55,7 +55,7 @@ def test_version(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[
     ("arguments", "code", "expected"),
     [
         pytest.param(["fly"], 2, "No such command", id="unknown command"),
-        pytest.param(["up", "--http-port", "0"], 2, "--http-port", id="port out of range"),
+        pytest.param(["up", "--http-port", "65536"], 2, "--http-port", id="port out of range"),
         pytest.param(["kill"], 2, "NAME", id="no name"),
         pytest.param(["up", "--config", "none.yaml"], 2, "next: specify one with --config", id="no settings file"),
         pytest.param(["up", "--config", "bad.yaml"], 2, "bad.yaml:2: durability: 'x' is not one of", id="bad settings"),
