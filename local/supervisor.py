@@ -38,7 +38,7 @@ from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
-LOOK_INTERVAL_S = 0.03
+LOOK_INTERVAL_S = 0.04
 # How often the foreground looks for processes that others started (`trizone start`). Ends wake it at once.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12

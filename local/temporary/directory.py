@@ -3,7 +3,7 @@
     trizone-temporary-XXXXXXXX/
         temporary   contains the path of this directory, so that a copy is never taken for a temporary cluster
         detached    exists if the cluster outlives the process that started it
-        root.key    created when it is first needed
+        keys/       the root key, once it is needed
         data/       an ordinary data directory (local.folder)
 
 Invariant: only a directory whose marker names it is ever removed.

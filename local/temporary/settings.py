@@ -15,7 +15,7 @@ def for_tests(settings: ClusterSettings, directory: Path, *, is_users_file: bool
     """
     has_count = is_users_file and "count" in settings.partitions.model_fields_set
     has_durability = is_users_file and "durability" in settings.model_fields_set
-    root_key_file = settings.security.root_key_file or str(directory / "root.key")
+    root_key_file = settings.security.root_key_file or str(directory / "keys" / "root.key")
     return settings.model_copy(
         update={
             "nodes": tuple(node.model_copy(update={"data": ""}) for node in settings.nodes),
