@@ -1,0 +1,212 @@
+"""Applies faults to one cluster, and waits until they are in force or over.
+
+Invariant: a delay that cannot be changed while the cluster has no majority is changed as soon as it has one again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import ExitStack, closing, suppress
+from typing import Final
+
+import grpc
+
+from local.admin import COMMAND_TIMEOUT_S, Operator
+from local.console_api import ConsoleApi, best_api
+from local.control.faults import Delay, Fault, rules_of
+from local.control.snapshot import Snapshot
+from local.control.waiting import TIMEOUT_S, Waiter
+from local.errors import CommandError
+from local.faults import FaultClient
+from local.folder import ClusterFolder
+from local.probe import NodeProbe, ask_routers, node_channels
+from local.supervisor import Supervisor
+from topology.certificates import operator_certificates
+from wire import catalog_pb2, data_pb2
+from wire.services import ADMIN_TRANSFER
+
+STATUS_TIMEOUT_S: Final = 5.0
+_TUNABLES: Final = {"replicas": catalog_pb2.REPLICA_DELAY_MS, "streams": catalog_pb2.STREAM_DELAY_MS}
+
+
+class ControlledCluster:
+    """One cluster with open connections to its nodes; close it. Methods raise CommandError."""
+
+    def __init__(self, folder: ClusterFolder, supervisor: Supervisor, waiter: Waiter) -> None:
+        self.folder = folder
+        self.settings = folder.settings()
+        self.supervisor = supervisor
+        self.processes = frozenset(self.settings.zones)
+        self._waiter = waiter
+        self._cluster_id = folder.cluster_id()
+        self._members = folder.members()
+        self._certificates = operator_certificates(self.settings)
+        self._applied = Fault()
+        self._delays_ms: Mapping[Delay, int] = {}
+        self._connections = ExitStack()
+        self._connect()
+
+    def _connect(self) -> None:
+        """Open new channels. An old one would wait for its back-off before it reached a restarted node."""
+        self._connections.close()
+        nodes, keep = self.settings.nodes, self._connections.enter_context
+        self._probes = {node.id: keep(NodeProbe([node], self._cluster_id, self._certificates)) for node in nodes}
+
+    def close(self) -> None:
+        self._connections.close()
+
+    # --- observing
+
+    def snapshot(self) -> Snapshot:
+        """The nodes that respond and are not cut off."""
+        cut = self._applied.cut_zones
+        reachable = [node.id for node in self.settings.nodes if node.az not in cut]
+        answers = [answer for node in reachable for answer in self._probes[node].ask(STATUS_TIMEOUT_S)]
+        return Snapshot(answer.status for answer in answers if answer.status is not None)
+
+    def require_majority(self, action: str) -> None:
+        if not self.snapshot().has_majority:
+            where = f" in {self.settings.regions.own}" if self.settings.regions.own else ""
+            message = f"cannot {action}: a majority of the nodes{where} is down or cut off"
+            raise CommandError(message, hint="heal those faults first")
+
+    def _will_recover(self) -> bool:
+        """Whether a wait for the reachable nodes can end. A rule set by `trizone fault` may prevent that."""
+        snapshot, own = self.snapshot(), rules_of(self._applied, self.settings)
+        has_other_rules = any(len(status.faults) > len(own[node]) for node, status in snapshot.statuses.items())
+        return snapshot.has_majority and not has_other_rules and not self._applied.drops_responses
+
+    def leader(self) -> str:
+        """The node that leads the most data partitions, once the elections are over."""
+        self.require_majority("find the leader")
+        self._waiter.until(lambda: self.snapshot().missing_leaders())
+        return self.snapshot().main_leader
+
+    def catch_up(self, *, indexes: bool = True) -> None:
+        """Wait until replicas and global indexes have every acknowledged write, unless they are delayed on purpose."""
+        if not self._will_recover():
+            return
+        if indexes and "indexes" not in self._delays_ms:
+            self._waiter.until(lambda: self.snapshot().missing_index_updates())
+        if "replicas" not in self._delays_ms and not self.settings.replication.replica_delay_ms:
+            log_ends = self.snapshot().log_ends()
+            self._waiter.until(lambda: self.snapshot().missing_entries(log_ends))
+
+    def await_catalog(self) -> None:
+        """Wait until every node has the newest catalog. A node passes it on before any later response."""
+        version = max((status.catalog_version for status in self.snapshot().statuses.values()), default=0)
+        self._waiter.until(lambda: self.snapshot().missing_catalog(version))
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether it has a running router and a majority."""
+        running = self.supervisor.running()
+        return any(router.id in running for router in self.settings.routers) and self.snapshot().has_majority
+
+    def api(self) -> ConsoleApi:
+        """A router's admin port. Raises Unanswered and Refused."""
+        return best_api(self.settings, self._cluster_id, TIMEOUT_S)
+
+    # --- changing
+
+    def apply(self, fault: Fault) -> None:
+        """Change from the previous fault to this one, and wait until the cluster serves as far as it can."""
+        before, self._applied = self._applied, fault
+        self.supervisor.kill_some(sorted(fault.killed - before.killed))
+        self.start(before.killed - fault.killed)
+        self._set_rules(before, fault)
+        if self._will_recover():
+            self._await_service()
+        if self.snapshot().has_majority:
+            self._set_delays(fault.delays_ms)
+
+    def start(self, names: frozenset[str]) -> None:
+        """Start those of the processes that are not running."""
+        if names and self.supervisor.start_some(sorted(names)):
+            self._connect()
+
+    def expire_items(self) -> int:
+        """Delete the expired items now, and return their number."""
+        self.require_majority("expire items")
+        with self._operator() as operator:
+            return operator.sweep()
+
+    def repair(self) -> None:
+        """End all faults, also those that were injected with the `trizone` command.
+
+        Raises CommandError if the cluster cannot become what it was at the start.
+        """
+        if self.folder.members() != self._members:
+            raise CommandError("nodes or routers were added or removed")
+        was_broken = self._applied != Fault(cluster=self._applied.cluster)
+        down = self.processes - self.supervisor.running()
+        self._applied = Fault()
+        snapshot = self.snapshot()
+        if silent := sorted(self._probes.keys() - snapshot.statuses.keys() - down):
+            raise CommandError(f"node {silent[0]} is not responding")
+        faulty = [node for node, status in snapshot.statuses.items() if status.faults]
+        for node in faulty:
+            with self._fault_client(node) as client:
+                # Timestamps never go back, so a clock that was ahead would affect all later tests.
+                if any(active.rule.machine.clock_offset_ms for active in client.describe().faults):
+                    raise CommandError(f"the clock of node {node} was changed")
+                client.clear()
+        if was_broken or down or faulty or snapshot.missing_leaders() or snapshot.misplaced_leaders():
+            self.start(down)
+            self._await_service()
+            self._set_delays({})
+            self.catch_up(indexes=False)
+
+    def _set_rules(self, before: Fault, fault: Fault) -> None:
+        old, new = rules_of(before, self.settings), rules_of(fault, self.settings)
+        for node in sorted(self.supervisor.running() & new.keys()):
+            ended = {rule.id for rule in old[node]} - {rule.id for rule in new[node]}
+            if ended or new[node]:
+                with self._fault_client(node) as client:
+                    # Rules that were set before are set again, because a restarted node has lost them.
+                    client.set(new[node], keep=True)
+                    if ended:
+                        client.clear(ended)
+
+    def _set_delays(self, delays_ms: Mapping[Delay, int]) -> None:
+        """A node confirms each change once every node and router uses it."""
+        for kind in sorted({*delays_ms, *self._delays_ms}):
+            if (delay_ms := delays_ms.get(kind)) != self._delays_ms.get(kind):
+                with self._operator() as operator:
+                    if kind == "indexes":
+                        operator.set_index_delay(delay_ms or 0)
+                    else:
+                        operator.tune(_TUNABLES[kind], delay_ms)
+        self._delays_ms = delays_ms
+
+    def _await_service(self) -> None:
+        """Wait until the leaders are where they will stay, and every running router can write."""
+        running = self.supervisor.running()
+        routers = [router for router in self.settings.routers if router.id in running]
+        router_count = len(running & self.settings.routing_zones.keys())
+
+        def missing() -> str:
+            snapshot = self.snapshot()
+            if reason := snapshot.missing_leaders() or snapshot.missing_connections(router_count):
+                return reason
+            # The nodes would do this on their own a few seconds later, in the middle of whatever the test does then.
+            for partition, preferred in snapshot.misplaced_leaders().items():
+                self._transfer(partition, snapshot.leaders[partition], preferred)
+                return f"partition {partition} is not led by its preferred leader {preferred}"
+            answers = ask_routers(routers, self._cluster_id, certificates=self._certificates)
+            return ", ".join(f"router {one.router_id}: {one.reason}" for one in answers if not one.takes_writes)
+
+        self._waiter.until(missing)
+
+    def _transfer(self, partition: int, leader: str, target: str) -> None:
+        request = data_pb2.TransferRequest(partition=partition, target=target)
+        # The caller checks the result, and tries again.
+        with closing(node_channels([self.settings.node(leader)], self._certificates)) as nodes, suppress(grpc.RpcError):
+            nodes[leader].start(ADMIN_TRANSFER, request, data_pb2.TransferReply, COMMAND_TIMEOUT_S).result()
+
+    def _operator(self) -> Operator:
+        nodes = [self.settings.node(node) for node in self.snapshot().statuses]
+        return Operator(nodes, self.folder.commands, certificates=self._certificates)
+
+    def _fault_client(self, node: str) -> FaultClient:
+        return FaultClient(self.settings.node(node).address, self.folder.fault_token(), self._certificates)

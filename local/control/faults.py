@@ -1,0 +1,76 @@
+"""The faults that a test has injected, and their combined effect on one cluster. Pure.
+
+Invariant: the effect depends only on which faults are active, so faults can overlap and end in any order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, Literal
+
+from local.errors import EXIT_USAGE, CommandError
+from local.faults import ANY, OUT
+from topology.settings import REPLICA_DELAY_MS_MAX, ClusterSettings
+from wire.fault_rules import Rules, az_rules, link_rule
+
+# The longest that a node keeps a fault rule.
+RULE_S: Final = 600.0
+DELAY_S_MAX: Final = REPLICA_DELAY_MS_MAX / 1000
+
+Delay = Literal["replicas", "indexes", "streams"]
+# Two regions, in alphabetical order.
+Link = tuple[str, str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Fault:
+    """What is broken, by one fault or by several together."""
+
+    # The key of the cluster that it applies to. None: every cluster.
+    cluster: str | None = None
+    killed: frozenset[str] = frozenset()
+    cut_zones: frozenset[str] = frozenset()
+    # Nodes carry out the routers' requests, but their responses do not arrive.
+    drops_responses: bool = False
+    delays_ms: Mapping[Delay, int] = field(default_factory=dict)
+    paused_links: frozenset[Link] = frozenset()
+
+
+def combined(faults: Iterable[Fault], cluster: str) -> Fault:
+    """The effect of all `faults` on one cluster. Of two delays of the same kind, the longer one applies."""
+    own = [fault for fault in faults if fault.cluster in (None, cluster)]
+    return Fault(
+        cluster=cluster,
+        killed=frozenset(name for fault in own for name in fault.killed),
+        cut_zones=frozenset(zone for fault in own for zone in fault.cut_zones),
+        drops_responses=any(fault.drops_responses for fault in own),
+        delays_ms=dict(sorted(delay for fault in own for delay in fault.delays_ms.items())),
+        paused_links=frozenset(link for fault in own for link in fault.paused_links),
+    )
+
+
+def rules_of(fault: Fault, settings: ClusterSettings) -> Rules:
+    """The fault rules of each node.
+
+    Routers stay on the healthy side of a cut, because AWS's load balancer sends clients to a zone that works.
+    """
+    zones = {node.id: node.az for node in settings.nodes}
+    rules: Rules = {node: [] for node in zones}
+    for zone in sorted(fault.cut_zones):
+        for node, own in az_rules(
+            zone, nodes=zones, routers=dict.fromkeys(settings.routing_zones, ""), for_s=RULE_S
+        ).items():
+            rules[node] += own
+    if fault.drops_responses:
+        for own in rules.values():
+            own.append(link_rule(for_s=RULE_S, id="responses", router=ANY, direction=OUT, cut=True))
+    return rules
+
+
+def delay_ms_of(seconds: object) -> int:
+    """A delay that a test asked for, in milliseconds. Raises CommandError."""
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0.001 <= seconds <= DELAY_S_MAX:
+        message = f"seconds must be a number from 0.001 to {DELAY_S_MAX:g}, not {seconds!r}"
+        raise CommandError(message, exit_code=EXIT_USAGE)
+    return round(seconds * 1000)

@@ -1,0 +1,89 @@
+"""Pauses the links between regions, and waits until the replicas of global tables are equal.
+
+Invariant: a link is changed only while both of its ends serve, so that they never disagree.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from local.console_api import Json
+from local.control.cluster import ControlledCluster
+from local.control.faults import Link
+from local.control.waiting import Waiter
+from local.errors import EXIT_USAGE, CommandError, unknown_name
+
+
+class Regions:
+    """All regions, in one cluster or several. Methods raise CommandError, Refused and Unanswered."""
+
+    def __init__(self, clusters: Mapping[str, ControlledCluster], default: str, waiter: Waiter) -> None:
+        """The cluster with the key `default` serves the regions that have no cluster of their own."""
+        self._clusters = clusters
+        self._default = default
+        self._waiter = waiter
+        self._paused = frozenset[Link]()
+
+    def _cluster_of(self, region: str) -> ControlledCluster:
+        return self._clusters.get(region) or self._clusters[self._default]
+
+    def _report(self) -> Json:
+        serving = [cluster for cluster in self._clusters.values() if cluster.is_serving]
+        return serving[0].api().post("regions") if serving else {"regions": [], "tables": []}
+
+    def links_of(self, region: str) -> frozenset[Link]:
+        """The links to all other regions that are configured or have a table."""
+        known = list(self._clusters) if len(self._clusters) > 1 else [one["name"] for one in self._report()["regions"]]
+        if len(known) < 2:
+            message = f"cannot cut {region}: no two regions have tables, so there is no replication to stop"
+            raise CommandError(message, hint="create the global table's replicas first", exit_code=EXIT_USAGE)
+        if region not in known:
+            raise unknown_name("region", region, known)
+        return frozenset((min(region, other), max(region, other)) for other in known if other != region)
+
+    def pause_only(self, links: frozenset[Link]) -> None:
+        """Pause these links and resume the others. A link to a lost region is changed by a later call."""
+        for link in sorted(links ^ self._paused):
+            ends = [self._cluster_of(region) for region in link]
+            if all(end.is_serving for end in ends):
+                self._waiter.until(lambda link=link: self._change(link, is_paused=link in links))  # type: ignore[misc]
+                self._paused ^= {link}
+                for end in ends:
+                    end.await_catalog()
+
+    def _change(self, link: Link, *, is_paused: bool) -> str:
+        """Why one end missed the change. A region that has just come back is unreachable for a moment."""
+        change = {"first": link[0], "second": link[1], "is_paused": is_paused}
+        missed = self._cluster_of(link[0]).api().post("links", change)["missed"]
+        return ", ".join(f"{region}: {reason}" for region, reason in missed.items())
+
+    def forget(self) -> None:
+        """A reset resumes all links."""
+        self._paused = frozenset()
+
+    def catch_up(self) -> None:
+        """Wait until the replicas that can reach each other hold the same items.
+
+        The lag that the regions report is up to a second old, so it cannot tell.
+        """
+        for table in self._report()["tables"]:
+            active = {region for region, state in table["members"].items() if state == "ACTIVE"}
+            connected = [one for one in table["pairs"] if one["state"] not in ("paused", "lost")]
+            for pair in connected:
+                if pair["source"] < pair["target"] and {pair["source"], pair["target"]} <= active:
+                    self._await_equal(table["name"], pair["source"], pair["target"])
+
+    def _await_equal(self, table: str, first: str, second: str) -> None:
+        difference = f"the replicas of {table} in {first} and {second} differ"
+        self._waiter.until(lambda: "" if self._items(table, first) == self._items(table, second) else difference)
+
+    def _items(self, table: str, region: str) -> set[str]:
+        api, items = self._cluster_of(region).api(), set[str]()
+        request: Json = {"TableName": table, "ConsistentRead": True}
+        while True:
+            page = api.post("dynamodb/Scan", request, region)
+            items.update(json.dumps(item, sort_keys=True) for item in page["Items"])
+            if "LastEvaluatedKey" not in page:
+                return items
+            request["ExclusiveStartKey"] = page["LastEvaluatedKey"]

@@ -1,0 +1,32 @@
+"""Polls the cluster until something is true. Invariant: every wait ends, and at once if the process must exit."""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Callable
+from typing import Final
+
+from local.errors import CommandError, InterruptedByUser
+from runtime.clock import SystemClock
+
+TIMEOUT_S: Final = 30.0
+PAUSE_MS: Final = 10
+
+
+class Waiter:
+    """Waits on behalf of the request that is being served."""
+
+    def __init__(self, requests: int, stop: int) -> None:
+        """`requests` is closed when pytest exits, and `stop` becomes readable after a signal."""
+        self._events = select.poll()
+        self._events.register(requests, select.POLLHUP)
+        self._events.register(stop, select.POLLIN)
+
+    def until(self, missing: Callable[[], str]) -> None:
+        """Wait until `missing` returns "". Raises CommandError with its last text, or InterruptedByUser."""
+        deadline = SystemClock.monotonic() + TIMEOUT_S
+        while reason := missing():
+            if SystemClock.monotonic() > deadline:
+                raise CommandError(f"gave up after {TIMEOUT_S:g} s: {reason}")
+            if self._events.poll(PAUSE_MS):
+                raise InterruptedByUser

@@ -1,0 +1,279 @@
+"""The fixture trizone_cluster, used as a user's tests use it: on one shared cluster, and without sleeping."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import boto3
+import psutil
+import pytest
+from botocore.config import Config
+from botocore.exceptions import ClientError, EndpointConnectionError
+from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options, order, trizone
+
+from trizone_server.testing import Cluster, TrizoneError
+from trizone_server.testing.shared import SharedCluster
+
+pytestmark = pytest.mark.cluster
+
+NO_RETRIES = Config(retries={"total_max_attempts": 1})
+
+
+@pytest.fixture(scope="module")
+def _trizone_shared() -> Iterator[SharedCluster]:
+    """Replaces the plugin's own, which would keep the cluster until the end of the session."""
+    with closing(SharedCluster(options())) as shared:
+        yield shared
+
+
+@pytest.fixture
+def orders(trizone_cluster: Cluster) -> Any:
+    return trizone_cluster.resource.create_table(**ORDERS)
+
+
+@pytest.fixture
+def closed_port() -> Iterator[str]:
+    """The URL of a loopback port that is reserved, but refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+def pid_of(cluster: Cluster, name: str) -> int:
+    return json.loads((cluster.data_directory / "run" / f"{name}.pid").read_text())["pid"]
+
+
+def assert_whole(cluster: Cluster) -> None:
+    status = json.loads(trizone("status", "--json"))
+    assert status["healthy"]
+    assert [(node["up"], node["faults"]) for node in status["nodes"]] == [(True, [])] * 3
+    assert cluster.client.list_tables()["TableNames"] == []
+
+
+@pytest.mark.fast
+def test_stale_reads_see_every_earlier_write_and_no_later_one(trizone_cluster: Cluster, orders: Any) -> None:
+    for before in (1, 3):
+        increment(orders)
+        with trizone_cluster.stale_reads():
+            increment(orders)
+            assert [count_of(orders) for _ in range(5)] == [before] * 5
+            assert count_of(orders, consistent=True) == before + 1
+        assert count_of(orders) == before + 1
+
+
+def test_a_delayed_index_has_only_the_earlier_writes(trizone_cluster: Cluster, orders: Any) -> None:
+    orders.put_item(Item=order("early"))
+    with trizone_cluster.delay_indexes():
+        orders.put_item(Item=order("late"))
+        trizone_cluster.settle()
+        assert [item["id"] for item in orders.scan(IndexName="by_owner")["Items"]] == ["early"]
+    assert orders.scan(IndexName="by_owner")["Count"] == 2
+
+
+def test_a_delayed_stream_shows_its_records_afterwards(trizone_cluster: Cluster, orders: Any) -> None:
+    streams, arn = trizone_cluster.streams, orders.latest_stream_arn
+    (shard,) = streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]
+    start = streams.get_shard_iterator(StreamArn=arn, ShardId=shard["ShardId"], ShardIteratorType="TRIM_HORIZON")
+    with trizone_cluster.delay_streams():
+        increment(orders)
+        page = streams.get_records(ShardIterator=start["ShardIterator"])
+        assert page["Records"] == []
+    assert len(streams.get_records(ShardIterator=page["NextShardIterator"])["Records"]) == 1
+
+
+def test_expired_items_are_deleted_now(trizone_cluster: Cluster, orders: Any) -> None:
+    ttl = {"Enabled": True, "AttributeName": "expires"}
+    trizone_cluster.client.update_time_to_live(TableName="orders", TimeToLiveSpecification=ttl)
+    now = int(orders.creation_date_time.timestamp())
+    orders.put_item(Item=order("old") | {"expires": now - 60})
+    orders.put_item(Item=order("new") | {"expires": now + 3600})
+    assert trizone_cluster.expire_items() == 1
+    assert [item["id"] for item in orders.scan()["Items"]] == ["new"]
+
+
+@pytest.mark.fast
+def test_killing_the_leader_causes_a_failover(trizone_cluster: Cluster, orders: Any) -> None:
+    leader = trizone_cluster.leader()
+    process = psutil.Process(pid_of(trizone_cluster, leader))
+    with trizone_cluster.kill_leader() as fault:
+        assert fault.target == leader
+        assert not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
+        assert trizone_cluster.leader() != leader
+        increment(orders)
+    assert trizone_cluster.leader() == leader
+    assert count_of(orders) == 1
+
+
+def test_faults_can_end_in_any_order_even_without_a_majority(trizone_cluster: Cluster, orders: Any) -> None:
+    stale = trizone_cluster.stale_reads()
+    increment(orders)
+    trizone_cluster.kill("n2")
+    trizone_cluster.cut_zone("az-c")
+    with pytest.raises(TrizoneError, match="cannot delay the indexes: a majority of the nodes is down or cut off"):
+        trizone_cluster.delay_indexes()
+    stale.heal()
+    trizone_cluster.restart("n2")
+    increment(orders)
+    trizone_cluster.settle()
+    assert count_of(orders) == 2
+
+
+def test_clients_outlive_the_zone_of_the_leader_and_the_router(trizone_cluster: Cluster, orders: Any) -> None:
+    leader = trizone_cluster.leader()
+    with trizone_cluster.cut_zone(trizone_cluster.zones[trizone_cluster.nodes.index(leader)]):
+        assert trizone_cluster.leader() != leader
+        increment(orders)
+    assert count_of(orders) == 1
+
+
+def test_a_write_whose_response_is_lost_is_applied_again_by_the_retry(trizone_cluster: Cluster, orders: Any) -> None:
+    leader = trizone_cluster.leader()
+    with trizone_cluster.failover_after_write() as fault:
+        assert count_of(orders, consistent=True) == 0
+        with pytest.raises(ClientError, match="ValidationException"):
+            orders.update_item(Key={"id": "a"}, UpdateExpression="nonsense")
+        assert increment(orders)["ResponseMetadata"]["RetryAttempts"] >= 1
+        assert fault.target == leader != trizone_cluster.leader()
+        assert count_of(orders, consistent=True) == 2
+        increment(orders)
+    assert count_of(orders) == 3
+
+
+def test_a_cut_region_serves_its_clients_and_catches_up_afterwards(trizone_cluster: Cluster, orders: Any) -> None:
+    west = add_replica(trizone_cluster, "us-west-2")
+    increment(orders)
+    with trizone_cluster.cut_region("us-west-2"):
+        increment(orders)
+        west.put_item(Item=order("b"))
+        trizone_cluster.settle()
+        assert (count_of(west), orders.scan()["Count"]) == (1, 1)
+    assert (count_of(west), orders.scan()["Count"]) == (2, 2)
+
+
+def test_wrong_arguments_name_the_cause_and_break_nothing(trizone_cluster: Cluster, orders: Any) -> None:
+    mistakes = {
+        r"'n9' not found(.|\n)*n1, n2, n3": lambda: trizone_cluster.kill("n9"),
+        "'n0' not found": lambda: trizone_cluster.restart("n0"),
+        r"zone 'az-x' not found(.|\n)*az-a": lambda: trizone_cluster.cut_zone("az-x"),
+        "no two regions have tables": lambda: trizone_cluster.cut_region("us-west-2"),
+        "trizone_regions": lambda: trizone_cluster.lose_region("us-east-1"),
+        "seconds must be a number from 0.001 to 600, not 5000": lambda: trizone_cluster.stale_reads(5000),
+    }
+    for message, mistake in mistakes.items():
+        with pytest.raises(TrizoneError, match=message):
+            mistake()
+    with pytest.raises(TrizoneError, match="had no effect"), trizone_cluster.failover_after_write():
+        count_of(orders)
+    assert increment(orders)["ResponseMetadata"]["RetryAttempts"] == 0
+
+
+def test_threads_can_share_the_fixture(trizone_cluster: Cluster) -> None:
+    with ThreadPoolExecutor(4) as pool:
+        leaders = pool.map(lambda _: trizone_cluster.leader(), range(8))
+        listings = pool.map(lambda _: trizone_cluster.client_for(region="eu-north-1").list_tables(), range(8))
+        assert set(leaders) == {trizone_cluster.leader()}
+        assert [listing["TableNames"] for listing in listings] == [[]] * 8
+
+
+def test_the_cluster_is_repaired_after_a_test_that_broke_everything(_trizone_shared: SharedCluster) -> None:
+    def break_everything(cluster: Cluster) -> None:
+        cluster.client.create_table(**ORDERS)
+        cluster.stale_reads()
+        trizone("fault", "cut", "n1", "n2")
+        cluster.kill("n3")
+        os.kill(pid_of(cluster, "r1"), signal.SIGKILL)
+        raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError), as_a_test(_trizone_shared) as first:
+        break_everything(first)
+    with pytest.raises(TrizoneError, match="has ended"):
+        first.kill_leader()
+    with as_a_test(_trizone_shared) as second:
+        assert second.data_directory == first.data_directory
+        assert_whole(second)
+
+
+def test_a_cluster_that_cannot_be_repaired_is_replaced(_trizone_shared: SharedCluster) -> None:
+    with as_a_test(_trizone_shared) as first:
+        trizone("fault", "clock", "n1", "--offset-ms", "86400000")
+    with as_a_test(_trizone_shared) as second:
+        assert not first.data_directory.exists()
+        second.client.create_table(**ORDERS)
+    (control,) = [child for child in psutil.Process().children() if "local.control" in child.cmdline()]
+    control.kill()
+    with as_a_test(_trizone_shared) as third:
+        assert third.data_directory != second.data_directory
+        assert third.client.list_tables()["TableNames"] == []
+
+
+@pytest.fixture
+def misleading_environment(closed_port: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Everything that could lead a client elsewhere. Any request that is not redirected ends at the closed port."""
+    config = tmp_path / "config"
+    settings = f"endpoint_url = {closed_port}\nregion = eu-west-1\nuse_dualstack_endpoint = false\n"
+    config.write_text(f"[default]\n{settings}ignore_configured_endpoint_urls = true\n[profile work]\n{settings}")
+    variables = {
+        "AWS_CONFIG_FILE": str(config),
+        "AWS_SHARED_CREDENTIALS_FILE": str(tmp_path / "missing"),
+        "AWS_PROFILE": "work",
+        "AWS_ENDPOINT_URL_DYNAMODB": closed_port,
+        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true",
+        "AWS_SESSION_TOKEN": "expired",
+        "AWS_EC2_METADATA_DISABLED": "true",
+        **dict.fromkeys(("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"), closed_port),
+    }
+    for name in list(os.environ):
+        if name.startswith("AWS_") or name.lower() == "no_proxy":
+            monkeypatch.delenv(name)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)
+
+
+@pytest.mark.fast
+@pytest.mark.usefixtures("misleading_environment")
+def test_every_dynamodb_client_reaches_the_cluster_during_a_test(
+    _trizone_shared: SharedCluster, closed_port: str
+) -> None:
+    early = boto3.resource("dynamodb", endpoint_url=closed_port, config=NO_RETRIES)
+    keys = {"aws_access_key_id": "own", "aws_secret_access_key": "own"}
+    early_streams = boto3.client(
+        "dynamodbstreams", endpoint_url=closed_port, config=Config(proxies={}).merge(NO_RETRIES), **keys
+    )
+    environment, session, notes = dict(os.environ), boto3.DEFAULT_SESSION, []
+    with as_a_test(_trizone_shared, note=notes.append):
+        table = early.create_table(**ORDERS)
+        increment(table)
+        assert count_of(table, consistent=True) == 1
+        assert len(early_streams.list_streams()["Streams"]) == 1
+        assert boto3.client("dynamodb").list_tables()["TableNames"] == []
+        assert boto3.client("dynamodb", region_name="eu-west-1").list_tables()["TableNames"] == ["orders"]
+        script = "import boto3; print(boto3.client('dynamodb', region_name='eu-west-1').list_tables()['TableNames'])"
+        assert subprocess.check_output([sys.executable, "-c", script], text=True) == "['orders']\n"
+    assert notes == ["A client used eu-west-1, which has its own tables. trizone_region is us-east-1."]
+    assert (dict(os.environ), boto3.DEFAULT_SESSION) == (environment, session)
+    with pytest.raises(EndpointConnectionError, match=closed_port):
+        early_streams.list_streams()
+
+
+def test_each_test_starts_from_its_seed(_trizone_shared: SharedCluster, tmp_path: Path) -> None:
+    seed, broken = tmp_path / "orders.json", tmp_path / "broken.json"
+    seed.write_text(json.dumps(ORDERS))
+    broken.write_text("{")
+    for _ in range(2):
+        with as_a_test(_trizone_shared, [seed]) as cluster:
+            assert increment(cluster.resource.Table("orders"))["Attributes"]["n"] == 1
+        with pytest.raises(TrizoneError, match=r"broken\.json"), as_a_test(_trizone_shared, [broken]):
+            pass
+    with as_a_test(_trizone_shared) as last:
+        assert (last.data_directory, last.client.list_tables()["TableNames"]) == (cluster.data_directory, [])

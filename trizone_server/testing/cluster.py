@@ -1,0 +1,230 @@
+"""The value of the fixture `trizone_cluster`: clients for the cluster, and faults as method calls."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Final, Self
+
+from trizone_server.testing.addresses import Addresses
+from trizone_server.testing.control import ControlProcess
+from trizone_server.testing.errors import InvalidUsage, TrizoneError
+from trizone_server.testing.failover import Failover, is_write
+
+# The longest delay, which in a test means "until it is healed".
+DELAY_S_MAX: Final = 600.0
+
+
+class Fault:
+    """A fault that is in force until `heal()` is called, its `with` block exits, or the test ends."""
+
+    def __init__(self, target: str, heal: Callable[[], object]) -> None:
+        self._target = target
+        self._heal = heal
+
+    @property
+    def target(self) -> str:
+        """The node, zone or region that is affected. Empty for a delay."""
+        return self._target
+
+    def heal(self) -> None:
+        """End the fault, and wait until the cluster has recovered. Calling it again does no harm."""
+        self._heal()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        try:
+            self.heal()
+        except TrizoneError as failure:
+            if error is None:
+                raise
+            # The test's own exception stays the one that pytest reports.
+            error.add_note(f"Trizone could not heal a fault afterwards: {failure}")
+
+
+class _FailoverFault(Fault):
+    def __init__(self, failover: Failover) -> None:
+        super().__init__("", failover.heal)
+        self._failover = failover
+
+    @property
+    def target(self) -> str:
+        return self._failover.node
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        super().__exit__(kind, error, traceback)
+        if error is None and not self.target:
+            raise InvalidUsage("failover_after_write() had no effect: no boto3 client of this process wrote an item")
+
+
+class Cluster:
+    """A running cluster that holds only the seed and what this test has written.
+
+    A fault is in force when its method returns, so a test never needs to sleep. Methods raise TrizoneError, and can be
+    called from any thread. `region` selects the cluster if `trizone_regions` is set, and defaults to `self.region`.
+    """
+
+    def __init__(self, control: ControlProcess, addresses: Addresses, get_client: Callable[..., Any]) -> None:
+        self._control: ControlProcess | None = control
+        self._addresses = addresses
+        self._get_client = get_client
+        self._failovers: list[Failover] = []
+
+    def __repr__(self) -> str:
+        return f"<Trizone cluster at {self.endpoint}>"
+
+    # --- Reaching the cluster
+
+    @property
+    def region(self) -> str:
+        """The region of the seed, of `client` and `resource`, and of clients that name none."""
+        return self._addresses.region
+
+    @property
+    def regions(self) -> tuple[str, ...]:
+        """The regions in `trizone_regions`, or else only `region`."""
+        return tuple(name or self.region for name in self._addresses.endpoints)
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The names of the storage nodes, such as `n1`."""
+        return tuple(self._addresses.zones)
+
+    @property
+    def zones(self) -> tuple[str, ...]:
+        """The names of the availability zones, such as `az-a`."""
+        return tuple(dict.fromkeys(self._addresses.zones.values()))
+
+    @property
+    def data_directory(self) -> Path:
+        """The directory with the cluster's data and logs, which TRIZONE_DATA also names."""
+        return Path(self._addresses.data_directory)
+
+    @property
+    def endpoint(self) -> str:
+        """The URL for clients of the default region."""
+        return self.endpoint_for(self.region)
+
+    @property
+    def client(self) -> Any:
+        """A boto3 DynamoDB client."""
+        return self.client_for()
+
+    @property
+    def resource(self) -> Any:
+        """A boto3 DynamoDB resource."""
+        return self.resource_for(self.region)
+
+    @property
+    def streams(self) -> Any:
+        """A boto3 DynamoDB Streams client."""
+        return self.client_for("dynamodbstreams")
+
+    def endpoint_for(self, region: str) -> str:
+        """The URL for clients of a region."""
+        return self._addresses.endpoints_of(region)[0]
+
+    def client_for(self, service: str = "dynamodb", *, region: str | None = None, config: Any = None) -> Any:
+        """A boto3 client for a service that Trizone provides. `config` is a `botocore.config.Config`."""
+        return self._get_client("client", service, region or self.region, config)
+
+    def resource_for(self, region: str) -> Any:
+        """A boto3 DynamoDB resource for a region."""
+        return self._get_client("resource", "dynamodb", region)
+
+    # --- Nodes
+
+    def leader(self, *, region: str | None = None) -> str:
+        """The node that handles writes and strongly consistent reads, or does so for the most partitions."""
+        return str(self._call("leader", region=region))
+
+    def kill(self, node: str, *, region: str | None = None) -> Fault:
+        """Kill a node or a router with SIGKILL. Healing restarts it."""
+        return self._inject(node, "kill", node=str(node), region=region)
+
+    def kill_leader(self, *, region: str | None = None) -> Fault:
+        """Kill the leader, and wait until the other nodes have elected a new one."""
+        return self.kill(self.leader(region=region), region=region)
+
+    def restart(self, node: str | None = None, *, region: str | None = None) -> None:
+        """Start a process that is down, or all of them, and wait until the cluster has recovered."""
+        self._call("restart", node=node and str(node), region=region)
+
+    def failover_after_write(self) -> Fault:
+        """Apply the next write, but lose its response in a failover, so that the client gets InternalServerError.
+
+        boto3 then retries the write, and applies it twice unless it is idempotent. This takes about three seconds.
+        """
+        failover = Failover(self._call)
+        self._failovers.append(failover)
+        return _FailoverFault(failover)
+
+    # --- Zones and regions
+
+    def cut_zone(self, zone: str, *, region: str | None = None) -> Fault:
+        """Cut the nodes of an availability zone off from the network. Clients stay connected to the other zones."""
+        return self._inject(zone, "cut_zone", zone=str(zone), region=region)
+
+    def cut_region(self, region: str) -> Fault:
+        """Stop the replication of global tables to and from a region, which still serves its own clients."""
+        return self._inject(region, "cut_region", region=str(region))
+
+    def lose_region(self, region: str) -> Fault:
+        """Kill every process of a region, so that it refuses connections. Requires `trizone_regions`."""
+        return self._inject(region, "lose_region", region=str(region))
+
+    # --- Staleness and time
+
+    def stale_reads(self, seconds: float = DELAY_S_MAX) -> Fault:
+        """Hide new writes from eventually consistent reads for `seconds`. All earlier writes are visible."""
+        return self._inject("", "delay", kind="replicas", seconds=seconds)
+
+    def delay_indexes(self, seconds: float = DELAY_S_MAX) -> Fault:
+        """Keep new writes out of global secondary indexes for `seconds`. All earlier writes are indexed."""
+        return self._inject("", "delay", kind="indexes", seconds=seconds)
+
+    def delay_streams(self, seconds: float = DELAY_S_MAX) -> Fault:
+        """Hide stream records until they are `seconds` old, including those that were written before the call."""
+        return self._inject("", "delay", kind="streams", seconds=seconds)
+
+    def expire_items(self) -> int:
+        """Delete all items whose time to live has passed, and return how many this call deleted."""
+        return int(self._call("expire_items"))
+
+    def settle(self) -> None:
+        """Wait until all writes have reached the replicas, indexes and regions that no fault keeps them from."""
+        self._call("settle")
+
+    def heal(self) -> None:
+        """End all faults, and wait until the cluster has recovered."""
+        for failover in self._failovers:
+            failover.heal()
+        self._call("heal", fault=None)
+
+    # --- Used by the plugin
+
+    def _call(self, method: str, **arguments: object) -> Any:
+        __tracebackhide__ = True
+        if (control := self._control) is None:
+            raise InvalidUsage("the test that requested this trizone_cluster has ended")
+        return control.call(method, **arguments)
+
+    def _inject(self, target: str, method: str, **arguments: object) -> Fault:
+        __tracebackhide__ = True
+        fault = self._call(method, **arguments)
+        return Fault(target, lambda: self._call("heal", fault=fault))
+
+    def _send(self, region: str, operation: str, body: bytes, send: Callable[[], Any]) -> Any:
+        if self._failovers and is_write(operation, body):
+            return self._failovers[-1].send(region if region in self.regions else self.region, send)
+        return send()
+
+    def _end(self) -> None:
+        self._control = None
