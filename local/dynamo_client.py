@@ -69,7 +69,7 @@ class DynamoClient:
             routers = self._routers
             try:
                 response = routers[0].request("POST", "/", body, headers, region=self.region)
-                members: Json = orjson.loads(response.body)
+                members: Json = orjson.loads(response.body or b"{}")
             except (HttpError, ValueError) as error:
                 self._routers, reason = [*routers[1:], routers[0]], str(error)
                 continue
