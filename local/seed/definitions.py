@@ -46,6 +46,8 @@ def define(request: Node, *, ttl_attribute: str = "", replicas: Replicas | None 
         parsed = parse_create_table(body)
         _check_replicas(replicas, parsed, ttl_attribute)
     except DynamoError as error:
+        if "'tableName'" in error.message or error.message.startswith("TableName"):
+            raise request["TableName"].refuse(error.message) from error
         raise request.refuse(f"table {body['TableName']!r}: {error.message}") from error
     if parsed.name.startswith("arn:"):
         raise request["TableName"].refuse("expected the name of a table, not an ARN")
@@ -94,6 +96,12 @@ def check_names(node: Node, known: Collection[str]) -> None:
 @cache
 def _create_table_shape() -> Shape:
     return input_shape("CreateTable")
+
+
+def checked_member(node: Node, name: str) -> Any:
+    """The node's value, if it has the form of that member of CreateTable. Raises CommandError."""
+    _typed(node, next(member.shape for member in _create_table_shape().members if member.name == name))
+    return node.value
 
 
 def _typed(node: Node, shape: Shape) -> Any:

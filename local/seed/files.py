@@ -45,6 +45,7 @@ _IMPORT_ADVICE: Final = re.compile(
     r"; skipped up to line .*|; line \d+ was read as a new row|, or specify its encoding with [^)]*\)"
     r"|, or specify a HeaderList|, or specify the Delimiter .*|; this line would match with the Delimiter .*"
 )
+_NO_OBJECT: Final = "expected a JSON object, or a list of objects"
 _RECORD_TOO_LONG: Final = (
     f"the JSON object does not end within {RECORD_CHARACTERS_MAX} characters; split it, or put its items in a list"
 )
@@ -133,6 +134,8 @@ def opened(file: SeedFile) -> Iterator[IO[bytes]]:
 def refusal_of(file: str, fault: Fault) -> CommandError:
     """The error for what a reader of `trizone import` has found."""
     reason = _IMPORT_ADVICE.sub("", fault.reason)
+    if "no header:" in reason:
+        reason += " (names are case-sensitive)"
     return refusal(f"{file}:{fault.place.line}", reason)
 
 
@@ -169,9 +172,15 @@ def json_records(file: SeedFile) -> Generator[Node]:
         text = Text(content.read(4), cast("IO[bytes]", metered), Encoding())
         # A Scan is read in pieces only if it must be: in pieces, it looks like an item whose first attribute is Items.
         is_large = len(text.peek(RECORD_CHARACTERS_MAX)) == RECORD_CHARACTERS_MAX
-        reason = "expected a JSON object, or a list of objects"
-        for entry, _ in read_objects(text, nodes.decoder, reason, opens_scans=is_large):
+        for entry, _ in read_objects(text, nodes.decoder, _NO_OBJECT, opens_scans=is_large):
             if isinstance(entry, Fault):
-                raise refusal_of(str(file), entry._replace(reason=entry.reason.replace(TOO_LONG, _RECORD_TOO_LONG)))
+                raise refusal_of(str(file), entry._replace(reason=_json_reason(entry)))
             metered.bytes_left = SKIPPED_BYTES_MAX
             yield nodes.node(entry)
+
+
+def _json_reason(fault: Fault) -> str:
+    if not fault.reason.startswith(_NO_OBJECT):
+        return fault.reason.replace(TOO_LONG, _RECORD_TOO_LONG)
+    found = fault.text.splitlines()[0][:40]
+    return f"{_NO_OBJECT}, got {found!r}{'; JSON has no comments' if found.startswith(('/', '#')) else ''}"

@@ -56,7 +56,9 @@ class TableItems:
         self._types = {
             one["AttributeName"]: one["AttributeType"] for one in definition.table.request["AttributeDefinitions"]
         }
-        self.csv = CsvOptions(schema.names, self._types)
+        # As a string, an expiry time would be ignored.
+        expiry = {definition.table.ttl_attribute: "N"} if definition.table.ttl_attribute else {}
+        self.csv = CsvOptions(schema.names, expiry | self._types)
         # By item key: the record, and the file that it came from.
         self._records: dict[bytes, tuple[bytes, str]] = {}
         self._index_counts: Counter[str] = Counter()

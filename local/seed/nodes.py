@@ -18,6 +18,7 @@ from topology.yaml_lines import Path, render_path
 YAML_DEPTH_MAX: Final = 100
 YAML_VALUES_MAX: Final = 200_000
 _MERGE_KEY: Final = "<<"
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
 _JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
 
 
@@ -75,6 +76,8 @@ class Node:
             return str(self.value).lower()
         if not isinstance(self.value, str):
             raise self.refuse("a value is required" if self.value is None else "expected a string")
+        if _SURROGATE.search(self.value):
+            raise self.refuse("the string has an unpaired surrogate")
         return str(self.value)
 
     def flag(self) -> bool:

@@ -147,6 +147,8 @@ class _Tables:
 
     def _converted(self, properties: Node, logical_id: str, indexes: list[dict[str, Any]]) -> dict[str, Any]:
         name, stream = self.values.resolved(properties["TableName"]), self._at(properties, "StreamSpecification")
+        if "TableName" in properties.members() and properties["TableName"].value is None:
+            raise name.refuse("a value is required; omit the property to use the logical id")
         view = None if stream.value is None else self._at(stream, "StreamViewType").text()
         return {
             "TableName": logical_id if name.value is None else name.value,

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED
-from local.seed.definitions import Definition, check_names, define
+from local.seed.definitions import Definition, check_names, checked_member, define
 from local.seed.nodes import Node
 
 _ROLES: Final = {"PartitionKey": "HASH", "SortKey": "RANGE"}
@@ -35,7 +35,8 @@ def _request(table: Node) -> dict[str, Any]:
     mode = table["BillingMode"].value or PAY_PER_REQUEST
     throughput = None
     if mode == PROVISIONED:
-        throughput = table["ProvisionedCapacitySettings"]["ProvisionedThroughput"].value or _DEFAULT_THROUGHPUT
+        units = table["ProvisionedCapacitySettings"]["ProvisionedThroughput"]
+        throughput = checked_member(units, "ProvisionedThroughput") if units.value else _DEFAULT_THROUGHPUT
     keys = _key_schema(table["KeyAttributes"], types)
     indexes = [
         {

@@ -1,0 +1,255 @@
+"""What `--seed` makes of the files that people have, and how it refuses the bad ones."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dynamo.records import record_json
+from local.errors import EXIT_USAGE, CommandError
+from local.seed.items import Budget
+from local.seed.model import Replicas, SeedTable
+from local.seed.reading import read_seed
+from services.imports.text import RECORD_CHARACTERS_MAX
+
+pytestmark = pytest.mark.unit
+
+SEEDS = Path(__file__).parent / "seeds"
+STOCK = (SEEDS / "create_table.json").read_text()
+TEMPLATE = (SEEDS / "template.yaml").read_text(encoding="utf-8")
+WORKBENCH = (SEEDS / "workbench.json").read_text(encoding="utf-8")
+GLOBAL = (SEEDS / "global.template.json").read_text()
+ITEM = '{"id": {"S": "é"}, "count": {"N": "3"}}'
+Files = dict[str, str | bytes]
+
+
+def tables_of(folder: Path, files: Files, **options: Any) -> dict[str, SeedTable]:
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(content.encode() if isinstance(content, str) else content)
+    paths = [folder / name for name in dict.fromkeys(name.split("/")[0] for name in files)]
+    return {table.name: table for table in read_seed(paths, "eu-west-1", **options).tables}
+
+
+def refusal_of(folder: Path, files: Files, **options: Any) -> str:
+    with pytest.raises(CommandError) as caught:
+        tables_of(folder, files, **options)
+    assert caught.value.exit_code == EXIT_USAGE
+    return str(caught.value).replace(f"{folder}/", "")
+
+
+def items_of(table: SeedTable) -> list[Any]:
+    return [json.loads(record_json(record)) for record in table.records]
+
+
+def named(expression: str) -> str:
+    return TEMPLATE.replace("!Sub orders-${Stage}", expression)
+
+
+@pytest.mark.parametrize("data", [TEMPLATE.encode(), TEMPLATE.replace("\n", "\r\n").encode("utf-16")], ids=["8", "16"])
+def test_a_template_gives_the_tables_that_cloudformation_would_create(tmp_path: Path, data: bytes) -> None:
+    tables = tables_of(tmp_path, {"stack.template": data})
+    assert list(tables) == ["orders-dev", "Sessions"]
+    orders = tables["orders-dev"].request
+    assert orders["ProvisionedThroughput"] == {"ReadCapacityUnits": 7, "WriteCapacityUnits": 5}
+    (index,) = orders["GlobalSecondaryIndexes"]
+    assert index["IndexName"] == "by-status"
+    assert index["ProvisionedThroughput"] == {"ReadCapacityUnits": 7, "WriteCapacityUnits": 2}
+    assert orders["StreamSpecification"] == {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+    assert orders["Tags"] == [{"Key": "stage", "Value": "dev"}]
+    assert tables["orders-dev"].ttl_attribute == "expires"
+    assert tables["Sessions"].request["AttributeDefinitions"] == [{"AttributeName": "id", "AttributeType": "S"}]
+
+
+@pytest.mark.parametrize(
+    ("expression", "name"),
+    [
+        ("!Sub ${AWS::StackName}-${AWS::Region}-${AWS::AccountId}", "local-eu-west-1-000000000000"),
+        ("!Sub ['${a}-${Stage}', {a: !Ref AWS::Partition}]", "aws-dev"),
+        ("!Select [1, !Split ['/', a/second]]", "second"),
+        ("!FindInMap [Sizes, test, Name, {DefaultValue: other}]", "other"),
+        ("{'Fn::If': [IsProd, !GetAtt Api.Arn, !Ref AWS::NoValue]}", "Orders"),
+        ("007", "007"),
+    ],
+)
+def test_a_table_name_is_evaluated(tmp_path: Path, expression: str, name: str) -> None:
+    assert name in tables_of(tmp_path, {"t.yaml": named(expression)})
+
+
+def test_a_global_table_takes_its_own_replicas_settings(tmp_path: Path) -> None:
+    template = json.loads(GLOBAL)
+    properties = template["Resources"]["Songs4F2A"]["Properties"]
+    properties["BillingMode"] = "PROVISIONED"
+    properties["WriteProvisionedThroughputSettings"] = {"WriteCapacityAutoScalingSettings": {"MinCapacity": 2}}
+    properties["Replicas"][1]["ReadProvisionedThroughputSettings"] = {"ReadCapacityUnits": 9}
+    songs = tables_of(tmp_path, {"t.json": json.dumps(template)})["songs"]
+    assert songs.replicas == Replicas(("us-west-2", "eu-west-1"))
+    assert songs.request["ProvisionedThroughput"] == {"ReadCapacityUnits": 9, "WriteCapacityUnits": 2}
+    assert songs.request["Tags"] == [{"Key": "home", "Value": "eu-west-1"}]
+
+
+def test_a_workbench_model_gives_indexes_and_the_items_of_facets(tmp_path: Path) -> None:
+    books = tables_of(tmp_path, {"model.json": WORKBENCH})["books"]
+    assert [item["SK"]["S"] for item in items_of(books)] == ["book", "loan#Zoë"]
+    assert books.index_counts == {"by-year": 1}
+    assert books.request["GlobalSecondaryIndexes"][0]["ProvisionedThroughput"]["WriteCapacityUnits"] == 4
+
+
+def test_a_list_may_mix_requests_and_descriptions(tmp_path: Path) -> None:
+    described = json.loads(STOCK) | {"TableName": "copy", "TableStatus": "ACTIVE", "ItemCount": 4}
+    described["BillingModeSummary"] = {"BillingMode": described.pop("BillingMode")}
+    for part in (described, *described["GlobalSecondaryIndexes"]):
+        part["ProvisionedThroughput"] = {"ReadCapacityUnits": 0, "WriteCapacityUnits": 0, "NumberOfDecreasesToday": 0}
+    tables = tables_of(tmp_path, {"t.json": f"[{STOCK}, {json.dumps({'Table': described})}]"})
+    assert tables["stock"].request == json.loads(STOCK)
+    assert tables["copy"].request == json.loads(STOCK) | {"TableName": "copy"}
+
+
+ITEM_FILES: Files = {
+    "export.json.gz": gzip.compress(f'{{"Item": {ITEM}}}\n'.encode(), mtime=0),
+    "scan.json": f'{{"LastEvaluatedKey": {{}}, "Items": [{ITEM}], "Count": 1, "ConsumedCapacity": null}}',
+    "large-scan.json": f'{{"Items": [{" " * RECORD_CHARACTERS_MAX}{ITEM}], "Count": 1}}',
+    "batch.json": f'{{"stock": [{{"PutRequest": {{"Item": {ITEM}}}}}]}}',
+    "request.json": f'{{"RequestItems": {{"stock": [{{"PutRequest": {{"Item": {ITEM}}}}}]}}}}',
+    "repeated.json": f"[{ITEM}, {ITEM}]",
+    "bare-number.json": '{"id": {"S": "é"}, "count": {"N": 3}}',
+    "powershell.json": '[{"id": "é", "count": 3.0}]'.encode("utf-16"),
+    "plain-lines": '\ufeff{"id": "é", "count": 3}\r\n',
+    "excel.csv": "\ufeffsep=;\r\nid;count\r\né;3\r\n;\r\n",
+    "tabs.txt": "id\tcount\né\t3\n",
+}
+
+
+@pytest.mark.parametrize("name", ITEM_FILES)
+def test_every_form_of_item_file_gives_the_same_item(tmp_path: Path, name: str) -> None:
+    stock = tables_of(tmp_path, {name: ITEM_FILES[name], "table.json": STOCK})["stock"]
+    assert items_of(stock) == [json.loads(ITEM)]
+
+
+def test_plain_json_keeps_every_digit_and_every_attribute(tmp_path: Path) -> None:
+    text = '{"Items": [{"id": "b"}], "Item": 0.10000000000000000000000000000000000001, "id": "a", "S": [null, true]}'
+    assert items_of(tables_of(tmp_path, {"t.json": STOCK, "i.json": text})["stock"]) == [
+        {
+            "Items": {"L": [{"M": {"id": {"S": "b"}}}]},
+            "Item": {"N": "0.10000000000000000000000000000000000001"},
+            "id": {"S": "a"},
+            "S": {"L": [{"NULL": True}, {"BOOL": True}]},
+        }
+    ]
+
+
+def test_files_find_their_tables_by_name_logical_id_or_directory(tmp_path: Path) -> None:
+    files: Files = {
+        "seed/Orders.csv": "customer,number,expires,zip\nann,1,1700000000,007\n",
+        "seed/README.md": "Not a seed.",
+        "seed/sessions.items.json": '{"id": "a"}',
+        "seed/stock/AWSDynamoDB/01-ab/data/empty.json.gz": gzip.compress(b""),
+        "seed/stock/AWSDynamoDB/01-ab/data/x.json": ITEM,
+        "seed/stock/AWSDynamoDB/01-ab/manifest-summary.json": '{"version": "2020-06-30"}',
+        "seed/tables/stock.json": STOCK,
+        "seed/template.yaml": TEMPLATE,
+        "seed/cdk/cdk.out": "{}",
+        "seed/cdk/tree.json": '{"version": "tree-0.1"}',
+        "seed/cdk/Api.template.json": '{"Resources": {"Queue": {"Type": "AWS::SQS::Queue"}}}',
+        "seed/cdk/Data.template.json": GLOBAL,
+    }
+    tables = tables_of(tmp_path, files)
+    counts = {name: len(table.records) for name, table in tables.items()}
+    assert counts == {"orders-dev": 1, "Sessions": 1, "stock": 1, "songs": 0}
+    assert items_of(tables["orders-dev"]) == [
+        {"customer": {"S": "ann"}, "number": {"N": "1"}, "expires": {"N": "1700000000"}, "zip": {"S": "007"}}
+    ]
+
+
+BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}, *a{n}, *a{n}]\n" for n in range(20))
+BAD_TABLES = {
+    "no-default": (named("!Ref ApiKey"), 29, "the parameter 'ApiKey' has no Default"),
+    "misspelled-parameter": (named("!Sub a-${Stag}"), 29, 'did you mean "Stage"?'),
+    "resource": (named("!Sub a-${Api.Arn}"), 29, "cannot resolve 'Api.Arn'"),
+    "import": (named("!ImportValue name"), 29, "cannot resolve Fn::ImportValue"),
+    "dynamic-reference": (named("'{{resolve:ssm:name}}'"), 29, "dynamic reference"),
+    "mapping": (named("!FindInMap [Sizes, test, Name]"), 29, "Mappings has no value for Sizes / test / Name"),
+    "null-name": (named(""), 29, "a value is required"),
+    "invalid-name": (named("my orders"), 29, "regular expression pattern"),
+    "circular": (TEMPLATE.replace("!Equals [!Ref Stage, prod]", "!Condition IsProd"), 17, "refers to itself"),
+    "misspelled-property": (TEMPLATE.replace("TimeToLiveSpec", "TimeToLifeSpec"), 50, "TimeToLiveSpecification"),
+    "misspelled-type": (TEMPLATE.replace("DynamoDB::", "DynamoDb::"), 27, "unknown type"),
+    "alias-bomb": (BOMB, 1, "too large"),
+    "recursive-alias": ("a: &a [*a]", 1, "nested too deeply"),
+    "cp1252": (TEMPLATE.encode("cp1252"), 3, "save the file as UTF-8"),
+    "no-tables": ("Resources: {Queue: {Type: 'AWS::SQS::Queue'}}", 1, "defines no table"),
+    "ssm": (GLOBAL.replace('"songs"', '{"Ref": "BootstrapVersion"}'), 6, "Parameter Store"),
+    "strong": (GLOBAL.replace('"Bill', '"MultiRegionConsistency": "STRONG", "Bill'), 5, "Unsupported replica count"),
+    "key-type": (STOCK.replace('"N"', '"Number"'), 5, "got 'Number'"),
+    "surrogate": (STOCK.replace('"count"', r'"\ud800"'), 5, "unpaired surrogate"),
+    "router-rule": (STOCK.replace("PAY_PER_REQUEST", "PROVISIONED"), 1, "must both be specified"),
+    "duplicate-member": (STOCK.replace('"Bill', '"TableName": "b", "Bill'), 15, "first defined on line 2"),
+    "defined-twice": (STOCK * 2, 17, "already defined at bad:1"),
+    "comment": (f"{STOCK}// end", 17, "JSON has no comments"),
+    "workbench-units": (WORKBENCH.replace(": 3,", ': "n/a",'), 24, "expected a whole number"),
+    "workbench-item": (WORKBENCH.replace('{"N": "1851"}', '{"S": "1851"}'), 22, "Type mismatch for Index Key year"),
+    "empty": ("\n", 1, "the file is empty"),
+    "only-items": (ITEM, 1, "the seed has no table"),
+}
+
+
+@pytest.mark.parametrize("case", BAD_TABLES)
+def test_a_bad_definition_is_refused_with_line_and_cause(tmp_path: Path, case: str) -> None:
+    content, line, cause = BAD_TABLES[case]
+    message = refusal_of(tmp_path, {"bad": content})
+    assert message.startswith(f"bad:{line}: "), message
+    assert cause in message
+
+
+BAD_ITEMS = {
+    "duplicate.csv": ("id,count\na,1\na,2\n", 3, 'duplicate key id="a"'),
+    "duplicate.json": ('{"Items": [\n{"id": "a"},\n{"id": "a", "b": 1}]}', 3, 'duplicate key id="a"'),
+    "missing-key.json": ('{"id": "a"}\n{"ID": "b"}', 2, "no key attribute 'id'; it has ID"),
+    "key-type.json": ('[{"a": 1,\n"id": 5}]', 2, "expected: S actual: N"),
+    "digits.json": ('{"id": "a", "n": 1%s1}' % ("0" * 40), 1, "38 significant digits"),
+    "nan.json": ('{"id": "a", "n": NaN}', 1, "cannot be converted to a numeric value"),
+    "deep.json": ('{"id": "a", "n": %s}' % ("[" * 500 + "]" * 500), 1, "Nesting Levels"),
+    "large.json": (json.dumps({"id": "a", "b": "x" * 410_000}), 1, "Item size has exceeded"),
+    "surrogate.json": ('{"id": "\\ud800"}', 1, "surrogate"),
+    "truncated.json": ('[{"id": "a"},\n', 2, "may be truncated"),
+    "other-table.json": ('{"stok": [{"PutRequest": {"Item": {}}}]}', 1, 'did you mean "stock"?'),
+    "delete.json": ('{"stock": [\n{"DeleteRequest": {"Key": {}}}]}', 2, "can only add items"),
+    "number.csv": ('id,count\na,"1,200"\n', 2, "attribute 'count'"),
+    "header-case.csv": ("ID,count\na,1\n", 1, "case-sensitive"),
+    "cp1252.csv": ("id\né\n".encode("cp1252"), 2, "save the file as UTF-8"),
+    "workbook.xlsx": (b"PK\x03\x04data", 1, "Excel workbook"),
+}
+
+
+@pytest.mark.parametrize("name", BAD_ITEMS)
+def test_a_bad_item_is_refused_with_line_and_cause(tmp_path: Path, name: str) -> None:
+    content, line, cause = BAD_ITEMS[name]
+    message = refusal_of(tmp_path, {"table.json": STOCK, name: content})
+    assert message.startswith(f"{name}:{line}: "), message
+    assert cause in message
+    assert "skipped" not in message
+    assert "specify" not in message
+
+
+def test_items_are_not_given_to_one_of_several_tables_by_chance(tmp_path: Path) -> None:
+    message = refusal_of(tmp_path, {"t.yaml": TEMPLATE, "items.json": '{"id": "a"}'})
+    assert message == "items.json:1: cannot tell which table these items belong to; the seed has orders-dev, Sessions"
+
+
+def test_reading_ends_at_the_limit(tmp_path: Path) -> None:
+    message = refusal_of(tmp_path, {"t.json": STOCK, "i.csv": "id\na\nb\nc\n"}, budget=Budget(items_max=2))
+    assert message.startswith("i.csv:4: a seed can have at most 2 items")
+
+
+def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
+    assert "damaged or truncated" in refusal_of(tmp_path, {"t.json.gz": gzip.compress(STOCK.encode())[:-9]})
+    os.mkfifo(tmp_path / "pipe")
+    (tmp_path / "nothing").mkdir()
+    for name, cause in {"pipe": "not a regular file", "gone": "No such file", "nothing": "has no files"}.items():
+        with pytest.raises(CommandError, match=f"{name}: .*{cause}"):
+            read_seed([tmp_path / name])
