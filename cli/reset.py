@@ -47,11 +47,11 @@ def reset(
     if is_empty and seeds:
         raise CommandError("--empty and --seed cannot be combined", hint="omit one of them", exit_code=EXIT_USAGE)
     folder = ClusterFolder(data)
-    paths = () if is_empty else seeds or remembered_seed(folder.regions_root or folder)
+    paths = () if is_empty else seeds or _own_seed(folder)
     seed = read_seed(paths) if paths else None
     with closing(Resetter(folder)) as resetter:
         resetter.connect()
-        if resetter.keeps_backups and not force:
+        if not (force or folder.is_temporary):
             _confirm(folder)
         report = resetter.reset(seed)
     for warning in report.warnings:
@@ -61,6 +61,12 @@ def reset(
         typer.echo(json.dumps({"deleted": deleted, "seed": list(map(str, paths))}, indent=2))
     else:
         say(str(report))
+
+
+def _own_seed(folder: ClusterFolder) -> tuple[Path, ...]:
+    """With several regions, the seed belongs to the first one."""
+    root = folder.regions_root
+    return remembered_seed(root if root is not None and root.first_cluster().path == folder.path else folder)
 
 
 def _confirm(folder: ClusterFolder) -> None:

@@ -263,6 +263,7 @@ class NodeService:
                 stream_bytes=_largest_streams(partition.state.history, streams),
                 stream_read_ago_ms=_recent_reads(partition.state.history, streams, self._clock.monotonic()),
                 copies=self._copies(group_id),
+                written_index=partition.state.written_index,
             )
         return status
 

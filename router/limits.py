@@ -166,9 +166,10 @@ DISCOVERY_INTERVAL_MS: Final = 1_000
 DISCOVERY_CALL_MS_MAX: Final = 2_000
 
 # --- Catalog ------------------------------------------------------------------------------------------------------
-# Between the starts of two strong catalog reads made for unknown table names: bounds what a client that asks for
-# tables that do not exist can cost the catalog leader.
-CATALOG_READ_INTERVAL_MS = 20
+# Each strong catalog read returns the whole catalog, so reads are spaced out according to its size. This bounds what a
+# client that asks for tables that do not exist can cost the catalog leader. A small catalog is read without a pause.
+CATALOG_READ_BYTES_PER_MS = 8 * 1024
+CATALOG_READ_INTERVAL_MS_MAX = 20
 # Requests waiting for a strong catalog read; above it: ServiceUnavailable.
 CATALOG_WAITERS_MAX = 4_096
 # CreateTable and DeleteTable calls held until the catalog copy shows their effect.

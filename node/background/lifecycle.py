@@ -119,6 +119,19 @@ def add_progress(
                 )
 
 
+def has_news(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
+    """Whether two reports differ in more than the routers' catalog versions, which routers also tell the leader."""
+    return _without_router_versions(report) != _without_router_versions(last)
+
+
+def _without_router_versions(report: data_pb2.NodeReport) -> data_pb2.NodeReport:
+    result = data_pb2.NodeReport()
+    result.CopyFrom(report)
+    for router in result.routers:
+        router.catalog_version = 0
+    return result
+
+
 @dataclass(slots=True)
 class _Report:
     at: float

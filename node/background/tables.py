@@ -24,6 +24,7 @@ from node.background.lifecycle import (
     add_progress,
     commands_for,
     entries_for,
+    has_news,
     unsettled_tables,
 )
 from node.background.moves import movable, replica_commands, settled
@@ -106,8 +107,7 @@ class TableDaemon:
                 if is_news:
                     self._propose_entries()
                 report = self._own_report() if is_news else self._reported
-                is_due = self._clock.monotonic() - self._reported_at >= REPORT_INTERVAL_S
-                if was_woken or is_due or report != self._reported:
+                if self._is_worth_sending(report, was_woken=was_woken):
                     await self._report(report)
                 if is_news:
                     self._decide()
@@ -187,6 +187,15 @@ class TableDaemon:
                 if replicas is not None:
                     report.settled.append(replicas)
         return report
+
+    def _is_worth_sending(self, report: data_pb2.NodeReport, *, was_woken: bool) -> bool:
+        """A call to the catalog's leader is expensive, and creating or deleting a table wakes this node many times."""
+        silent_s = self._clock.monotonic() - self._reported_at
+        if not was_woken:
+            return silent_s >= REPORT_INTERVAL_S or report != self._reported
+        # A wake-up starts the interval anew, so the periodic report is sent early instead of late.
+        is_due = silent_s >= REPORT_INTERVAL_S / 2 or self.confirmed_at < self._reported_at
+        return is_due or self._leads_catalog() or has_news(report, self._reported)
 
     async def _report(self, report: data_pb2.NodeReport) -> None:
         self._reported, self._reported_at = report, self._clock.monotonic()

@@ -34,6 +34,8 @@ class EntryApplier:
         self._history = history
         # The time of the entry that is being applied.
         self._hybrid_time = 0
+        # The last entry that had mutations. It is not stored.
+        self.written_index = 0
 
     def apply(self, entry: log_pb2.LogEntry, index: int, hybrid_time: int, /) -> object:
         """Apply the entry at `index`. Returns SkippedMutations, or None if every mutation was applied."""
@@ -77,6 +79,8 @@ class EntryApplier:
             if table_id in indexed:
                 indexes.write_rows(prefix, mutation.local_writes)
                 sequence = indexes.put_in_outbox(prefix, mutation.index_changes, sequence, self._hybrid_time)
+        if met_table >= 0:
+            self.written_index = index
         is_plain = entry.is_plain
         if request_ids:
             self._requests.remember(prefix, remembered, {} if is_plain else answers_of(entry, gone | repeated))

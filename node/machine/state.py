@@ -141,6 +141,11 @@ class PartitionState:
                 if stream.stored.view.member_id:
                     marks.mark_like_table(stream.stored.table_id, stream_id)
 
+    @property
+    def written_index(self) -> int:
+        """The last entry that wrote items, or 0 if none has since this state was loaded."""
+        return self._applier.written_index
+
     def revive(self) -> int:
         """Continue from this state although later entries were lost. Returns the time of the last write, in ms."""
         return self._hybrid_time >> 16

@@ -1,8 +1,8 @@
 """Strong catalog reads for names this router does not know.
 
 Called by router.operations before a table is denied. Invariant: a request is answered from a read that began after the
-request arrived; one read is under way at a time and serves everyone who was waiting when it began, and reads begin no
-more often than limits.CATALOG_READ_INTERVAL_MS.
+request arrived; one read is under way at a time and serves everyone who was waiting when it began, and the larger the
+catalog is, the less often reads begin (limits.CATALOG_READ_BYTES_PER_MS).
 """
 
 from __future__ import annotations
@@ -58,6 +58,7 @@ class CatalogReader:
         self._served: list[Confirmed] = []
         self._reading = False
         self._in_cooldown = False
+        self._interval_ms = limits.CATALOG_READ_INTERVAL_MS_MAX
         self.reads = 0
 
     def confirm(self, callback: Confirmed) -> None:
@@ -71,10 +72,12 @@ class CatalogReader:
     def _begin(self) -> None:
         if self._reading or self._in_cooldown or not self._waiting:
             return
-        self._reading = self._in_cooldown = True
+        self._reading = True
         self.reads += 1
         self._served, self._waiting = self._waiting, []
-        self._port.call_later(limits.CATALOG_READ_INTERVAL_MS, self._cooldown_ended)
+        if self._interval_ms:
+            self._in_cooldown = True
+            self._port.call_later(self._interval_ms, self._cooldown_ended)
         self._port.submit(_Read(self))
 
     def _cooldown_ended(self) -> None:
@@ -85,8 +88,10 @@ class CatalogReader:
         """The read under way has its answer."""
         self._reading = False
         served, self._served = self._served, []
+        self._interval_ms = limits.CATALOG_READ_INTERVAL_MS_MAX
         if result is not None:
             if result.status == data_pb2.OK and result.item:
+                self._interval_ms = min(self._interval_ms, len(result.item) // limits.CATALOG_READ_BYTES_PER_MS)
                 self._port.catalog_received(catalog_pb2.Catalog.FromString(result.item))
             else:
                 # OK and empty: the cluster is so new that its leader has not written the first catalog.

@@ -67,8 +67,8 @@ class ResetBridge(LoopBridge):
 
 
 def _request_of(body: Json) -> ResetRequest:
-    keeps_backups, regions = body.get("keep_backups", True), body.get("regions", [])
+    keeps_backups, regions = body.get("keep_backups"), body.get("regions", [])
     has_names = isinstance(regions, list) and all(isinstance(region, str) for region in regions)
     if not isinstance(keeps_backups, bool) or not has_names or body.keys() - {"keep_backups", "regions"}:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "the parameters are keep_backups (true or false) and regions (a list)")
+        raise Refusal(HTTPStatus.BAD_REQUEST, "expected keep_backups (true or false), and optionally a list of regions")
     return ResetRequest(keeps_backups=keeps_backups, regions=regions)

@@ -586,6 +586,17 @@ def test_one_catalog_read_serves_everyone_who_waited_and_later_ones_wait_for_the
     assert {call.error[0] for call in late} == {"ResourceNotFoundException"}
 
 
+@pytest.mark.parametrize(("padding_bytes", "pauses"), [(0, 0), (1 << 20, 1)], ids=["small", "large"])
+def test_only_reads_of_a_large_catalog_are_spaced_out(bench: Bench, padding_bytes: int, pauses: int) -> None:
+    bench.add_table("padded", 8, padding="x" * padding_bytes)
+    bench.newer()
+    bench.call("GetItem", request("GetItem", TableName="other"))
+    bench.answer_catalog_read()
+    bench.timers.pop()()
+    bench.call("GetItem", request("GetItem", TableName="other"))
+    assert len(bench.timers) == pauses
+
+
 def test_a_table_may_be_named_by_its_arn_and_lives_in_its_region(bench: Bench) -> None:
     arn = f"arn:aws:dynamodb:{REGION}:000000000000:table/things"
     call = bench.call("GetItem", request("GetItem", TableName=arn, ReturnConsumedCapacity="TOTAL"), region="eu-west-1")

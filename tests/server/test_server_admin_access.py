@@ -58,6 +58,7 @@ ACTIONS = {
     "/api/dax-ttls": "trizone:UpdateDaxTtls",
     "/api/faults": "trizone:InjectFault",
     "/api/links": "trizone:UpdateRegionLink",
+    "/api/reset": "trizone:ResetCluster",
     "/api/root-key": "trizone:RotateRootKey",
     "/api/schedules": "trizone:UpdateBackupSchedule",
 }
@@ -86,7 +87,7 @@ class StubConsole:
     token, cluster_id, own_region, host_names = "token", "cluster", "us-east-1", frozenset[str]()
 
     def __init__(self, sign_in: SignIn, rights: Rights) -> None:
-        self.sign_in, self.rights, self.dax = sign_in, rights, self
+        self.sign_in, self.rights, self.dax, self.resets = sign_in, rights, self, self
 
     def snapshots(self) -> Generator[bytes]:
         while True:

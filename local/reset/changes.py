@@ -1,0 +1,31 @@
+"""Detects whether anything was written to a cluster, so that a seed which is still intact need not be loaded again.
+
+Invariant: two equal positions mean that no table, setting or item changed in between. In doubt there is no position.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from local.probe import NodeAnswer
+from topology.placement import CATALOG_PARTITION
+
+# For each partition: its id, its leader's term, and the catalog version or the log index of the last write.
+Position = frozenset[tuple[int, int, int]]
+
+
+def position_of(answers: Sequence[NodeAnswer]) -> Position | None:
+    """None unless every node has responded and every partition has a leader."""
+    statuses = [answer.status for answer in answers if answer.status is not None]
+    if len(statuses) < len(answers):
+        return None
+    partitions = {replica.partition for status in statuses for replica in status.replicas}
+    leaders = [(status, replica) for status in statuses for replica in status.replicas if replica.role == "leader"]
+    if not leaders or sorted(replica.partition for _, replica in leaders) != sorted(partitions):
+        return None
+    return frozenset(
+        (one.partition, one.term, status.catalog_version)
+        if one.partition == CATALOG_PARTITION
+        else (one.partition, one.term, one.written_index or one.applied_index)
+        for status, one in leaders
+    )

@@ -1,0 +1,234 @@
+"""`trizone reset` and the Resetter, on a secure cluster with DAX that uses every feature."""
+
+from __future__ import annotations
+
+import io
+import json
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+from dax_clients import dax_client
+from in_process_cli import run_trizone
+
+from local.console_api import ConsoleApi, Refused
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.reset.resetter import Resetter
+from local.seed.reading import read_seed
+
+pytestmark = pytest.mark.cluster
+
+REGIONS = ("us-east-1", "us-east-2", "us-west-2")
+TABLES = "arn:aws:dynamodb:us-east-1:000000000000:table"
+KEY = {"pk": {"S": "a"}}
+SHAPE = {
+    "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
+ACCESS = """
+users:
+  tester:
+    access_keys: [{id: TESTER, secret: the-secret-of-the-tester}]
+    policies: [{Statement: {Effect: Allow, Action: "*", Resource: "*"}}]
+"""
+
+
+@pytest.fixture(scope="module")
+def kinesis_endpoint() -> Iterator[str]:
+    """A port that is ours but does not listen. The table with a destination gets no writes."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.fixture(scope="module")
+def cluster(
+    make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory, kinesis_endpoint: str
+) -> LocalCluster:
+    handler = tmp_path_factory.mktemp("functions") / "handler.py"
+    handler.write_text("def handler(event, context):\n    pass\n")
+    overrides = {
+        "partitions": {"count": 1},
+        "durability": "os",
+        "functions": [{"name": "handler", "target": f"{handler}:handler"}],
+        "kinesis": {"endpoint": kinesis_endpoint},
+    }
+    return make_cluster(secure=True, access=ACCESS, dax=3, overrides=overrides)
+
+
+@pytest.fixture(scope="module")
+def db(cluster: LocalCluster) -> Any:
+    return cluster.dynamodb(retries=True)
+
+
+@pytest.fixture
+def resetter(cluster: LocalCluster) -> Iterator[Resetter]:
+    """Treats the cluster as a temporary one, and starts the test with an empty cluster."""
+    with closing(Resetter(ClusterFolder(cluster.data), keeps_backups=False)) as made:
+        made.reset(None)
+        yield made
+
+
+@pytest.fixture
+def seed_path(tmp_path: Path) -> Path:
+    path = tmp_path / "seeded.json"
+    path.write_text(json.dumps({"TableName": "seeded", **SHAPE}))
+    return path
+
+
+def backups(db: Any) -> dict[str, str]:
+    return {one["BackupName"]: one["BackupStatus"] for one in db.list_backups(BackupType="ALL")["BackupSummaries"]}
+
+
+def enable_recovery(db: Any, table: str) -> None:
+    db.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
+
+
+@pytest.mark.fast
+def test_the_next_test_can_reuse_names_and_tokens(cluster: LocalCluster, db: Any, resetter: Resetter) -> None:
+    streams, workers = cluster.client("dynamodbstreams"), cluster.log_text("r1").count("worker_started")
+    with dax_client(cluster, retries=True) as dax:
+        for _ in range(2):
+            make_table(db, "orders", stream_view="NEW_IMAGE")
+            db.update_table(TableName="orders", DeletionProtectionEnabled=True)
+            assert db.scan(TableName="orders", ConsistentRead=True)["Items"] == []
+            db.transact_write_items(
+                TransactItems=[{"Put": {"TableName": "orders", "Item": KEY}}], ClientRequestToken="the-same"
+            )
+            assert db.scan(TableName="orders", ConsistentRead=True)["Items"] == [KEY]
+            assert "Item" not in dax.get_item(TableName="orders", Key={"pk": {"S": "b"}})
+            dax.put_item(TableName="orders", Item={"pk": {"S": "b"}})
+            (stream,) = streams.list_streams()["Streams"]
+
+            report = resetter.reset(None)
+
+            assert (report.deleted, report.warnings) == ((("us-east-1", "orders"),), ())
+            assert streams.list_streams()["Streams"] == []
+            with pytest.raises(ClientError, match="ResourceNotFoundException"):
+                streams.describe_stream(StreamArn=stream["StreamArn"])
+    assert cluster.log_text("r1").count("worker_started") == workers
+
+
+def test_a_seed_is_loaded_again_only_after_a_change(db: Any, resetter: Resetter, seed_path: Path) -> None:
+    seed = read_seed([seed_path])
+    resetter.reset(seed)
+    for change in (lambda: db.put_item(TableName="seeded", Item=KEY), lambda: make_table(db, "other")):
+        db.scan(TableName="seeded", ConsistentRead=True)
+        # An election counts as a change too, so one attempt may not be enough.
+        wait_until(lambda: not resetter.reset(seed).deleted, timeout_s=30, what="a reset that keeps the seed")
+        change()
+        assert resetter.reset(seed).deleted
+        assert db.list_tables()["TableNames"] == ["seeded"]
+        assert db.scan(TableName="seeded", ConsistentRead=True)["Items"] == []
+
+
+def test_a_user_cannot_delete_more_than_the_policies_allow(cluster: LocalCluster, db: Any, resetter: Resetter) -> None:
+    settings = cluster.settings
+    api = ConsoleApi(settings, settings.routers[0], cluster.cluster_id, 60, cluster.credentials("tester"))
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "dynamodb:DeleteTable", "Resource": f"{TABLES}/guarded"}
+    make_table(db, "plain")
+    db.create_table(TableName="guarded", ResourcePolicy=json.dumps({"Statement": [denial]}), **SHAPE)
+    with pytest.raises(Refused, match=r"dynamodb:DeleteTable.*guarded"):
+        api.post("reset", {"keep_backups": True})
+    assert len(resetter.reset(None).deleted) == 2, "the root is exempt"
+
+    make_table(db, "plain")
+    for request, reason in (({"keep_backups": False}, "only the root"), ({}, "expected keep_backups")):
+        with pytest.raises(Refused, match=reason):
+            api.post("reset", request)
+    assert api.post("reset", {"keep_backups": True})["tables"] == [{"region": "us-east-1", "name": "plain"}]
+
+
+@pytest.mark.usefixtures("resetter")
+def test_the_command_asks_first_and_keeps_backups(
+    cluster: LocalCluster, db: Any, seed_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("yes\n"))
+    key = cluster.client("kms").create_key()["KeyMetadata"]["Arn"]
+    encryption = {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key}
+    db.create_table(TableName="precious", SSESpecification=encryption, **SHAPE)
+    db.put_item(TableName="precious", Item=KEY)
+    enable_recovery(db, "precious")
+    arn = db.create_backup(TableName="precious", BackupName="kept")["BackupDetails"]["BackupArn"]
+    (broken := seed_path.with_name("broken.json")).write_text("{")
+    for arguments, reason in (([], "--force"), (["--force", "--seed", broken], "broken.json")):
+        refused = run_trizone("reset", "--data", cluster.data, *arguments)
+        assert (refused.code, reason in refused.err) == (2, True), refused
+    assert db.list_tables()["TableNames"] == ["precious"]
+
+    ended = run_trizone("reset", "--data", cluster.data, "--force", "--json", "--seed", seed_path)
+
+    assert json.loads(ended.out)["deleted"] == [{"region": "us-east-1", "table": "precious"}]
+    assert db.list_tables()["TableNames"] == ["seeded"]
+    assert backups(db) == {"kept": "AVAILABLE", "precious$DeletedTableBackup": "AVAILABLE"}
+    db.restore_table_from_backup(BackupArn=arn, TargetTableName="restored")
+    wait_until(lambda: is_active(db, "restored"), timeout_s=60, what="the restored table")
+    assert db.scan(TableName="restored", ConsistentRead=True)["Items"] == [KEY]
+
+
+def is_active(db: Any, table: str) -> bool:
+    found = db.describe_table(TableName=table)["Table"]
+    replicas = [replica["ReplicaStatus"] for replica in found.get("Replicas", ())]
+    return {found["TableStatus"], *replicas} == {"ACTIVE"}
+
+
+def start_everything(cluster: LocalCluster, db: Any) -> None:
+    """Most of the work is still in progress when this returns."""
+    kms, replicas = cluster.client("kms"), [{"Create": {"RegionName": region}} for region in REGIONS[1:]]
+    for name in ("source", "eventual", "strong", "indexed", "kinesis"):
+        make_table(db, name, stream_view="NEW_AND_OLD_IMAGES")
+    db.put_item(TableName="source", Item=KEY)
+    enable_recovery(db, "source")
+    done = db.create_backup(TableName="source", BackupName="done")["BackupDetails"]["BackupArn"]
+    stream = db.describe_table(TableName="source")["Table"]["LatestStreamArn"]
+    mapping = {"EventSourceArn": stream, "FunctionName": "handler", "StartingPosition": "TRIM_HORIZON"}
+    cluster.client("lambda").create_event_source_mapping(**mapping)
+    destination = "arn:aws:kinesis:us-east-1:000000000000:stream/changes"
+    db.enable_kinesis_streaming_destination(TableName="kinesis", StreamArn=destination)
+    db.update_table(TableName="strong", ReplicaUpdates=replicas, MultiRegionConsistency="STRONG")
+    kms.create_alias(AliasName="alias/mine", TargetKeyId=kms.create_key()["KeyMetadata"]["KeyId"])
+    wait_until(lambda: backups(db)["done"] == "AVAILABLE" and is_active(db, "strong"), timeout_s=60, what="the jobs")
+    for bucket in ("in", "out"):
+        (cluster.data / "buckets" / bucket).mkdir(parents=True, exist_ok=True)
+    (cluster.data / "buckets" / "in" / "items.csv").write_text("pk\na\n")
+    db.export_table_to_point_in_time(TableArn=f"{TABLES}/source", S3Bucket="out")
+    db.update_table(TableName="eventual", ReplicaUpdates=replicas[:1])
+    db.create_backup(TableName="source", BackupName="begun")
+    db.restore_table_from_backup(BackupArn=done, TargetTableName="restored")
+    table = {"TableName": "imported", **SHAPE}
+    db.import_table(S3BucketSource={"S3Bucket": "in"}, InputFormat="CSV", TableCreationParameters=table)
+    index = {"IndexName": "index", "KeySchema": SHAPE["KeySchema"], "Projection": {"ProjectionType": "ALL"}}
+    attributes = SHAPE["AttributeDefinitions"]
+    db.update_table(
+        TableName="indexed", AttributeDefinitions=attributes, GlobalSecondaryIndexUpdates=[{"Create": index}]
+    )
+
+
+def test_nothing_is_left_of_any_feature_even_with_a_node_down(
+    cluster: LocalCluster, db: Any, resetter: Resetter
+) -> None:
+    start_everything(cluster, db)
+    cluster.kill(cluster.leaders()[0])
+
+    resetter.reset(None)
+
+    for region in REGIONS:
+        assert cluster.dynamodb(region=region, retries=True).list_tables()["TableNames"] == []
+    kms = cluster.client("kms", retries=True)
+    assert backups(db) == {}
+    assert db.list_exports().get("ExportSummaries", []) == db.list_imports().get("ImportSummaryList", []) == []
+    assert cluster.client("lambda", retries=True).list_event_source_mappings()["EventSourceMappings"] == []
+    assert [alias["AliasName"] for alias in kms.list_aliases()["Aliases"]] == ["alias/aws/dynamodb"]
+    assert len(kms.list_keys()["Keys"]) <= 1, "only the AWS managed key"
+    assert [path for path in (cluster.data / "archive").rglob("*") if path.is_file()] == []
+    assert [event for event in cluster.log_events("r1") if event["level"] == "error"] == []
+    make_table(db, "eventual")
+    assert "Replicas" not in db.describe_table(TableName="eventual")["Table"]
