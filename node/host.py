@@ -312,6 +312,13 @@ class NodeHost:
         self.replicas[group_id].transfer.start(self._monotonic(), target)
         self._turns.wake(group_id)
 
+    def hurry_first_elections(self, founding: catalog_pb2.Catalog) -> None:
+        """Elect a new cluster's preferred leaders at once. Call it only when a founder starts without any data."""
+        for partition in founding.partitions:
+            if partition.id in self._groups:
+                is_preferred = partition.preferred_leader == self.settings.node_id
+                self._groups[partition.id].hurry_first_election(is_preferred=is_preferred)
+
     def refuse_leadership(self) -> None:
         """Reject leadership transfers to this node, because it is about to stop."""
         for group in self._groups.values():

@@ -33,6 +33,7 @@ from runtime import logs
 from runtime.clock import SystemClock
 from runtime.files import is_empty
 from runtime.root_key import RootKeyUnavailable, open_root_key
+from topology.catalog import bootstrap_catalog
 
 log = logs.get_logger()
 
@@ -63,7 +64,8 @@ def run_or_rebuild(start: StartOptions) -> None:
 
 def run(start: StartOptions) -> None:
     """Open the store and serve until stopped. Raises DataMismatch, StoreDamaged or JournalCorrupt at startup."""
-    if start.enrollment is None and not start.rebuild and is_empty(start.folder):
+    is_first_start = start.enrollment is None and not start.rebuild and is_empty(start.folder)
+    if is_first_start:
         uvloop.run(check_first_start(start.settings, start.node.id, start.cluster_id))
     keys = keys_in(start.folder, open_root_key(start.settings.security.root_key_file))
     memory, storage = memory_plan(start), start.settings.storage
@@ -86,7 +88,10 @@ def run(start: StartOptions) -> None:
         log.error("store_damaged", folder=str(start.folder), reason=store.cut)
 
     async def serve() -> None:
-        await NodeProcess(start, store, keys, memory).serve()
+        process = NodeProcess(start, store, keys, memory)
+        if is_first_start:
+            process.host.hurry_first_elections(bootstrap_catalog(start.settings, start.cluster_id))
+        await process.serve()
 
     try:
         uvloop.run(serve())

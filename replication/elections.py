@@ -68,6 +68,15 @@ class ElectingReplica(MemberReplica):
         self._leader_contact = monotonic()
         self._promised_until = self._leader_contact + SHORT_LEASE_S
 
+    def hurry_first_election(self, *, is_preferred: bool) -> None:
+        """Skip the wait before the first election. The preferred leader stands as soon as it reaches another voter.
+
+        Only for a replica whose store was created by this process: it cannot have promised anything to a leader.
+        """
+        self._leader_contact = self._promised_until = -math.inf
+        if is_preferred:
+            self.election_deadline = self._monotonic()
+
     def grant_short_lease(self) -> None:
         """Elect nobody for a moment, itself included, unless the leader asks for it."""
         self._promised_until = self._monotonic() + SHORT_LEASE_S

@@ -449,8 +449,9 @@ def processes_below(folder: Path) -> list[psutil.Process]:
     prefix = str(folder.resolve()) + os.sep
     found = []
     for process in psutil.process_iter(["cmdline", "status"]):
-        arguments: list[str] = process.info["cmdline"] or []
-        is_ours = "--config" in arguments and any(argument.startswith(prefix) for argument in arguments)
+        # A forked process's command line may be a single string.
+        line = " ".join(process.info["cmdline"] or [])
+        is_ours = " --config " in line and f" {prefix}" in line
         if is_ours and process.info["status"] != psutil.STATUS_ZOMBIE:
             found.append(process)
     return found

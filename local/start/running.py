@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 from local.credentials import client_environment
 from local.folder import ClusterFolder
 from local.forking.client import ForkServer
-from local.invocation import DATA_VARIABLE
+from local.invocation import DATA_VARIABLE, option
 from local.ports import PortClaims
+from local.seed.remembered import remember_seed, unfinished_seed
 from local.signals import StopRequests
 from local.start.options import StartOptions
 from local.start.plans import SINGLE, Plan, record_plan
@@ -50,7 +51,7 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
     with ExitStack() as stack:
         forks = stack.enter_context(ForkServer())
         forks.preload("node")
-        seed = _read_seed(options)
+        seed = _read_seed(options, next(iter(plan.wanted)))
         if SINGLE in plan.wanted:
             root.create()
         else:
@@ -69,6 +70,9 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
                 bring_up(clusters[name], folder, tell)
             if seed is not None:
                 _load_seed(seed, root, options, stops, say)
+            elif paths := unfinished_seed(root):
+                again = root.commands.up + "".join(option("--seed", path) for path in paths)
+                say(f"warning: the seed was not loaded completely; `{again}` finishes it")
             undo.pop_all()
         if not options.detach:
             for cluster in clusters.values():
@@ -77,17 +81,16 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
         yield Running(root, clusters, stops, forks)
 
 
-def _read_seed(options: StartOptions) -> Seed | None:
+def _read_seed(options: StartOptions, region: str) -> Seed | None:
     if not options.seeds:
         return None
     from local.seed.reading import read_seed
 
-    return read_seed(options.seeds)
+    return read_seed(options.seeds, region)
 
 
 def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, say: Say) -> None:
     from local.seed.loading import load_seed
-    from local.seed.remembered import remember_seed
 
     remember_seed(root, options.seeds)
     with stops.interrupting():

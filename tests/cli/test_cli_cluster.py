@@ -48,7 +48,7 @@ class Cluster:
         settings = str(self.data / "cluster.yaml")
         found = []
         for process in psutil.process_iter(["cmdline", "status"]):
-            if settings in (process.info["cmdline"] or ()) and process.info["status"] != psutil.STATUS_ZOMBIE:
+            if settings in " ".join(process.info["cmdline"] or ()) and process.info["status"] != psutil.STATUS_ZOMBIE:
                 found.append(process)
         return found
 

@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 from in_process_cli import run_trizone
 
-from cli.regions.lifecycle import _resolve
 from local.folder import ClusterFolder
 from local.harness.clients import client_of
 from local.harness.cluster import processes_below
 from local.harness.settings import HOST, free_http_port
 from local.harness.waiting import wait_until
-from local.ports import is_free, spare_ports
+from local.ports import PortClaims, is_free, spare_ports
+from local.start.plans import resolve_regions
 from topology.settings import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
@@ -84,7 +84,8 @@ def test_a_region_does_not_choose_the_http_port_of_the_next_one(tmp_path: Path) 
     firsts = ((root, spare_ports(root.region(EAST).path)[0] - 1) for root in roots)
     root, port = next((root, port) for root, port in firsts if is_free(HOST, port) and is_free(HOST, port + 1))
     wanted = dict.fromkeys((EAST, WEST), load_settings("", "cluster.yaml"))
-    resolved = _resolve(root, wanted, port, root.commands, None)
+    with PortClaims() as claims:
+        resolved = resolve_regions(root, wanted, port, root.commands, None, claims)
     assert [one.settings.routers[0].http_port for one in resolved.values()] == [port, port + 1]
 
 

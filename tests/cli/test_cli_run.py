@@ -1,0 +1,196 @@
+"""`trizone run` and `trizone up --temporary`, as real processes: what they pass on, and that they leave nothing."""
+
+import json
+import os
+import pty
+import re
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import psutil
+import pytest
+from in_process_cli import run_trizone
+
+from local.harness.clients import client_of
+from local.harness.waiting import wait_until
+from local.processes import identify
+
+pytestmark = pytest.mark.cluster
+
+TRIZONE = [sys.executable, "-P", "-m", "trizone_server"]
+WAIT_S = 60
+# Prints its environment and then each signal that it gets. SIGTERM ends it with status 7.
+LISTENER = """
+import json, os, signal, subprocess, sys
+daemon = subprocess.run(["sh", "-c", "trap '' TERM; setsid sleep 600 >/dev/null 2>&1 & echo $!"], capture_output=True)
+watched = {signal.SIGINT, signal.SIGTERM, signal.SIGUSR1}
+signal.pthread_sigmask(signal.SIG_BLOCK, watched)
+print(json.dumps({**os.environ, "daemon": int(daemon.stdout)}), flush=True)
+while (number := signal.sigwait(watched)) != signal.SIGTERM:
+    print("got", number.name, flush=True)
+sys.exit(7)
+"""
+
+
+class Sandbox:
+    """A home, a temporary directory and a working directory that must all be empty again afterwards."""
+
+    def __init__(self, path):
+        self.path = path
+        self.environment = {**os.environ, "TMPDIR": str(path), "HOME": str(path), "PYTHONUNBUFFERED": "1"}
+        del self.environment["TRIZONE_ROOT_KEY_FILE"]
+        self.seen = []
+
+    @contextmanager
+    def start(self, *arguments, prefix=(), **options):
+        options = {"stdout": subprocess.PIPE, "text": True, "start_new_session": True} | options
+        with subprocess.Popen(
+            [*prefix, *TRIZONE, *arguments], cwd=self.path, env=self.environment, **options
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def run(self, *arguments):
+        with self.start(*arguments, stderr=subprocess.PIPE) as process:
+            out, err = process.communicate(timeout=WAIT_S)
+        return process.returncode, out, err
+
+    def watch(self, process, *others):
+        pids = [*others, *(child.pid for child in psutil.Process(process.pid).children(recursive=True))]
+        self.seen += filter(None, (identify("seen", pid) for pid in pids))
+
+    def leftovers(self):
+        return [*(record for record in self.seen if record.is_alive), *self.path.iterdir()]
+
+
+@pytest.fixture
+def sandbox(tmp_path):
+    return Sandbox(tmp_path)
+
+
+def listen(sandbox, *options, **popen):
+    return sandbox.start("run", *options, "--", sys.executable, "-S", "-c", LISTENER, **popen)
+
+
+def create_table(client, **more):
+    keys = [{"AttributeName": "k", "KeyType": "HASH"}]
+    types = [{"AttributeName": "k", "AttributeType": "S"}]
+    request = {
+        "TableName": "things",
+        "KeySchema": keys,
+        "AttributeDefinitions": types,
+        "BillingMode": "PAY_PER_REQUEST",
+    }
+    return client.create_table(**request, **more)["TableDescription"]
+
+
+@pytest.mark.fast
+def test_a_command_gets_a_cluster_and_signals_and_its_status_is_passed_on(sandbox):
+    with listen(sandbox) as run:
+        seen = json.loads(run.stdout.readline())
+        client = client_of(seen["AWS_ENDPOINT_URL"], retries=True)
+        stream = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+        table = create_table(client, StreamSpecification=stream, SSESpecification={"Enabled": True})
+        client.get_waiter("table_exists").wait(TableName="things", WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
+        streams = client_of(seen["AWS_ENDPOINT_URL"], service="dynamodbstreams")
+        assert len(streams.describe_stream(StreamArn=table["LatestStreamArn"])["StreamDescription"]["Shards"]) == 1
+
+        # A process that another command starts belongs to the cluster too.
+        sandbox.environment["TRIZONE_DATA"] = seen["TRIZONE_DATA"]
+        assert sandbox.run("kill", "n1")[0] == 0
+        client.put_item(TableName="things", Item={"k": {"S": "a"}})
+        restarted = re.search(r"pid (\d+)", sandbox.run("start", "n1")[1])
+        sandbox.watch(run, seen["daemon"], int(restarted[1]))
+
+        for number in (signal.SIGINT, signal.SIGUSR1):
+            run.send_signal(number)
+            assert run.stdout.readline() == f"got {number.name}\n"
+        run.terminate()
+        assert run.wait(WAIT_S) == 7
+    assert sandbox.leftovers() == []
+
+
+@pytest.mark.parametrize("kill", [os.kill, os.killpg])
+def test_nothing_is_left_after_kill_9(sandbox, kill):
+    with listen(sandbox, *(("--dax", "--secure") if kill is os.kill else ())) as run:
+        sandbox.watch(run, json.loads(run.stdout.readline())["daemon"])
+        assert len(sandbox.seen) >= 8
+        kill(run.pid, signal.SIGKILL)
+    wait_until(lambda: not sandbox.leftovers(), timeout_s=WAIT_S, what="the janitor has cleaned up")
+
+
+def test_ctrl_c_at_a_terminal_reaches_the_command_once(sandbox):
+    keyboard, terminal = pty.openpty()
+    # Opening a terminal makes it the controlling terminal of the new session.
+    with listen(sandbox, prefix=("sh", "-c", f'exec "$@" < {os.ttyname(terminal)}', "sh")) as run:
+        run.stdout.readline()
+        os.write(keyboard, b"\x03")
+        assert run.stdout.readline() == "got SIGINT\n"
+        # Signals are forwarded in order, so a second SIGINT would come before this one.
+        run.send_signal(signal.SIGUSR1)
+        assert run.stdout.readline() == "got SIGUSR1\n"
+        run.send_signal(signal.SIGINT)
+        assert run.stdout.readline() == "got SIGINT\n"
+        run.terminate()
+        assert run.wait(WAIT_S) == 7
+    os.close(keyboard)
+    os.close(terminal)
+
+
+def test_a_killed_command_has_the_status_that_a_shell_reports(sandbox):
+    status, out, err = sandbox.run(
+        "run", "--quiet", "--regions", "east,west", "sh", "-c", "echo $AWS_REGION; kill -9 $$"
+    )
+    assert (status, out, err) == (128 + signal.SIGKILL, "east\n", "")
+    assert sandbox.leftovers() == []
+
+
+@pytest.mark.parametrize("ending", ["ctrl-c", "down", "detached"])
+def test_a_temporary_cluster_is_deleted_when_it_stops(sandbox, ending):
+    with sandbox.start("up", "--temporary", "--http-port", "0", *(["--detach"] if ending == "detached" else [])) as up:
+        text = ""
+        while not re.search("Ctrl-C|stop it with", text):
+            text += up.stdout.readline() or pytest.fail(text)
+        sandbox.seen += [identify("seen", int(pid)) for pid in re.findall(r"started, pid (\d+)", text)]
+        if ending == "detached":
+            assert up.wait(WAIT_S) == 0
+        assert client_of(re.search(r"endpoint +(\S+)", text)[1]).list_tables()["TableNames"] == []
+        if ending == "ctrl-c":
+            up.send_signal(signal.SIGINT)
+        else:
+            assert sandbox.run("down", "--data", re.search(r"--data (\S+)", text)[1])[0] == 0
+        assert up.wait(WAIT_S) == 0
+    assert len(sandbox.seen) == 4
+    assert sandbox.leftovers() == []
+
+
+def test_a_failed_start_leaves_nothing_and_does_not_run_the_command(sandbox, tmp_path_factory):
+    seed = tmp_path_factory.mktemp("seed") / "table.json"
+    seed.write_text('{\n"TableName": }')
+    status, out, err = sandbox.run("run", "--seed", str(seed), "echo", "ran")
+    assert (status, out) == (2, "")
+    assert re.search(r"table\.json\D+2", err)
+    assert sandbox.leftovers() == []
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize(
+    ("arguments", "status", "text"),
+    [
+        (("run", "--", "no-such-program"), 127, "command not found: 'no-such-program'"),
+        (("run", "--", __file__), 126, "Permission denied"),
+        (("run",), 2, "COMMAND"),
+        (("run", "--config", "missing.yaml", "true"), 2, "settings file missing.yaml not found"),
+        (("run", "--regions", "one", "true"), 2, "expected 2 to 8 regions"),
+        (("up", "--temporary", "--data", "kept"), 2, "--temporary cannot be used with --data"),
+        (("up", "--durability", "os"), 2, "require --temporary"),
+    ],
+)
+def test_wrong_arguments_are_refused_before_anything_starts(arguments, status, text):
+    result = run_trizone(*arguments)
+    assert result.code == status
+    assert text in result.err

@@ -1,0 +1,56 @@
+"""Processes from the fork server behave like new interpreters."""
+
+import signal
+import subprocess
+
+import psutil
+import pytest
+
+from local.forking.client import ForkServer
+from local.harness.forks import shared_fork_server
+from local.launcher import Launcher
+from local.processes import identify, member_command, wait_for_end
+
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+
+WAIT_S = 60
+
+
+def held_node(forks, tmp_path, *options):
+    command = member_command("node", tmp_path / "missing.yaml", "n1", *options)
+    return Launcher(forks, die_with_parent=True).start_held("node", command, tmp_path / "n1.log", {}, ())
+
+
+@pytest.mark.parametrize(("options", "status", "text"), [((), 2, "missing.yaml"), (("--help",), 0, "usage: ")])
+def test_arguments_output_and_exit_status_are_those_of_the_command(tmp_path, options, status, text):
+    with held_node(shared_fork_server(), tmp_path, *options) as child:
+        with pytest.raises(subprocess.TimeoutExpired):
+            child.wait(0.01)
+        child.release()
+        assert child.wait(WAIT_S) == status
+    assert text in (tmp_path / "n1.log").read_text()
+
+
+def test_a_signal_is_reported_and_the_server_carries_on(tmp_path):
+    for number in (signal.SIGKILL, signal.SIGTERM):
+        with held_node(shared_fork_server(), tmp_path) as child:
+            psutil.Process(child.pid).send_signal(number)
+            assert child.wait(WAIT_S) == -number
+
+
+def test_a_process_that_is_never_released_exits_without_running(tmp_path):
+    with held_node(shared_fork_server(), tmp_path) as child:
+        record = identify("n1", child.pid)
+    assert wait_for_end([record], WAIT_S)
+    assert (tmp_path / "n1.log").read_text() == ""
+
+
+def test_without_its_server_a_launcher_starts_new_interpreters(tmp_path):
+    with ForkServer(is_fresh=True) as forks:
+        with held_node(forks, tmp_path) as first:
+            server = identify("server", psutil.Process(first.pid).ppid())
+            psutil.Process(server.pid).kill()
+            assert wait_for_end([server], WAIT_S)
+        with held_node(forks, tmp_path, "--help") as second:
+            Launcher.release(second)
+            assert (type(second), second.wait(WAIT_S)) == (subprocess.Popen, 0)

@@ -1,0 +1,120 @@
+"""The settings, environment, directory and ports of temporary clusters."""
+
+import os
+import shutil
+import socket
+
+import pytest
+
+from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.ports import PortClaims, free_ports
+from local.start.options import StartOptions
+from local.start.plans import plan_for
+from local.temporary import directory as directories
+from local.temporary.environment import redirected
+from local.temporary.settings import for_tests
+from topology.settings import load_settings
+
+pytestmark = pytest.mark.unit
+
+CLUSTER = {"AWS_ENDPOINT_URL": "http://127.0.0.1:1", "AWS_REGION": "us-east-1", "AWS_DEFAULT_REGION": "us-east-1"}
+
+
+def planned(tmp_path, text=None, **options):
+    settings = read_settings(SHIPPED_CONFIG) if text is None else load_settings(text, "cluster.yaml")
+    template = for_tests(settings, tmp_path, is_users_file=text is not None)
+    (one,) = plan_for(ClusterFolder(tmp_path / "data"), StartOptions(**options), template).wanted.values()
+    return one
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected"),
+    [
+        (None, {}, (1, "os")),
+        ("partitions: {leaders: spread}", {}, (1, "os")),
+        ("{partitions: {count: 6}, durability: sync}", {}, (6, "sync")),
+        (None, {"partitions": 4, "durability": "sync"}, (4, "sync")),
+        ("{partitions: {count: 6}, durability: sync}", {"partitions": 2, "durability": "os"}, (2, "os")),
+    ],
+)
+def test_options_win_over_the_users_file_which_wins_over_the_defaults(tmp_path, text, options, expected):
+    settings = planned(tmp_path, text, **options)
+    assert (settings.partitions.count, settings.durability) == expected
+    assert (len(settings.nodes), settings.partitions.replicas, settings.fault_injection.enabled) == (3, 3, True)
+
+
+def test_a_temporary_cluster_never_uses_the_stores_that_a_settings_file_names(tmp_path):
+    nodes = [f"{{id: n{n}, az: z{n}, port: 700{n}, metrics_port: 701{n}, data: /srv/n{n}}}" for n in (1, 2, 3)]
+    settings = planned(tmp_path, f"nodes: [{', '.join(nodes)}]")
+    assert [node.data_folder for node in settings.nodes] == ["nodes/n1", "nodes/n2", "nodes/n3"]
+    assert settings.security.root_key_file == str(tmp_path / "keys" / "root.key")
+
+
+def test_variables_that_lead_to_aws_are_replaced_and_others_stay():
+    real = {
+        "AWS_PROFILE": "production",
+        "AWS_SESSION_TOKEN": "token",
+        "AWS_ENDPOINT_URL_DYNAMODB": "https://dynamodb.example",
+        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true",
+        "AWS_ENDPOINT_URL_S3": "http://127.0.0.1:9000",
+    }
+    result = redirected(real, CLUSTER, host="127.0.0.1", keeps_region=True)
+    assert result.keys().isdisjoint({"AWS_PROFILE", "AWS_SESSION_TOKEN", "no_proxy"})
+    assert result["AWS_ENDPOINT_URL_DYNAMODB"] == result["AWS_ENDPOINT_URL"] == CLUSTER["AWS_ENDPOINT_URL"]
+    assert result["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] == "false"
+    assert result["AWS_ENDPOINT_URL_S3"] == real["AWS_ENDPOINT_URL_S3"]
+
+
+@pytest.mark.parametrize(("keeps_region", "expected"), [(True, "eu-west-1"), (False, "us-east-1")])
+def test_the_users_region_stays_if_the_cluster_serves_it(keeps_region, expected):
+    result = redirected({"AWS_DEFAULT_REGION": "eu-west-1"}, CLUSTER, host="127.0.0.1", keeps_region=keeps_region)
+    assert (result["AWS_REGION"], result["AWS_DEFAULT_REGION"]) == (expected, expected)
+
+
+@pytest.mark.parametrize(("direct", "expected"), [("", "127.0.0.1"), ("intranet", "intranet,127.0.0.1"), ("*", "*")])
+def test_the_cluster_is_not_reached_through_a_proxy(direct, expected):
+    result = redirected(
+        {"HTTP_PROXY": "http://proxy", "NO_PROXY": direct}, CLUSTER, host="127.0.0.1", keeps_region=True
+    )
+    assert (result["no_proxy"], result["NO_PROXY"]) == (expected, expected)
+
+
+def temporary_directory(parent, name):
+    directory = parent / f"{directories.PREFIX}{name}"
+    with directories.create(directory):
+        (directory / "data" / "us-east-1").mkdir(parents=True)
+    return directory
+
+
+def test_a_copy_of_a_temporary_cluster_is_not_temporary_and_is_never_removed(tmp_path):
+    original = temporary_directory(tmp_path, "a")
+    copy = shutil.copytree(original, tmp_path / f"{directories.PREFIX}copy")
+    assert ClusterFolder(original / "data").is_temporary
+    assert ClusterFolder(original / "data" / "us-east-1").is_temporary
+    assert not ClusterFolder(copy / "data").is_temporary
+    directories.remove(copy)
+    directories.remove_abandoned(tmp_path)
+    assert os.listdir(tmp_path) == [copy.name]
+    assert (copy / "data").exists()
+
+
+def test_only_directories_without_an_owner_count_as_abandoned(tmp_path):
+    _, detached, owned = (temporary_directory(tmp_path, name) for name in ("abandoned", "detached", "owned"))
+    directories.detach(detached)
+    with directories.locked(owned):
+        directories.remove_abandoned(tmp_path)
+    assert sorted(tmp_path.iterdir()) == [detached, owned]
+
+
+def test_clusters_that_start_together_choose_different_ports(tmp_path):
+    def choose(claims):
+        return free_ports(tmp_path, "127.0.0.1", 2, (), claims.claim)
+
+    with PortClaims() as first, PortClaims() as second:
+        port = choose(first)
+        assert choose(first) == port
+        assert abs(choose(second) - port) >= 2
+        # A claim does not keep the cluster's own process from listening.
+        socket.create_server(("127.0.0.1", port)).close()
+    with PortClaims() as later:
+        assert choose(later) == port
