@@ -1,0 +1,124 @@
+"""The single container, in Compose files as people write them for amazon/dynamodb-local."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from deploy.docker import compose_command, docker, run
+from deploy.image import SINGLE, ensure_image
+from local.harness.clients import client_of, make_table
+from local.harness.settings import HOST, free_http_port
+from local.harness.waiting import wait_until
+from scripts.compose.prove import PROJECT_PREFIX
+
+pytestmark = [pytest.mark.compose, pytest.mark.timeout(600)]
+
+KEY = {"pk": {"S": "one"}}
+TABLE = {
+    "TableName": "Songs",
+    "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
+# A base image that was cached before curl was added to it has none.
+CURL_CHECK = "! command -v curl || [ $(curl -s -o /dev/null -I -w '%{http_code}' http://localhost:8000) = 400 ]"
+
+Up = Callable[..., str]
+
+
+@pytest.fixture(scope="module")
+def image() -> str:
+    return os.environ.get("TRIZONE_SINGLE_IMAGE") or ensure_image(lambda _: None, target=SINGLE)
+
+
+@pytest.fixture
+def port(tmp_path: Path) -> int:
+    """The published HTTP port. The next one is the console's."""
+    return free_http_port(tmp_path, 2)
+
+
+@pytest.fixture
+def up(tmp_path: Path, image: str, port: int) -> Iterator[Up]:
+    """Replaces the container by one with these Compose keys, and returns its id once it is healthy."""
+    file = tmp_path / "compose.yaml"
+    compose = [*compose_command(), "--file", str(file), "-p", f"{PROJECT_PREFIX}single-{secrets.token_hex(3)}"]
+
+    def start(**keys: Any) -> str:
+        service = {"image": image, "ports": [f"{HOST}:{port}:8000", f"{HOST}:{port + 1}:7211"], **keys}
+        file.write_text(yaml.safe_dump({"services": {"dynamodb": service}, "volumes": {"data": {}}}))
+        run([*compose, "up", "--detach", "--force-recreate"], timeout_s=120)
+        container = run([*compose, "ps", "-q", "dynamodb"]).strip()
+        await_health(container)
+        return container
+
+    yield start
+    run([*compose, "down", "--volumes"], timeout_s=120)
+
+
+def state_of(container: str) -> dict[str, Any]:
+    return json.loads(docker("inspect", "--format", "{{json .State}}", container))
+
+
+def await_health(container: str) -> None:
+    def is_healthy() -> bool:
+        state = state_of(container)
+        assert state["Running"], docker("logs", container, merged=True)
+        return state["Health"]["Status"] == "healthy"
+
+    wait_until(is_healthy, timeout_s=180, what="the container to be healthy")
+
+
+def shell(container: str, command: str) -> str:
+    return docker("exec", container, "sh", "-c", command, merged=True)
+
+
+def test_the_compose_file_from_the_aws_manual_keeps_its_data(up: Up, port: int) -> None:
+    keys = {
+        "command": "-jar DynamoDBLocal.jar -sharedDb -dbPath ./data",
+        "working_dir": "/home/dynamodblocal",
+        "volumes": ["data:/home/dynamodblocal/data"],
+    }
+    container, endpoint = up(**keys), f"http://{HOST}:{port}"
+    make_table(client_of(endpoint, region="eu-west-1"), "Songs")
+    client_of(endpoint, region="local").put_item(TableName="Songs", Item=KEY)
+    shell(container, CURL_CHECK)
+    with urllib.request.urlopen(f"http://{HOST}:{port + 1}/", timeout=30) as console:
+        assert b"Trizone" in console.read()
+    docker("kill", container)
+    container = up(**keys)
+    assert client_of(endpoint).get_item(TableName="Songs", Key=KEY, ConsistentRead=True)["Item"] == KEY
+    docker("stop", container)
+    assert state_of(container)["ExitCode"] == 0
+
+
+def test_a_seeded_service_can_be_broken_reset_and_restarted(up: Up, port: int, tmp_path: Path) -> None:
+    (tmp_path / "seed.json").write_text(json.dumps(TABLE))
+    (tmp_path / "seed.json").chmod(0o644)
+    container = up(
+        # As Testcontainers for Go sets it.
+        entrypoint=["java", "-Djava.library.path=./DynamoDBLocal_lib"],
+        environment={"TRIZONE_OPTIONS": "--seed /seed.json"},
+        volumes=["./seed.json:/seed.json:ro"],
+    )
+    client = client_of(f"http://{HOST}:{port}", retries=True)
+    # The restarted node outlives the command that starts it, so process 1 must reap it.
+    shell(container, "trizone kill n1 && trizone start n1 && trizone kill n1")
+    client.put_item(TableName="Songs", Item=KEY)
+    wait_until(lambda: ") Z " not in shell(container, "cat /proc/*/stat; true"), timeout_s=30, what="no zombie")
+    shell(container, "trizone start n1 && trizone status && trizone reset")
+    assert client.scan(TableName="Songs", ConsistentRead=True)["Items"] == []
+    docker("kill", container)
+    docker("start", container)
+    await_health(container)
+    assert len(shell(container, "ls -d /tmp/trizone-*").split()) == 1
+    docker("stop", container)
+    assert state_of(container)["ExitCode"] == 0
