@@ -34,9 +34,10 @@ def served(
         with started(command, stops, "`trizone up`") as up:
             while not up.read_line(UP_TIMEOUT_S).startswith(UP_LINE):
                 pass
-            members = psutil.Process(up.process.pid).children()
-            names = [member.cmdline()[member.cmdline().index("--id") + 1] for member in members]
-            yield Target("127.0.0.1", port, dict(zip(names, members, strict=True)), {})
+            # Depending on the version, they are children of `up` or of its fork server.
+            commands = {one: one.cmdline() for one in psutil.Process(up.process.pid).children(recursive=True)}
+            members = {words[words.index("--id") + 1]: one for one, words in commands.items() if "--id" in words}
+            yield Target("127.0.0.1", port, members, {})
             up.process.terminate()
             up.read_all(UP_TIMEOUT_S)
             up.process.wait()

@@ -38,6 +38,8 @@ HOST = "127.0.0.1"
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 10.0
 LOOK_INTERVAL_S = 0.1
+# This is the precision of the start-up times of in_tests.py.
+START_POLL_INTERVAL_S = 0.02
 # DynamoDB Local writes about a hundred items a second while others use the machine.
 SLOWEST_PER_S = 25
 # How long an eventual read may be behind.
@@ -216,7 +218,7 @@ class Processes:
         """Until `serves` is True. Raises CommandError when a process ends or the time is over."""
         deadline = SystemClock.monotonic() + START_TIMEOUT_S
         while not serves():
-            if ended := pause(self._stops, LOOK_INTERVAL_S, list(self._records.values())):
+            if ended := pause(self._stops, START_POLL_INTERVAL_S, list(self._records.values())):
                 raise self._ended(ended[0].name)
             if SystemClock.monotonic() > deadline:
                 raise CommandError(f"it did not serve within {START_TIMEOUT_S:g} s{self._said(next(iter(self._logs)))}")

@@ -1,0 +1,39 @@
+"""`make bench-testing` measures a suite against Trizone, and reports medians with the right ratios."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import in_tests
+import pytest
+from in_tests import BASE, FIRST_RESPONSE, FIXTURE, HELP, IDLE_MEMORY, MEMORY, RUN, UP, VERSION, WALL
+
+from local.errors import CommandError
+from local.signals import StopRequests
+
+
+@pytest.mark.unit
+def test_the_report_has_medians_and_the_ratio_of_trizone_to_each_other_column() -> None:
+    samples = {row: {"Trizone": [1, 2, 9], "moto": [8]} for row in (FIRST_RESPONSE, FIXTURE, WALL, IDLE_MEMORY, MEMORY)}
+    samples |= {row: {"Trizone": [3], BASE: [4]} for row in (UP, HELP, VERSION)} | {RUN: {"Trizone": [5]}}
+    lines = in_tests.report(samples, ["moto"])
+    assert lines[0] == "| Measurement | Trizone | moto | Ratio to moto |"
+    assert f"| {WALL} | 2 | 8 | 0.25 |" in lines
+    assert "| `trizone up --temporary` (s) | 2 | 4 | 0.50 |" in lines
+    assert f"| {UP} | 3 | 4 | 0.75 |" in lines
+    assert f"| {RUN} | 5 | – | – |" in lines
+
+
+@pytest.mark.cluster
+def test_the_suite_is_measured_with_the_memory_of_the_cluster(tmp_path: Path) -> None:
+    with StopRequests() as stops:
+        figures = in_tests.run_suite(in_tests.Temporary(stops, in_tests.TRIZONE), tmp_path, ["-k", "1000"])
+    assert 0 < figures[FIXTURE] / 1000 < figures[WALL]
+    # Four servers need more than this, so they were found.
+    assert figures[MEMORY] > 50
+
+
+@pytest.mark.cluster
+def test_a_command_that_fails_yields_no_time() -> None:
+    with StopRequests() as stops, pytest.raises(CommandError, match="exited with status 3:\nbroken"):
+        in_tests.run_timed(["sh", "-c", "echo broken; exit 3"], stops)
