@@ -54,7 +54,7 @@ def _log(line: str) -> None:
 
 def _serve(controller: Controller, requests: BinaryIO, stop: int) -> None:
     # The plugin waits for each response, so no request is ever left in the buffer where `select` cannot see it.
-    while stop not in select.select([requests, stop], [], [])[0] and (line := requests.readline()):
+    while stop not in select.select([requests.fileno(), stop], [], [])[0] and (line := requests.readline()):
         request = json.loads(line)
         try:
             response = {"result": getattr(controller, request["method"])(**request["arguments"])}
@@ -78,7 +78,7 @@ def main() -> None:
             key: stack.enter_context(closing(ControlledCluster(folders[key], supervisor, waiter)))
             for key, supervisor in running.clusters.items()
         }
-        controller = Controller(running.folder, clusters, given["region"], waiter)
+        controller = stack.enter_context(closing(Controller(running.folder, clusters, given["region"], waiter)))
         _respond({"result": controller.describe()})
         _serve(controller, sys.stdin.buffer, running.stops.wake)
 

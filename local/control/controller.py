@@ -30,9 +30,17 @@ from local.temporary.environment import redirected
 SEEDS_CACHED_MAX: Final = 16
 
 
+def _changed_at(path: Path) -> int:
+    try:
+        return path.stat().st_mtime_ns
+    except OSError:
+        # Reading the seed reports it.
+        return 0
+
+
 @lru_cache(SEEDS_CACHED_MAX)
-def _seed_of(paths: tuple[Path, ...], _versions: tuple[int, ...]) -> Seed:
-    return read_seed(paths)
+def _seed_of(paths: tuple[Path, ...], region: str, _changed: tuple[int, ...]) -> Seed:
+    return read_seed(paths, region)
 
 
 class Controller:
@@ -51,6 +59,9 @@ class Controller:
         self._faults: dict[int, Fault] = {}
         self._ids = count(1)
         self._seed_paths: tuple[Path, ...] | None = None
+
+    def close(self) -> None:
+        self._resetter.close()
 
     def describe(self) -> Json:
         """What the plugin needs to reach the clusters."""
@@ -80,9 +91,7 @@ class Controller:
     def reset(self, seed: list[str]) -> None:
         """Delete all tables and load the seed."""
         paths = tuple(map(Path, seed))
-        loaded = (
-            _seed_of(paths, tuple(path.stat().st_mtime_ns if path.exists() else 0 for path in paths)) if paths else None
-        )
+        loaded = _seed_of(paths, self._region, tuple(map(_changed_at, paths))) if paths else None
         if paths != self._seed_paths:
             remember_seed(self._folder, paths, self._region)
             self._seed_paths = paths

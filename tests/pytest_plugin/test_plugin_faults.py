@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -30,10 +29,15 @@ NO_RETRIES = Config(retries={"total_max_attempts": 1})
 
 
 @pytest.fixture(scope="module")
-def _trizone_shared() -> Iterator[SharedCluster]:
+def shared() -> Iterator[SharedCluster]:
+    with closing(SharedCluster(options())) as one:
+        yield one
+
+
+@pytest.fixture(scope="module")
+def _trizone_shared(shared: SharedCluster) -> SharedCluster:
     """Replaces the plugin's own, which would keep the cluster until the end of the session."""
-    with closing(SharedCluster(options())) as shared:
-        yield shared
+    return shared
 
 
 @pytest.fixture
@@ -185,33 +189,33 @@ def test_threads_can_share_the_fixture(trizone_cluster: Cluster) -> None:
         assert [listing["TableNames"] for listing in listings] == [[]] * 8
 
 
-def test_the_cluster_is_repaired_after_a_test_that_broke_everything(_trizone_shared: SharedCluster) -> None:
+def test_the_cluster_is_repaired_after_a_test_that_broke_everything(shared: SharedCluster) -> None:
     def break_everything(cluster: Cluster) -> None:
         cluster.client.create_table(**ORDERS)
         cluster.stale_reads()
         trizone("fault", "cut", "n1", "n2")
         cluster.kill("n3")
-        os.kill(pid_of(cluster, "r1"), signal.SIGKILL)
+        trizone("kill", "r1")
         raise ZeroDivisionError
 
-    with pytest.raises(ZeroDivisionError), as_a_test(_trizone_shared) as first:
+    with pytest.raises(ZeroDivisionError), as_a_test(shared) as first:
         break_everything(first)
     with pytest.raises(TrizoneError, match="has ended"):
         first.kill_leader()
-    with as_a_test(_trizone_shared) as second:
+    with as_a_test(shared) as second:
         assert second.data_directory == first.data_directory
         assert_whole(second)
 
 
-def test_a_cluster_that_cannot_be_repaired_is_replaced(_trizone_shared: SharedCluster) -> None:
-    with as_a_test(_trizone_shared) as first:
+def test_a_cluster_that_cannot_be_repaired_is_replaced(shared: SharedCluster) -> None:
+    with as_a_test(shared) as first:
         trizone("fault", "clock", "n1", "--offset-ms", "86400000")
-    with as_a_test(_trizone_shared) as second:
+    with as_a_test(shared) as second:
         assert not first.data_directory.exists()
         second.client.create_table(**ORDERS)
     (control,) = [child for child in psutil.Process().children() if "local.control" in child.cmdline()]
     control.kill()
-    with as_a_test(_trizone_shared) as third:
+    with as_a_test(shared) as third:
         assert third.data_directory != second.data_directory
         assert third.client.list_tables()["TableNames"] == []
 
@@ -242,16 +246,14 @@ def misleading_environment(closed_port: str, tmp_path: Path, monkeypatch: pytest
 
 @pytest.mark.fast
 @pytest.mark.usefixtures("misleading_environment")
-def test_every_dynamodb_client_reaches_the_cluster_during_a_test(
-    _trizone_shared: SharedCluster, closed_port: str
-) -> None:
+def test_every_dynamodb_client_reaches_the_cluster_during_a_test(shared: SharedCluster, closed_port: str) -> None:
     early = boto3.resource("dynamodb", endpoint_url=closed_port, config=NO_RETRIES)
     keys = {"aws_access_key_id": "own", "aws_secret_access_key": "own"}
     early_streams = boto3.client(
         "dynamodbstreams", endpoint_url=closed_port, config=Config(proxies={}).merge(NO_RETRIES), **keys
     )
     environment, session, notes = dict(os.environ), boto3.DEFAULT_SESSION, []
-    with as_a_test(_trizone_shared, note=notes.append):
+    with as_a_test(shared, note=notes.append):
         table = early.create_table(**ORDERS)
         increment(table)
         assert count_of(table, consistent=True) == 1
@@ -266,14 +268,14 @@ def test_every_dynamodb_client_reaches_the_cluster_during_a_test(
         early_streams.list_streams()
 
 
-def test_each_test_starts_from_its_seed(_trizone_shared: SharedCluster, tmp_path: Path) -> None:
+def test_each_test_starts_from_its_seed(shared: SharedCluster, tmp_path: Path) -> None:
     seed, broken = tmp_path / "orders.json", tmp_path / "broken.json"
     seed.write_text(json.dumps(ORDERS))
     broken.write_text("{")
     for _ in range(2):
-        with as_a_test(_trizone_shared, [seed]) as cluster:
+        with as_a_test(shared, [seed]) as cluster:
             assert increment(cluster.resource.Table("orders"))["Attributes"]["n"] == 1
-        with pytest.raises(TrizoneError, match=r"broken\.json"), as_a_test(_trizone_shared, [broken]):
+        with pytest.raises(TrizoneError, match=r"broken\.json"), as_a_test(shared, [broken]):
             pass
-    with as_a_test(_trizone_shared) as last:
+    with as_a_test(shared) as last:
         assert (last.data_directory, last.client.list_tables()["TableNames"]) == (cluster.data_directory, [])

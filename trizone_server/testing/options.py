@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
@@ -45,7 +45,7 @@ def add_options(parser: pytest.Parser) -> None:
 
 def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Options:
     """The options of this pytest run. Raises InvalidUsage."""
-    values = {}
+    values: dict[str, Any] = {}
     for name in ("region", "regions", "partitions", "durability", "dax", "secure", "config"):
         try:
             values[name] = config.getini(f"trizone_{name}")
@@ -79,8 +79,8 @@ def seed_paths(config: pytest.Config, marker: pytest.Mark | None) -> list[Path]:
     """The seed of one test. Raises InvalidUsage."""
     if marker is None:
         return list(config.getini("trizone_seed"))
-    seed = marker.kwargs.get("seed")
-    paths = seed if isinstance(seed, list | tuple) else [seed]
+    seed: Any = marker.kwargs.get("seed")
+    paths: list[Any] = list(seed) if isinstance(seed, list | tuple) else [seed]
     if marker.args or len(marker.kwargs) != 1 or not all(isinstance(path, str | os.PathLike) for path in paths):
         raise InvalidUsage('the marker trizone takes only paths, as in @pytest.mark.trizone(seed=["tables.json"])')
     return [_base(config) / path for path in paths]

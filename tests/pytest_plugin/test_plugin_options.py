@@ -1,0 +1,92 @@
+"""The plugin's options, its marker, and the pure parts of its faults."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from local.control.faults import Fault, combined, delay_ms_of
+from local.errors import CommandError
+from trizone_server import testing
+from trizone_server.testing.failover import is_write
+from trizone_server.testing.options import read_options, seed_paths
+
+pytestmark = pytest.mark.unit
+
+
+def config(**values: Any) -> Any:
+    known = {"seed": [Path("/ini")], "regions": [], "partitions": None, "dax": False, "secure": False} | values
+    return SimpleNamespace(
+        getini=lambda name: known.get(name.removeprefix("trizone_"), ""), inipath=Path("/project/pytest.ini")
+    )
+
+
+@pytest.mark.parametrize(
+    ("values", "environment", "region"),
+    [
+        ({}, {}, "us-east-1"),
+        ({}, {"AWS_DEFAULT_REGION": "eu-west-1"}, "eu-west-1"),
+        ({"region": "sa-east-1"}, {"AWS_REGION": "eu-west-1"}, "sa-east-1"),
+        ({"regions": ["us-west-2,", "us-east-1"]}, {"AWS_REGION": "eu-west-1"}, "us-west-2"),
+    ],
+)
+def test_the_default_region(values: dict[str, Any], environment: dict[str, str], region: str) -> None:
+    assert read_options(config(**values), environment).region == region
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"region": "eu west"}, "'eu west' is not a region name"),
+        ({"regions": ["us-east-1"]}, "at least two regions"),
+        ({"regions": ["a", "b"], "region": "c"}, r"c is not one of trizone_regions \(a, b\)"),
+        ({"durability": "none"}, "trizone_durability must be sync or os"),
+        ({"partitions": 0}, "trizone_partitions must be at least 1"),
+    ],
+)
+def test_a_wrong_option_is_named(values: dict[str, Any], message: str) -> None:
+    with pytest.raises(testing.TrizoneError, match=message):
+        read_options(config(**values), {})
+
+
+def test_the_marker_replaces_the_seed() -> None:
+    assert seed_paths(config(), None) == [Path("/ini")]
+    assert seed_paths(config(), pytest.mark.trizone(seed="a.json").mark) == [Path("/project/a.json")]
+    for wrong in (pytest.mark.trizone("a.json"), pytest.mark.trizone(seed=[], dax=True), pytest.mark.trizone(seed=1)):
+        with pytest.raises(testing.TrizoneError, match="takes only paths"):
+            seed_paths(config(), wrong.mark)
+
+
+def test_a_failure_to_heal_does_not_hide_the_error_of_the_test() -> None:
+    def heal() -> None:
+        raise testing.TrizoneError("stopped")
+
+    with pytest.raises(KeyError, match="could not heal"), testing.Fault("n1", heal):
+        raise KeyError
+    with pytest.raises(testing.TrizoneError), testing.Fault("n1", heal):
+        pass
+
+
+def test_only_statements_that_change_items_are_writes() -> None:
+    assert is_write("ExecuteStatement", b'{"Statement": "\\n  update t SET n = n + 1"}')
+    assert not is_write("ExecuteStatement", b'{"Statement": "SELECT * FROM t WHERE a = \'UPDATE\'"}')
+    assert not is_write("UpdateTable", b"{}")
+
+
+def test_overlapping_faults_add_up_in_their_own_cluster() -> None:
+    faults = [
+        Fault(delays_ms={"replicas": 900}),
+        Fault(delays_ms={"replicas": 5}),
+        Fault(cluster="east", killed=frozenset({"n1"})),
+        Fault(cluster="west", killed=frozenset({"n2"})),
+    ]
+    assert combined(faults, "east") == Fault(cluster="east", killed=frozenset({"n1"}), delays_ms={"replicas": 900})
+
+
+@pytest.mark.parametrize("seconds", [0, -1, 601, float("nan"), True, "1", None])
+def test_a_delay_must_be_a_number_of_seconds(seconds: object) -> None:
+    with pytest.raises(CommandError, match="seconds must be a number"):
+        delay_ms_of(seconds)

@@ -1,0 +1,126 @@
+"""The installed plugin in a project of its own: options, other plugins, and every way in which pytest can end."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from textwrap import dedent
+
+import psutil
+import pytest
+from plugin_helpers import ORDERS
+
+from local.harness.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+PYTEST = (sys.executable, "-m", "pytest", "-q", "-W", "error", "--strict-config", "--strict-markers")
+PLUGIN = ("-p", "trizone")
+
+
+def start(project: Path, tests: str, *arguments: str, ini: str = "") -> subprocess.Popen[str]:
+    """Run pytest with only the named plugins. Any AWS request that leaves loopback would go to a closed proxy."""
+    (project / "pytest.ini").write_text(f"[pytest]\n{ini}")
+    (project / "test_it.py").write_text(dedent(tests))
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "PYTEST_"))}
+    environment |= {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": ""}
+    environment |= dict.fromkeys(("http_proxy", "https_proxy"), "http://127.0.0.1:1")
+    return subprocess.Popen(
+        [*PYTEST, *PLUGIN, *arguments],
+        cwd=project,
+        env=environment,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        start_new_session=True,
+    )
+
+
+def output_of(project: Path, tests: str, *arguments: str, ini: str = "") -> str:
+    return start(project, tests, *arguments, ini=ini).communicate()[0]
+
+
+@pytest.mark.fast
+def test_the_plugin_costs_nothing_until_it_is_used(tmp_path: Path) -> None:
+    tests = """
+        import os, sys, pytest
+
+        def test_it(pytestconfig):
+            assert pytestconfig.pluginmanager.has_plugin("trizone")
+            loaded = {name.partition(".")[0] for name in sys.modules}
+            assert not loaded & {"boto3", "botocore", "grpc", "pydantic", "psutil", "local", "runtime", "cli"}
+            with pytest.raises(ChildProcessError):
+                os.waitpid(-1, os.WNOHANG)
+    """
+    assert "1 passed" in output_of(tmp_path, tests)
+
+
+def test_workers_share_no_table_and_moto_still_serves_s3(tmp_path: Path) -> None:
+    (tmp_path / "orders.yaml").write_text(repr(ORDERS))
+    tests = """
+        import boto3, pytest
+        TABLE = boto3.resource("dynamodb", region_name="eu-west-1").Table("orders")
+
+        @pytest.mark.parametrize("key", "abcd")
+        def test_seeded(trizone_cluster, key):
+            TABLE.put_item(Item={"id": key})
+            assert trizone_cluster.client.scan(TableName="orders", ConsistentRead=True)["Count"] == 1
+
+        @pytest.mark.trizone(seed=[])
+        def test_not_seeded(trizone_cluster):
+            assert boto3.client("dynamodb").list_tables()["TableNames"] == []
+
+        def test_with_moto(trizone_cluster):
+            from moto import mock_aws
+
+            with mock_aws():
+                s3 = boto3.client("s3", region_name="us-east-1")
+                s3.create_bucket(Bucket="files")
+                assert len(s3.list_buckets()["Buckets"]) == 1
+                assert boto3.client("dynamodb").list_tables()["TableNames"] == ["orders"]
+    """
+    ini = "trizone_seed = orders.yaml\ntrizone_region = eu-west-1\n"
+    output = output_of(tmp_path, tests, "-p", "xdist", "-n", "2", ini=ini)
+    assert "6 passed" in output, output
+
+
+def test_a_cluster_that_cannot_start_says_why(tmp_path: Path) -> None:
+    tests = """
+        def test_first(trizone_cluster): ...
+        def test_second(trizone_cluster): ...
+    """
+    output = output_of(tmp_path, tests, ini="trizone_config = missing.yaml\n")
+    assert "2 errors" in output, output
+    assert str(tmp_path / "missing.yaml") in output
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill -9"])
+def test_nothing_is_left_when_pytest_is_stopped(tmp_path: Path, number: signal.Signals) -> None:
+    tests = """
+        import threading
+
+        def test_it(trizone_cluster):
+            trizone_cluster.kill("n2")
+            print(trizone_cluster.data_directory, flush=True)
+            threading.Event().wait()
+    """
+    with start(tmp_path, tests, "-s") as run:
+        try:
+            directory = Path(run.stdout.readline().strip())
+            assert (directory / "cluster.yaml").exists()
+            processes = psutil.Process(run.pid).children(recursive=True)
+        finally:
+            os.killpg(run.pid, number)
+        run.communicate()
+
+    def is_running(process: psutil.Process) -> bool:
+        try:
+            return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:
+            return False
+
+    wait_until(lambda: not any(map(is_running, processes)), timeout_s=60, what="all processes have exited")
+    wait_until(lambda: not directory.parent.exists(), timeout_s=60, what="the files are deleted")
