@@ -155,7 +155,7 @@ def measure(tools: Sequence[Server], versions: Mapping[str, Up], parent: Path, r
                 samples[UP][column].append(seconds)
             for row, argument in ((HELP, "--help"), (VERSION, "version")):
                 samples[row][column].append(run_timed([up.program, argument], up.stops))
-        samples[RUN][Up.title].append(run_timed([TRIZONE, "run", "--", "true"], tools[0].stops))
+        samples[RUN][Up.title].append(run_timed([TRIZONE, "run", "--quiet", "--", "true"], tools[0].stops))
     for tool in tools:
         say(f"running the suite against {tool.title}")
         for row, figure in run_suite(tool, parent).items():

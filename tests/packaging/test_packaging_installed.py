@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -13,6 +14,7 @@ import urllib.request
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
+from xml.etree import ElementTree
 
 import psutil
 import pytest
@@ -24,34 +26,32 @@ from runtime import compiled
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 ROOT = Path(__file__).parents[2]
+EXAMPLE = ROOT / "examples" / "gift_cards"
 NAME = "trizone_server"
 # What a project of somebody else has, and what it says of itself.
-THEIRS = ("cli/__init__.py", "node.py", "router.py", "runtime/__init__.py", "load/__main__.py", "wire.py")
+THEIRS = ("cli/__init__.py", "node.py", "router.py", "runtime/__init__.py", "load/__main__.py", "wire.py", "local.py")
 IMPORTS = "import cli, node, router, wire; print(node.OWNER, router.OWNER, cli.OWNER, wire.OWNER)"
 
 
 def run(command: list[str | Path], folder: Path) -> subprocess.CompletedProcess[str]:
     """As somebody in `folder`, whose PYTHONPATH names it."""
-    environment = os.environ | {"PYTHONPATH": "."}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    environment |= {"PYTHONPATH": ".", "TMPDIR": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
     return subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=120
     )
 
 
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from this tree, as `pip install` of a folder or a git URL does."""
-    folder = tmp_path_factory.mktemp("wheel")
+def build(source: str | Path, folder: Path) -> Path:
+    """The wheel that `pip install` builds from a folder or a git URL."""
     options = ["--quiet", "--disable-pip-version-check", "--no-index", "--no-deps", "--no-build-isolation"]
-    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, "--wheel-dir", folder, ROOT], check=True)
+    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, "--wheel-dir", folder, source], check=True)
     (built,) = folder.iterdir()
     return built
 
 
-@pytest.fixture(scope="module")
-def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def install(wheel: Path, folder: Path) -> Path:
     """bin/ of a new environment with the wheel in it."""
-    folder = tmp_path_factory.mktemp("environment")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
     python = folder / "bin" / "python"
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
@@ -67,6 +67,28 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     packages = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
     (Path(shown.stdout.strip()) / "needed.pth").write_text("\n".join(sorted(packages)) + "\n")
     return folder / "bin"
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build(ROOT, tmp_path_factory.mktemp("wheel"))
+
+
+@pytest.fixture(scope="module")
+def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return install(wheel, tmp_path_factory.mktemp("environment"))
+
+
+@pytest.fixture
+def installed_from_git(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Installed from a new repository with this tree's files, so that uncommitted changes are tested too."""
+    repository = tmp_path_factory.mktemp("repository")
+    git = ["git", f"--git-dir={repository}", f"--work-tree={ROOT}", "-c", "user.name=a", "-c", "user.email=a@b.invalid"]
+    environment = {"PATH": os.environ["PATH"]}
+    for arguments in (["init", "--quiet"], ["add", "--all"], ["commit", "--quiet", "--message=Snapshot"]):
+        subprocess.run([*git, *arguments], cwd=ROOT, env=environment, check=True)
+    built = build(f"git+{repository.as_uri()}", tmp_path_factory.mktemp("wheel"))
+    return install(built, tmp_path_factory.mktemp("environment"))
 
 
 def test_the_wheel_owns_one_name_and_has_every_file(wheel: Path) -> None:
@@ -152,3 +174,25 @@ def test_commands_find_their_files_in_an_empty_folder(installed: Path, tmp_path:
     assert run([trizone, "init"], tmp_path).returncode == 0
     assert (tmp_path / "cluster.yaml").read_text() == (ROOT / "cluster.yaml").read_text()
     assert run([installed / "python", "-c", "import cli"], tmp_path).stderr.endswith("No module named 'cli'\n")
+
+
+def failures_of_example(programs: Path, project: Path, *options: str) -> dict[str, str]:
+    """Runs the tests of examples/gift_cards inside `project`. Returns the message of each one that did not pass."""
+    shutil.copytree(EXAMPLE, project, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    ended = run([programs / "python", "-m", "pytest", "--junit-xml=results.xml", *options], project)
+    print(ended.stdout, ended.stderr)
+    cases = ElementTree.parse(project / "results.xml").findall(".//testcase")
+    assert len(cases) == 8
+    assert list(project.glob("trizone-*")) == []
+    return {case.attrib["name"]: problem.attrib["message"] for case in cases for problem in case}
+
+
+def test_the_example_finds_both_of_its_bugs_with_the_wheel(installed: Path, project: Path) -> None:
+    failures = failures_of_example(installed, project)
+    assert "DID NOT RAISE" in failures.pop("test_a_card_cannot_be_spent_twice")
+    assert "assert 9000 == 7000" in failures.pop("test_a_top_up_counts_once_during_a_failover")
+    assert failures == {}
+
+
+def test_the_fixed_example_passes_in_parallel_when_installed_from_git(installed_from_git: Path, project: Path) -> None:
+    assert failures_of_example(installed_from_git, project, "-o", "pythonpath=fixed", "-n", "2") == {}
