@@ -39,7 +39,7 @@ def remembered_region(folder: ClusterFolder) -> str:
 
 
 def unfinished_seed(folder: ClusterFolder) -> tuple[Path, ...]:
-    """The remembered paths if the last load failed or was interrupted, so that a start can finish it; else none."""
+    """The remembered paths if the last load failed or was interrupted; otherwise none."""
     return remembered_seed(folder) if (folder.path / _LOADING_FILE).exists() else ()
 
 
