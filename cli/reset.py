@@ -20,7 +20,7 @@ from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.reset.resetter import Resetter
 from local.seed.reading import read_seed
-from local.seed.remembered import remembered_seed
+from local.seed.remembered import remembered_region, remembered_seed
 from runtime.texts import printable
 
 
@@ -48,7 +48,7 @@ def reset(
         raise CommandError("--empty and --seed cannot be combined", hint="omit one of them", exit_code=EXIT_USAGE)
     folder = ClusterFolder(data)
     paths = () if is_empty else seeds or _own_seed(folder)
-    seed = read_seed(paths) if paths else None
+    seed = read_seed(paths, remembered_region(folder)) if paths else None
     with closing(Resetter(folder)) as resetter:
         resetter.connect()
         if not (force or folder.is_temporary):
@@ -79,4 +79,4 @@ def _confirm(folder: ClusterFolder) -> None:
         )
     note(f"Delete all tables of the cluster in {folder.path}? [y/N]")
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise CommandError("nothing was deleted")
+        raise CommandError("the reset was not confirmed, so nothing was deleted", hint="answer yes, or pass --force")

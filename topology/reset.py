@@ -15,6 +15,8 @@ def is_needed(catalog: pb.Catalog) -> bool:
     """Whether the catalog has anything that a reset removes."""
     return (
         any(table.region != SYSTEM_REGION for table in catalog.tables)
+        # A table that came and went may have left idempotency tokens.
+        or catalog.next_table_id > catalog.last_reset_id + 1
         or bool(catalog.streams or catalog.region_links or catalog.index_delay_ms)
         or any(catalog.HasField(name) for name in tunables.FIELDS.values())
     )
@@ -24,7 +26,7 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
     """A copy of the catalog with the command applied. The version is left to the caller."""
     result = pb.Catalog()
     result.CopyFrom(catalog)
-    result.resets = command.number
+    result.resets, result.last_reset_id = command.number, max(0, catalog.next_table_id - 1)
     for name in tunables.FIELDS.values():
         result.ClearField(name)
     result.index_delay_ms = 0

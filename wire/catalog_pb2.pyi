@@ -479,7 +479,7 @@ class Partition(_message.Message):
     def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
-    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets")
+    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -498,6 +498,7 @@ class Catalog(_message.Message):
     FORMER_NODES_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
     RESETS_FIELD_NUMBER: _ClassVar[int]
+    LAST_RESET_ID_FIELD_NUMBER: _ClassVar[int]
     version: int
     cluster_id: str
     nodes: _containers.RepeatedCompositeFieldContainer[Node]
@@ -516,7 +517,8 @@ class Catalog(_message.Message):
     former_nodes: _containers.RepeatedScalarFieldContainer[str]
     encryption: ClusterEncryption
     resets: int
-    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ...) -> None: ...
+    last_reset_id: int
+    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ...) -> None: ...
 
 class CreateTable(_message.Message):
     __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted")

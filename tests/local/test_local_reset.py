@@ -117,6 +117,15 @@ def test_the_next_test_can_reuse_names_and_tokens(cluster: LocalCluster, db: Any
     assert cluster.log_text("r1").count("worker_started") == workers
 
 
+def test_a_token_is_forgotten_even_if_the_test_deleted_its_own_table(db: Any, resetter: Resetter) -> None:
+    for _ in range(2):
+        make_table(db, "tidy")
+        db.transact_write_items(TransactItems=[{"Put": {"TableName": "tidy", "Item": KEY}}], ClientRequestToken="again")
+        assert db.scan(TableName="tidy", ConsistentRead=True)["Items"] == [KEY]
+        db.delete_table(TableName="tidy")
+        resetter.reset(None)
+
+
 def test_a_seed_is_loaded_again_only_after_a_change(db: Any, resetter: Resetter, seed_path: Path) -> None:
     seed = read_seed([seed_path])
     resetter.reset(seed)

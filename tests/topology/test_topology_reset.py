@@ -34,6 +34,7 @@ LEFTOVERS = {
     "a table": pb.Catalog(tables=[pb.Table(table_id=2, name="plain", region="eu", state=pb.TABLE_ACTIVE)]),
     "a table in the middle of everything": pb.Catalog(tables=[BUSY], streams=STREAMS),
     "the stream of a deleted table": pb.Catalog(streams=[pb.Stream(stream_id=6, state=pb.STREAM_DISABLED)]),
+    "the tokens of a deleted table": pb.Catalog(last_reset_id=7),
     "a replica delay": pb.Catalog(replica_delay_ms=5),
     "an index delay": pb.Catalog(index_delay_ms=5),
     "an index wait of zero": pb.Catalog(index_wait_ms=0),
@@ -45,7 +46,7 @@ FORGET = pb.CatalogCommand(forget_table=pb.ForgetTable(table_id=2))
 
 
 def state_with(leftover: pb.Catalog) -> CatalogState:
-    catalog = pb.Catalog(version=1, tables=[JOBS], next_table_id=9)
+    catalog = pb.Catalog(version=1, tables=[JOBS], next_table_id=9, last_reset_id=8)
     catalog.MergeFrom(leftover)
     state = CatalogState()
     state.restore(catalog.SerializeToString())
