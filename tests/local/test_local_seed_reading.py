@@ -146,7 +146,7 @@ def test_plain_json_keeps_every_digit_and_every_attribute(tmp_path: Path) -> Non
 def test_files_find_their_tables_by_name_logical_id_or_directory(tmp_path: Path) -> None:
     files: Files = {
         "seed/Orders.csv": "customer,number,expires,zip\nann,1,1700000000,007\n",
-        "seed/README.md": "Not a seed.",
+        "seed/notes.txt": "Not a seed.",
         "seed/sessions.items.json": '{"id": "a"}',
         "seed/stock/AWSDynamoDB/01-ab/data/empty.json.gz": gzip.compress(b""),
         "seed/stock/AWSDynamoDB/01-ab/data/x.json": ITEM,
