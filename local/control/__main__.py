@@ -26,7 +26,8 @@ def _start_options(given: Json) -> StartOptions:
     return StartOptions(
         config=Path(given["config"]) if given["config"] else None,
         http_port=0,
-        regions=",".join(given["regions"]) or None,
+        # The first region gets the seed.
+        regions=",".join(sorted(given["regions"], key=lambda name: name != given["region"])) or None,
         fault_injection=True,
         secure=given["secure"] or None,
         dax=given["dax"] or None,
@@ -36,9 +37,9 @@ def _start_options(given: Json) -> StartOptions:
 
 
 def _failure(error: CommandError | Refused | Unanswered | OSError) -> Json:
+    if isinstance(error, Refused | Unanswered):
+        return {"error": str(error), "is_usage": False}
     known = explain(error) if isinstance(error, OSError) else error
-    if not isinstance(known, CommandError):
-        known = CommandError(str(error))
     text = f"{known}\nnext: {known.hint}" if known.hint else str(known)
     return {"error": text, "is_usage": known.exit_code == EXIT_USAGE}
 

@@ -26,6 +26,7 @@ from wire import catalog_pb2, data_pb2
 from wire.services import ADMIN_TRANSFER
 
 STATUS_TIMEOUT_S: Final = 5.0
+_REPLACE: Final = "start a new cluster"
 _TUNABLES: Final = {"replicas": catalog_pb2.REPLICA_DELAY_MS, "streams": catalog_pb2.STREAM_DELAY_MS}
 
 
@@ -49,8 +50,8 @@ class ControlledCluster:
     def _connect(self) -> None:
         """Open new channels. An old one would wait for its back-off before it reached a restarted node."""
         self._connections.close()
-        nodes, keep = self.settings.nodes, self._connections.enter_context
-        self._probes = {node.id: keep(NodeProbe([node], self._cluster_id, self._certificates)) for node in nodes}
+        probe = NodeProbe(self.settings.nodes, self._cluster_id, self._certificates)
+        self._probe = self._connections.enter_context(probe)
 
     def close(self) -> None:
         self._connections.close()
@@ -59,10 +60,8 @@ class ControlledCluster:
 
     def snapshot(self) -> Snapshot:
         """The nodes that respond and are not cut off."""
-        cut = self._applied.cut_zones
-        reachable = [node.id for node in self.settings.nodes if node.az not in cut]
-        answers = [answer for node in reachable for answer in self._probes[node].ask(STATUS_TIMEOUT_S)]
-        return Snapshot(answer.status for answer in answers if answer.status is not None)
+        statuses = [answer.status for answer in self._probe.ask(STATUS_TIMEOUT_S) if answer.status is not None]
+        return Snapshot(status for status in statuses if status.az not in self._applied.cut_zones)
 
     def require_majority(self, action: str) -> None:
         if not self.snapshot().has_majority:
@@ -137,19 +136,19 @@ class ControlledCluster:
         Raises CommandError if the cluster cannot become what it was at the start.
         """
         if self.folder.members() != self._members:
-            raise CommandError("nodes or routers were added or removed")
+            raise CommandError("nodes or routers were added or removed", hint=_REPLACE)
         was_broken = self._applied != Fault(cluster=self._applied.cluster)
         down = self.processes - self.supervisor.running()
         self._applied = Fault()
         snapshot = self.snapshot()
-        if silent := sorted(self._probes.keys() - snapshot.statuses.keys() - down):
-            raise CommandError(f"node {silent[0]} is not responding")
+        if silent := sorted({node.id for node in self.settings.nodes} - snapshot.statuses.keys() - down):
+            raise CommandError(f"node {silent[0]} is not responding", hint=_REPLACE)
         faulty = [node for node, status in snapshot.statuses.items() if status.faults]
         for node in faulty:
             with self._fault_client(node) as client:
                 # Timestamps never go back, so a clock that was ahead would affect all later tests.
                 if any(active.rule.machine.clock_offset_ms for active in client.describe().faults):
-                    raise CommandError(f"the clock of node {node} was changed")
+                    raise CommandError(f"the clock of node {node} was changed", hint=_REPLACE)
                 client.clear()
         if was_broken or down or faulty or snapshot.missing_leaders() or snapshot.misplaced_leaders():
             self.start(down)

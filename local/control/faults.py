@@ -72,5 +72,5 @@ def delay_ms_of(seconds: object) -> int:
     """A delay that a test asked for, in milliseconds. Raises CommandError."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0.001 <= seconds <= DELAY_S_MAX:
         message = f"seconds must be a number from 0.001 to {DELAY_S_MAX:g}, not {seconds!r}"
-        raise CommandError(message, exit_code=EXIT_USAGE)
+        raise CommandError(message, hint="omit it to keep the delay until the fault is healed", exit_code=EXIT_USAGE)
     return round(seconds * 1000)

@@ -27,6 +27,6 @@ class Waiter:
         deadline = SystemClock.monotonic() + TIMEOUT_S
         while reason := missing():
             if SystemClock.monotonic() > deadline:
-                raise CommandError(f"gave up after {TIMEOUT_S:g} s: {reason}")
+                raise CommandError(f"gave up after {TIMEOUT_S:g} s: {reason}", hint="check the logs in $TRIZONE_DATA")
             if self._events.poll(PAUSE_MS):
                 raise InterruptedByUser

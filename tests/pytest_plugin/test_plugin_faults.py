@@ -262,7 +262,7 @@ def test_every_dynamodb_client_reaches_the_cluster_during_a_test(shared: SharedC
         assert boto3.client("dynamodb", region_name="eu-west-1").list_tables()["TableNames"] == ["orders"]
         script = "import boto3; print(boto3.client('dynamodb', region_name='eu-west-1').list_tables()['TableNames'])"
         assert subprocess.check_output([sys.executable, "-c", script], text=True) == "['orders']\n"
-    assert notes == ["A client used eu-west-1, which has its own tables. trizone_region is us-east-1."]
+    assert ["trizone_region = eu-west-1" in note for note in notes] == [True]
     assert (dict(os.environ), boto3.DEFAULT_SESSION) == (environment, session)
     with pytest.raises(EndpointConnectionError, match=closed_port):
         early_streams.list_streams()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 from contextlib import closing
+from pathlib import Path
 
 import boto3
 import pytest
@@ -19,12 +21,14 @@ pytestmark = pytest.mark.cluster
 EAST, WEST = "us-east-1", "us-west-2"
 
 
-def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost() -> None:
+def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) -> None:
+    seed = tmp_path / "orders.json"
+    seed.write_text(json.dumps(ORDERS))
     with closing(SharedCluster(options(region=WEST, regions=(EAST, WEST)))) as shared:
-        with as_a_test(shared) as cluster:
+        with as_a_test(shared, [seed]) as cluster:
             assert cluster.endpoint == cluster.endpoint_for(WEST) != cluster.endpoint_for(EAST)
             assert os.environ["AWS_ENDPOINT_URL_DYNAMODB"] == cluster.endpoint
-            west = boto3.resource("dynamodb").create_table(**ORDERS)
+            west = boto3.resource("dynamodb").Table("orders")
             add_replica(cluster, EAST)
             config = Config(retries={"total_max_attempts": 1})
             east = boto3.resource("dynamodb", region_name=EAST, config=config).Table("orders")

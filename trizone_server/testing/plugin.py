@@ -39,7 +39,7 @@ def trizone_cluster(
     seed = seed_paths(request.config, request.node.get_closest_marker("trizone"))
 
     def note(line: str) -> None:
-        request.node.add_report_section("call", "trizone", line)
+        request.node.add_report_section("hint", "trizone", line)
 
     # Sharing the test's monkeypatch undoes its changes to the environment and ours in the right order.
     with _trizone_shared.for_test(seed, monkeypatch, note) as cluster:

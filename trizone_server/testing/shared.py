@@ -54,7 +54,10 @@ class SharedCluster:
         def send(region: str, operation: str, body: bytes, proceed: Callable[[], Any]) -> Any:
             if region not in expected:
                 expected.add(region)
-                note(f"A client used {region}, which has its own tables. trizone_region is {cluster.region}.")
+                note(
+                    f"A client used {region}, but the seed and trizone_cluster.client are in {cluster.region}. Each "
+                    f"region has its own tables, so you may need the ini option trizone_region = {region}."
+                )
             return cluster._send(region, operation, body, proceed)
 
         try:
