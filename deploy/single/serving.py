@@ -21,9 +21,10 @@ from deploy.single.settings import like_dynamodb_local, opened, with_file_values
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.invocation import DATA_VARIABLE, TRIZONE
-from local.ports import is_free
+from local.ports import free_ports, is_free
 from local.processes import ProcessTable, send, wait_for_all
-from local.resolve import Resolved
+from local.region_layout import REGIONS_MAX
+from local.resolve import Resolved, with_ports
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
@@ -70,6 +71,11 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
 def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) -> AbstractContextManager[Running]:
     """`config` is where the settings are written."""
     options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
+    if options.dax or settings.dax.nodes:
+        # Cache nodes must get their usual ports, but an HTTP port other than the file's makes all ports random.
+        router = settings.routers[0]
+        port = free_ports(config, router.bind_host, REGIONS_MAX * len(settings.routers), (), lambda _port: True)
+        settings, options = with_ports(settings, {f"{router.id}.http_port": port}), replace(options, http_port=port)
     if launch.db_path is None:
         _write(config, settings)
         options = replace(options, partitions=options.partitions or 1, durability=options.durability or "os")

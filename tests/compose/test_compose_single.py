@@ -106,7 +106,7 @@ def test_a_seeded_service_can_be_broken_reset_and_restarted(up: Up, port: int, t
     container = up(
         # As Testcontainers for Go sets it.
         entrypoint=["java", "-Djava.library.path=./DynamoDBLocal_lib"],
-        environment={"TRIZONE_OPTIONS": "--seed /seed.json"},
+        environment={"TRIZONE_OPTIONS": "--seed /seed.json --dax"},
         volumes=["./seed.json:/seed.json:ro"],
     )
     client = client_of(f"http://{HOST}:{port}", retries=True)
@@ -114,7 +114,8 @@ def test_a_seeded_service_can_be_broken_reset_and_restarted(up: Up, port: int, t
     shell(container, "trizone kill n1 && trizone start n1 && trizone kill n1")
     client.put_item(TableName="Songs", Item=KEY)
     wait_until(lambda: ") Z " not in shell(container, "cat /proc/*/stat; true"), timeout_s=30, what="no zombie")
-    shell(container, "trizone start n1 && trizone status && trizone reset")
+    assert "dax://127.0.0.1:8111" in shell(container, "trizone start n1 && trizone status")
+    shell(container, "trizone reset")
     assert client.scan(TableName="Songs", ConsistentRead=True)["Items"] == []
     docker("kill", container)
     docker("start", container)
