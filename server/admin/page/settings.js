@@ -2,12 +2,12 @@
 
 import { callsIn } from "./api.js";
 import { h, stackingTable } from "./dom.js";
-import { FILTER_TYPES } from "./expressions.js";
 import { bytes, count, errorText, listed, moment, plural } from "./format.js";
 import { pagesOf } from "./paging.js";
 import { cell } from "./panel.js";
 
 const INDEXES = ["Name", "Type", "Partition key", "Sort key", "Projection", "Capacity", "Status"].map((text) => ({ text }));
+const KEY_TYPES = { S: "string", N: "number", B: "binary" };
 
 const words = (constant) => constant.toLowerCase().replaceAll("_", " ");
 const facts = (pairs) => h("dl", {}, pairs.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
@@ -17,7 +17,7 @@ const isOnDemand = (table) => table.BillingModeSummary?.BillingMode === "PAY_PER
 
 // The key attributes of `source`, which is the table or one of its indexes.
 function keyText(table, source, role) {
-  const typeOf = (name) => FILTER_TYPES[table.AttributeDefinitions.find((one) => one.AttributeName === name).AttributeType];
+  const typeOf = (name) => KEY_TYPES[table.AttributeDefinitions.find((one) => one.AttributeName === name).AttributeType];
   return source.KeySchema.filter((one) => one.KeyType === role).map(({ AttributeName: name }) => `${name} (${typeOf(name)})`).join(", ") || "none";
 }
 

@@ -40,7 +40,7 @@ async function pause() {
 async function useAReplica() {
   await page.goto(`${url}#data`);
   await page.getByLabel("Region", { exact: true }).selectOption("eu-west-1");
-  await page.getByRole("link", { name: "Music" }).click();
+  await page.getByRole("link", { name: "Music", exact: true }).click();
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByText(/^arn:aws:dynamodb:eu-west-1:\d+:table\/Music$/).waitFor();
   await page.getByRole("term").getByText("us-west-1").waitFor();
@@ -52,6 +52,13 @@ async function useAReplica() {
   await press("Close");
   await press("Empty");
   await page.getByText(/also deleted in us-\w+-1 and us-\w+-1/).waitFor();
+  await press("Close");
+  // A table of the same name can be opened after a change of region.
+  await page.getByRole("link", { name: "Music", exact: true }).click();
+  await page.getByLabel("Region", { exact: true }).selectOption("us-west-1");
+  await page.getByText("Select a table.").waitFor();
+  await page.getByRole("link", { name: "Music", exact: true }).click();
+  await page.getByRole("heading", { name: "Music" }).waitFor();
 }
 
 await session(look, delay, pause, useAReplica);

@@ -147,7 +147,7 @@ async function emptyAndStop() {
 async function deleteTheTable() {
   await confirm("Delete");
   await see("Deleted Orders.");
-  assert.equal(await page.getByRole("link", { name: "Orders" }).count(), 0);
+  assert.equal(await page.getByRole("link", { name: "Orders", exact: true }).count(), 0);
   say("queried, watched, backed up, emptied and deleted a table");
 }
 
