@@ -181,6 +181,13 @@ def test_wrong_arguments_name_the_cause_and_break_nothing(trizone_cluster: Clust
     assert increment(orders)["ResponseMetadata"]["RetryAttempts"] == 0
 
 
+def test_redirected_requests_are_not_held_back_by_nagle(trizone_cluster: Cluster) -> None:
+    client, pools = trizone_cluster.client_for(config=NO_RETRIES), []
+    client.meta.events.register("after-call", lambda http_response, **_: pools.append(http_response.raw._pool))
+    client.list_tables()
+    assert (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1) in pools[0].conn_kw["socket_options"]
+
+
 def test_threads_can_share_the_fixture(trizone_cluster: Cluster) -> None:
     with ThreadPoolExecutor(4) as pool:
         leaders = pool.map(lambda _: trizone_cluster.leader(), range(8))

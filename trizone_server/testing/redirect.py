@@ -7,6 +7,7 @@ its event handlers, retries and timeouts. Other services are not affected.
 
 from __future__ import annotations
 
+import socket
 import threading
 from collections.abc import Callable
 from typing import Any, Final
@@ -71,6 +72,8 @@ class Redirect:
                     verify=self._addresses.variables.get("AWS_CA_BUNDLE", True),
                     timeout=(config.connect_timeout, config.read_timeout),
                     max_pool_connections=config.max_pool_connections,
+                    # botocore sends headers and body separately, so Nagle's algorithm would add 40 ms to each request.
+                    socket_options=[(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)],
                 )
             return self._connections[endpoint]
 
