@@ -42,6 +42,13 @@ def sources() -> str:
 
 
 @cache
+def plugin_names() -> frozenset[str]:
+    """The pytest plugin's fixture and options, which look like metrics."""
+    text = "\n".join(path.read_text() for path in (ROOT / "trizone_server" / "testing").glob("*.py"))
+    return frozenset(re.findall(r"\btrizone_\w+", text))
+
+
+@cache
 def class_bodies(name: str) -> str:
     """The text of every class called `name`, its bases' included."""
     found = []
@@ -74,7 +81,7 @@ def test_what_a_document_names_exists(document: Path) -> None:
             missing.append(f"{owner}.{member}")
     makefile = (ROOT / "Makefile").read_text()
     missing += [target for target in TARGET.findall(text) if not re.search(rf"^{target}:", makefile, re.M)]
-    for metric in METRIC.findall(text):
+    for metric in sorted(set(METRIC.findall(text)) - plugin_names()):
         bare = re.sub(r"_(total|bucket|sum|count)$", "", metric)
         # `trizone_rocksdb_` stands for all that begin so.
         if bare.endswith("_") and f'"{bare}' in sources():
