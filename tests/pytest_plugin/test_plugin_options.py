@@ -12,13 +12,13 @@ from local.control.faults import Fault, combined, delay_ms_of
 from local.errors import CommandError
 from trizone_server import testing
 from trizone_server.testing.failover import is_write
-from trizone_server.testing.options import read_options, seed_paths
+from trizone_server.testing.options import add_options, read_options, seed_paths
 
 pytestmark = pytest.mark.unit
 
 
 def config(**values: Any) -> Any:
-    known = {"seed": [Path("/ini")], "regions": [], "partitions": None, "dax": False, "secure": False} | values
+    known = {"seed": ["ini"], "regions": [], "partitions": None, "dax": False, "secure": False} | values
     return SimpleNamespace(
         getini=lambda name: known.get(name.removeprefix("trizone_"), ""), inipath=Path("/project/pytest.ini")
     )
@@ -52,8 +52,22 @@ def test_a_wrong_option_is_named(values: dict[str, Any], message: str) -> None:
         read_options(config(**values), {})
 
 
+@pytest.mark.parametrize("version", [(), (7, 4, 4), (8, 3, "0rc1")])
+def test_an_older_pytest_knows_the_types_of_all_options(version: tuple[int | str, ...]) -> None:
+    types: set[str] = set()
+    parser: Any = SimpleNamespace(addini=lambda *_, **named: types.add(named.get("type", "string")))
+    add_options(parser, version)
+    assert types == {"string", "args", "bool"}
+
+
+def test_options_are_read_as_an_older_pytest_returns_them() -> None:
+    unset = read_options(config(partitions="", dax=[]), {})
+    assert (unset.partitions, unset.dax) == (None, False)
+    assert read_options(config(partitions="4"), {}).partitions == 4
+
+
 def test_the_marker_replaces_the_seed() -> None:
-    assert seed_paths(config(), None) == [Path("/ini")]
+    assert seed_paths(config(), None) == [Path("/project/ini")]
     assert seed_paths(config(), pytest.mark.trizone(seed="a.json").mark) == [Path("/project/a.json")]
     for wrong in (pytest.mark.trizone("a.json"), pytest.mark.trizone(seed=[], dax=True), pytest.mark.trizone(seed=1)):
         with pytest.raises(testing.TrizoneError, match="takes only paths"):

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import pytest
 
@@ -15,6 +15,7 @@ from trizone_server.testing.errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
 MARKER: Final = "trizone(seed=PATHS): load these files instead of those in trizone_seed; [] loads none"
+_INT_TYPE_SINCE: Final = (8, 4)
 _REGION_NAME: Final = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?")
 
 
@@ -31,12 +32,13 @@ class Options:
     config: Path | None
 
 
-def add_options(parser: pytest.Parser) -> None:
-    """Declare the ini options."""
-    parser.addini("trizone_seed", "files with the tables and items that each test starts with", type="paths")
+def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) -> None:
+    """Declare the ini options. A type that this pytest does not know would break every run, so "paths" is not used."""
+    parser.addini("trizone_seed", "files with the tables and items that each test starts with", type="args")
     parser.addini("trizone_region", f"region of the seed and the clients (default: AWS_REGION or {DEFAULT_REGION})")
     parser.addini("trizone_regions", "regions that each get a cluster of their own", type="args")
-    parser.addini("trizone_partitions", "number of partitions (default: 1)", type="int", default=None)
+    number: Literal["int", "string"] = "int" if pytest_version[:2] >= _INT_TYPE_SINCE else "string"
+    parser.addini("trizone_partitions", "number of partitions (default: 1)", type=number, default=None)
     parser.addini("trizone_durability", "sync or os (default: os)")
     parser.addini("trizone_dax", "start DAX cache nodes", type="bool")
     parser.addini("trizone_secure", "use TLS, check signatures and encrypt all tables", type="bool")
@@ -62,15 +64,16 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         raise InvalidUsage(f"trizone_region: {region} is not one of trizone_regions ({', '.join(regions)})")
     if values["durability"] not in ("", "sync", "os"):
         raise InvalidUsage(f"trizone_durability must be sync or os, not {values['durability']!r}")
-    if values["partitions"] is not None and values["partitions"] < 1:
-        raise InvalidUsage(f"trizone_partitions must be at least 1, not {values['partitions']}")
+    partitions = "" if values["partitions"] is None else str(values["partitions"])
+    if partitions and not (partitions.isdecimal() and int(partitions) >= 1):
+        raise InvalidUsage(f"trizone_partitions must be at least 1, not {partitions}")
     return Options(
         region=region,
         regions=regions,
-        partitions=values["partitions"],
+        partitions=int(partitions) if partitions else None,
         durability=values["durability"] or None,
-        dax=values["dax"],
-        secure=values["secure"],
+        dax=bool(values["dax"]),
+        secure=bool(values["secure"]),
         config=_base(config) / values["config"] if values["config"] else None,
     )
 
@@ -78,7 +81,7 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
 def seed_paths(config: pytest.Config, marker: pytest.Mark | None) -> list[Path]:
     """The seed of one test. Raises InvalidUsage."""
     if marker is None:
-        return list(config.getini("trizone_seed"))
+        return [_base(config) / path for path in config.getini("trizone_seed")]
     seed: Any = marker.kwargs.get("seed")
     paths: list[Any] = list(seed) if isinstance(seed, list | tuple) else [seed]
     if marker.args or len(marker.kwargs) != 1 or not all(isinstance(path, str | os.PathLike) for path in paths):

@@ -17,7 +17,8 @@ from trizone_server.testing.shared import SharedCluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    add_options(parser)
+    # pytest 6 has no version_tuple.
+    add_options(parser, getattr(pytest, "version_tuple", ()))
 
 
 def pytest_configure(config: pytest.Config) -> None:
