@@ -10,16 +10,19 @@ from topology.settings import ClusterSettings, FaultInjectionSettings
 def for_tests(settings: ClusterSettings, directory: Path, *, is_users_file: bool) -> ClusterSettings:
     """Apply the defaults of a temporary cluster in `directory`, except where the user's settings file has a value.
 
-    One partition gives a stream one shard, as a small table has on AWS. The nodes' data is always in the directory,
+    One partition gives a stream one shard, as a small table has on AWS. With the leaders in the router's AZ, reads are
+    stale only when a test asks for it, whatever the number of cores. The nodes' data is always in the directory,
     because the paths in a settings file may belong to a cluster whose data matters.
     """
     has_count = is_users_file and "count" in settings.partitions.model_fields_set
     has_durability = is_users_file and "durability" in settings.model_fields_set
+    count, leaders = settings.partitions.count if has_count else 1, settings.partitions.leaders
+    partitions = {"count": count, "leaders": "one_az" if leaders == "auto" else leaders}
     root_key_file = settings.security.root_key_file or str(directory / "keys" / "root.key")
     return settings.model_copy(
         update={
             "nodes": tuple(node.model_copy(update={"data": ""}) for node in settings.nodes),
-            "partitions": settings.partitions if has_count else settings.partitions.model_copy(update={"count": 1}),
+            "partitions": settings.partitions.model_copy(update=partitions),
             "durability": settings.durability if has_durability else "os",
             "security": settings.security.model_copy(update={"root_key_file": root_key_file}),
             "fault_injection": FaultInjectionSettings(enabled=True),

@@ -43,6 +43,13 @@ def test_options_win_over_the_users_file_which_wins_over_the_defaults(tmp_path, 
     assert (len(settings.nodes), settings.partitions.replicas, settings.fault_injection.enabled) == (3, 3, True)
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"), [(None, "one_az"), ("", "one_az"), ("partitions: {leaders: spread}", "spread")]
+)
+def test_the_place_of_the_leaders_does_not_depend_on_the_number_of_cores(tmp_path, text, expected):
+    assert planned(tmp_path, text).partitions.leaders == expected
+
+
 def test_a_temporary_cluster_never_uses_the_stores_that_a_settings_file_names(tmp_path):
     nodes = [f"{{id: n{n}, az: z{n}, port: 700{n}, metrics_port: 701{n}, data: /srv/n{n}}}" for n in (1, 2, 3)]
     settings = planned(tmp_path, f"nodes: [{', '.join(nodes)}]")
