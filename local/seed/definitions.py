@@ -140,7 +140,11 @@ def read_table(record: Node) -> Definition:
         if isinstance(record[name].value, dict):
             return _read_description(record[name])
     is_description = any(name in record.value for name in ("TableStatus", "TableArn", "CreationDateTime"))
-    return _read_description(record) if is_description else define(record)
+    if is_description:
+        return _read_description(record)
+    if (ttl := record["TimeToLiveSpecification"]).value is not None:
+        raise ttl.refuse("CreateTable has no such member", "define the table in a CloudFormation template instead")
+    return define(record)
 
 
 def _read_description(table: Node) -> Definition:

@@ -71,7 +71,8 @@ class TableItems:
         keys = [item[name] for name in self.rules.schema.names if name in item]
         if keys and not isinstance(keys[0], dict):
             item = {name: self._plain_attribute(name, value) for name, value in item.items()}
-        elif not keys and "Metadata" not in item:
+        elif not keys and not {"Metadata", "Keys"} <= item.keys():
+            # The rules have their own message for the records of an incremental export.
             missing = f"the item has no key attribute {self.rules.schema.partition.name!r}"
             raise node.refuse(f"table {self.definition.table.name!r}: {missing}; it has {', '.join(item) or 'nothing'}")
         checked = self.rules.check(Entry(Place(), {"Item": item}))

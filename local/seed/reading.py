@@ -39,6 +39,7 @@ def read_seed(paths: Sequence[Path], region: str = "", *, budget: Budget | None 
     reader = _SeedReader(region or environment_region() or DEFAULT_REGION, budget or Budget())
     files = {file: syntax_of(file) for file in find_files(paths)}
     item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
+    reader.choose_default_table(item_files)
     for file in item_files:
         reader.read_items(file, files[file])
     if paths and not reader.tables:
@@ -53,6 +54,7 @@ class _SeedReader:
         self.used_region = ""
         self._region = region
         self._budget = budget
+        self._default: TableItems | None = None
 
     def _use_region(self) -> str:
         self.used_region = self._region
@@ -90,6 +92,9 @@ class _SeedReader:
             return read_model(record)
         if is_table(members):
             return [read_table(record)]
+        if "service" in members and "provider" in members:
+            hint = "run `serverless package`, and use .serverless/cloudformation-template-update-stack.json"
+            raise record.refuse("a Serverless Framework file must be converted to a template first", hint)
         raise record.refuse(f"expected {_DEFINITIONS}", "put items in a JSON or CSV file of their own")
 
     def _add_table(self, definition: Definition) -> None:
@@ -101,6 +106,11 @@ class _SeedReader:
         self.tables[name] = TableItems(definition, self._budget)
         for item in definition.items:
             self.tables[name].add_json(item)
+
+    def choose_default_table(self, item_files: Sequence[SeedFile]) -> None:
+        """An only table takes files of any name, unless one has its name: then the others are for a missing table."""
+        if len(self.tables) == 1 and not any(map(self._named_table, item_files)):
+            (self._default,) = self.tables.values()
 
     def read_items(self, file: SeedFile, syntax: Syntax) -> None:
         """Add the items of a file to their tables."""
@@ -142,16 +152,14 @@ class _SeedReader:
                 self.tables[name].add_json(_item_of_request(request))
 
     def _table_of(self, file: SeedFile) -> TableItems:
-        if table := self._named_table(file):
+        if table := self._named_table(file) or self._default:
             return table
-        if len(self.tables) == 1:
-            return next(iter(self.tables.values()))
         if not self.tables:
             reason = "the file does not define a table, and the seed has no table that its items could belong to"
             raise refusal(f"{file}:1", reason, f"add {_DEFINITIONS}")
         reason = f"cannot tell which table these items belong to; the seed has {', '.join(self.tables)}"
-        example = f"{next(iter(self.tables))}{file.path.suffix}"
-        raise refusal(f"{file}:1", reason, f"name the file after its table, as in {example}")
+        example = f"{next(iter(self.tables))}.{file.path.name}"
+        raise refusal(f"{file}:1", reason, f"begin the file's name with that of its table, as in {example}")
 
     def _named_table(self, file: SeedFile) -> TableItems | None:
         """The table that the file's name begins with, or else the one that a directory around it is named after."""

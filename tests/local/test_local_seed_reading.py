@@ -193,6 +193,8 @@ BAD_TABLES = {
     "comment": (f"{STOCK}// end", 17, "JSON has no comments"),
     "workbench-units": (WORKBENCH.replace(": 3,", ': "n/a",'), 24, "expected a whole number"),
     "workbench-item": (WORKBENCH.replace('{"N": "1851"}', '{"S": "1851"}'), 22, "Type mismatch for Index Key year"),
+    "serverless": ("service: shop\nprovider: {name: aws}\n", 1, "a Serverless Framework file must be converted"),
+    "ttl": (STOCK.replace('"Bill', '"TimeToLiveSpecification": {}, "Bill'), 15, "CreateTable has no such member"),
     "empty": ("\n", 1, "the file is empty"),
     "only-items": (ITEM, 1, "the seed has no table"),
 }
@@ -210,6 +212,7 @@ BAD_ITEMS = {
     "duplicate.csv": ("id,count\na,1\na,2\n", 3, 'duplicate key id="a"'),
     "duplicate.json": ('{"Items": [\n{"id": "a"},\n{"id": "a", "b": 1}]}', 3, 'duplicate key id="a"'),
     "missing-key.json": ('{"id": "a"}\n{"ID": "b"}', 2, "no key attribute 'id'; it has ID"),
+    "metadata.json": ('{"ID": "b", "Metadata": {}}', 1, "no key attribute 'id'; it has ID, Metadata"),
     "key-type.json": ('[{"a": 1,\n"id": 5}]', 2, "expected: S actual: N"),
     "digits.json": ('{"id": "a", "n": 1%s1}' % ("0" * 40), 1, "38 significant digits"),
     "nan.json": ('{"id": "a", "n": NaN}', 1, "cannot be converted to a numeric value"),
@@ -239,6 +242,11 @@ def test_a_bad_item_is_refused_with_line_and_cause(tmp_path: Path, name: str) ->
 def test_items_are_not_given_to_one_of_several_tables_by_chance(tmp_path: Path) -> None:
     message = refusal_of(tmp_path, {"t.yaml": TEMPLATE, "items.json": '{"id": "a"}'})
     assert message == "items.json:1: cannot tell which table these items belong to; the seed has orders-dev, Sessions"
+
+
+def test_the_items_of_a_missing_table_do_not_go_to_the_only_table(tmp_path: Path) -> None:
+    message = refusal_of(tmp_path, {"s/t.json": STOCK, "s/stock.json": ITEM, "s/customers.json": '{"id": "a"}'})
+    assert message == "s/customers.json:1: cannot tell which table these items belong to; the seed has stock"
 
 
 def test_reading_ends_at_the_limit(tmp_path: Path) -> None:
