@@ -58,9 +58,10 @@ COPY --from=build /opt/trizone /opt/trizone
 RUN printf '#!/bin/sh\nexec /opt/trizone/bin/python -P -m deploy.single "$@"\n' > /usr/local/bin/java \
     && chmod 755 /usr/local/bin/java \
     && ln -s /opt/trizone/lib/python3.*/site-packages/trizone_server/deploy/single/health.py /opt/trizone/health.py
-# TRIZONE_DATA is a link to the data directory, so that commands in the container need no --data.
+# TRIZONE_DATA is a link to the data directory, so that commands in the container need no --data. It is not in
+# /tmp/trizone, where `-dbPath /tmp` keeps the data.
 ENV PATH=/opt/trizone/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 \
-    TRIZONE_DATA=/tmp/trizone/data
+    TRIZONE_DATA=/tmp/trizone.link/data
 WORKDIR /home/dynamodblocal
 USER 1000:1000
 EXPOSE 8000

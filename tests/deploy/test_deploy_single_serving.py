@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import socket
 import subprocess
 import urllib.error
@@ -117,6 +118,14 @@ def test_the_port_opens_after_the_seed_and_a_stop_deletes_the_data(tmp_path: Pat
         process.terminate()
         assert process.wait(60) == 0
     assert not folder.path.exists()
+
+
+@pytest.mark.unit
+def test_no_db_path_can_collide_with_the_link_of_the_image() -> None:
+    dockerfile = (Path(__file__).parents[2] / "deploy" / "Dockerfile").read_text()
+    (link,) = re.findall(r"TRIZONE_DATA=(\S+)", dockerfile)
+    # The data of `-dbPath DIR` is in DIR/trizone.
+    assert "trizone" not in Path(link).parts
 
 
 @pytest.mark.integration
