@@ -42,6 +42,10 @@ test("a download says whether a limit left items out", async () => {
   }
 });
 
+test("text with another common separator is quoted, so that it stays one cell", () => {
+  assert.equal(csvLines([{ a: { S: "x;=1" }, b: { S: "x\t=1" } }], []).at(-1), '"x;=1","x\t=1"\r\n');
+});
+
 test("CSV is refused if attribute names are data", () => {
   assert.throws(() => csvLines(range(5000).map((index) => ({ [`a${index}`]: { N: "1" } })), []), /too many different attribute names/);
 });

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import csv
+import io
 import json
 import shutil
 import subprocess
@@ -57,8 +59,10 @@ def test_paging_emptying_and_following_a_stream(modules: Path) -> None:
 
 
 @pytest.mark.parametrize("items", [ITEMS, [{"pk": {"S": ""}}]], ids=["all types", "one empty field"])
-def test_a_download_has_the_text_of_trizone_export(modules: Path, items: list[Item]) -> None:
+def test_a_download_has_the_cells_of_trizone_export(modules: Path, items: list[Item]) -> None:
     as_csv, as_json = json.loads(run_node(modules, "--input-type=module", "-e", WRITE_FILES, given=json.dumps(items)))
     rows = CsvRows(["pk", *sorted({name for item in items for name in item} - {"pk"})], ",", escapes_formulas=True)
-    assert as_csv == "\ufeff" + rows.header() + "".join(map(rows.row, items))
+    exported = rows.header() + "".join(map(rows.row, items))
+    assert as_csv[0] == "\ufeff"
+    assert list(csv.reader(io.StringIO(as_csv[1:], newline=""))) == list(csv.reader(io.StringIO(exported, newline="")))
     assert as_json == "".join(map(json_line, items))

@@ -36,7 +36,8 @@ function csvField(value) {
 }
 
 function csvLine(fields) {
-  const line = fields.map((text) => (/[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text)).join(",");
+  // A spreadsheet may also split at semicolons and tabs, and the text after one could be a formula.
+  const line = fields.map((text) => (/[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text)).join(",");
   // Readers skip an empty line.
   return `${line || '""'}\r\n`;
 }
