@@ -34,8 +34,10 @@ def served(
         with started(command, stops, "`trizone up`") as up:
             while not up.read_line(UP_TIMEOUT_S).startswith(UP_LINE):
                 pass
-            # Depending on the version, they are children of `up` or of its fork server.
-            commands = {one: one.cmdline() for one in psutil.Process(up.process.pid).children(recursive=True)}
+            # Depending on the version, they are children of `up` or of its fork server. A forked process has
+            # its whole command line in one string.
+            descendants = psutil.Process(up.process.pid).children(recursive=True)
+            commands = {one: " ".join(one.cmdline()).split() for one in descendants}
             members = {words[words.index("--id") + 1]: one for one, words in commands.items() if "--id" in words}
             yield Target("127.0.0.1", port, members, {})
             up.process.terminate()
