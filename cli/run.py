@@ -19,7 +19,7 @@ from runtime.logs import LossyFile
 
 
 def run(
-    command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="The command and its arguments.")],
+    command: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The command and its arguments.")],
     seed: SeedOption = None,
     config: Annotated[
         Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
@@ -38,9 +38,10 @@ def run(
 ) -> None:
     """Run a command against a temporary cluster, and delete the cluster afterwards.
 
-    The command gets the AWS endpoint, region and credential variables, and TRIZONE_DATA, which makes other `trizone`
-    commands use this cluster. Signals and the exit status are passed on. Processes that the command leaves running are
-    ended.
+    The command gets the AWS endpoint, region and credential variables.
+    TRIZONE_DATA makes other `trizone` commands use this cluster.
+    Signals and the exit status are passed on.
+    Processes that the command leaves running are ended.
 
     Example: trizone run -- npm test
     Example: trizone run --seed template.yaml -- go test ./...

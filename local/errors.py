@@ -7,6 +7,7 @@ next.
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Collection
 
 from runtime.spelling import did_you_mean
@@ -41,6 +42,8 @@ def unknown_name(kind: str, given: str, known: Collection[str]) -> CommandError:
 def explain(error: OSError) -> CommandError:
     """What the operating system refused, and what a person can do about it."""
     path = error.filename if isinstance(error.filename, str) else ""
+    if error.errno == errno.ENOENT and _is_current_directory_gone():
+        return CommandError("the current directory no longer exists", hint="change to another one, then try again")
     reason = error.strerror or str(error) or type(error).__name__
     where = f" {path}" if path else ""
     hint = {
@@ -52,3 +55,11 @@ def explain(error: OSError) -> CommandError:
         errno.EMFILE: "raise the open file limit (ulimit -n), then try again",
     }.get(error.errno or 0, "fix the problem, then try again")
     return CommandError(f"{path}: {reason}" if path else reason, hint=hint)
+
+
+def _is_current_directory_gone() -> bool:
+    try:
+        os.getcwd()
+    except FileNotFoundError:
+        return True
+    return False

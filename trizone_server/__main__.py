@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import atexit
 import gc
+import os
+import sys
 
 from trizone_server import path
 
@@ -13,11 +15,22 @@ def main() -> None:
     atexit.register(gc.freeze)
     # Imports leave little garbage. cli.lazy enables the collector again once it has imported the command.
     gc.disable()
+    _open_standard_streams()
     path.prepare()
     # Only now: before, another project's `cli` may be found.
     from cli.main import main as run_command
 
     run_command()
+
+
+def _open_standard_streams() -> None:
+    """Replace closed ones with /dev/null. Otherwise a pipe or socket gets their number, and a fork overwrites it."""
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            # A new file gets the lowest free number, which is this stream's.
+            stream = open(os.devnull, mode, encoding="utf-8", errors="backslashreplace")  # noqa: SIM115
+            os.set_inheritable(stream.fileno(), True)
+            setattr(sys, name, stream)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+import psutil
+
 from local.errors import CommandError, InterruptedByUser
 from local.processes import ProcessTable, identify
 from local.signals import StopRequests
@@ -74,11 +76,21 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], director
             if number:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid if shares_group else -pid, number)
+        if not shares_group:
+            _record_group(pid, ProcessTable(directory / "run"))
     finally:
         end_command(directory)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     status = os.waitstatus_to_exitcode(ended[1])
     return status if status >= 0 else EXIT_SIGNALED - status
+
+
+def _record_group(group: int, table: ProcessTable) -> None:
+    """Let `end_command` find processes without OWNER_VARIABLE, such as a server that has changed its title."""
+    for pid in psutil.pids():
+        with contextlib.suppress(psutil.Error, OSError):
+            if os.getpgid(pid) == group and (record := identify(f"{COMMAND}-{pid}", pid)):
+                table.add(record)
 
 
 def _has_terminal() -> bool:

@@ -149,6 +149,25 @@ def test_a_killed_command_has_the_status_that_a_shell_reports(sandbox):
     assert sandbox.leftovers() == []
 
 
+def test_nothing_is_left_with_closed_streams_or_a_child_without_an_environment(sandbox, tmp_path_factory):
+    note = tmp_path_factory.mktemp("note") / "pid"
+    # The command exits only after its child has dropped the environment.
+    script = 'mkfifo "$0.pipe"; env -i /bin/sh -c \'echo $$ >"$0"; exec sleep 600\' "$0.pipe" & cat "$0.pipe" >"$0"'
+    closing = ("sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh")
+    with sandbox.start("run", "sh", "-c", script, str(note), prefix=closing) as run:
+        assert run.wait(WAIT_S) == 0
+    if child := identify("child", int(note.read_text())):
+        os.kill(child.pid, signal.SIGKILL)
+    assert (child, sandbox.leftovers()) == (None, [])
+
+
+def test_a_deleted_working_directory_is_named_as_the_cause(sandbox):
+    deleting = ("sh", "-c", 'mkdir gone && cd gone && rmdir ../gone && exec "$@"', "sh")
+    with sandbox.start("run", "true", prefix=deleting, stderr=subprocess.PIPE) as run:
+        assert "the current directory no longer exists" in run.communicate(timeout=WAIT_S)[1]
+    assert (run.returncode, sandbox.leftovers()) == (1, [])
+
+
 @pytest.mark.parametrize("ending", ["ctrl-c", "down", "detached"])
 def test_a_temporary_cluster_is_deleted_when_it_stops(sandbox, ending):
     with sandbox.start("up", "--temporary", "--http-port", "0", *(["--detach"] if ending == "detached" else [])) as up:
