@@ -60,7 +60,7 @@ def run(
     )
     # Taken first, because libraries may add variables of their own.
     inherited = dict(os.environ)
-    with temporary_cluster(options, _only_warnings) as cluster:
+    with temporary_cluster(options, _only_warnings, "run") as cluster:
         settings = cluster.folder.first_cluster().settings()
         router = settings.routers[0]
         if not quiet:

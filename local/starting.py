@@ -107,6 +107,11 @@ def warn_of_risks(settings: ClusterSettings, say: Say, *, is_temporary: bool = F
         )
     if settings.security.access_file and not settings.security.certificates:
         say("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
+    if is_temporary and settings.archive.url:
+        say(
+            f"warning: the archive {settings.archive.url} is not temporary; backups written to it stay,"
+            " and DeleteBackup also deletes those of other clusters"
+        )
     if settings.fault_injection.enabled and not is_temporary:
         say(
             "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
+from local.errors import CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.invocation import TRIZONE
 from local.start.options import StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
@@ -19,15 +22,25 @@ from local.temporary.settings import for_tests
 
 
 @contextmanager
-def temporary_cluster(options: StartOptions, say: Say) -> Iterator[Running]:
-    """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises."""
+def temporary_cluster(options: StartOptions, say: Say, subcommand: str = "up --temporary") -> Iterator[Running]:
+    """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises.
+
+    `subcommand` is what hints tell the user to run again.
+    """
     directory = directories.new_path()
     settings = read_settings(options.config or SHIPPED_CONFIG)
     template = for_tests(settings, directory, is_users_file=options.config is not None)
     root = ClusterFolder(directory / "data")
     plan = plan_for(root, options, template)
+    plan = replace(plan, commands=replace(plan.commands, up=f"{TRIZONE} {subcommand}"))
     directories.remove_abandoned(directory.parent)
-    with janitor(directory), directories.create(directory), running(root, plan, options, say) as cluster:
-        yield cluster
-        if options.detach:
-            directories.detach(directory)
+    try:
+        with janitor(directory), directories.create(directory), running(root, plan, options, say) as cluster:
+            yield cluster
+            if options.detach:
+                directories.detach(directory)
+    except CommandError as error:
+        # The hint would name a log or a data directory that has just been deleted.
+        if directory.name in error.hint:
+            error.hint = f"check the free space in {directory.parent} (TMPDIR) and the errors above, then try again"
+        raise

@@ -200,6 +200,16 @@ def test_an_error_that_nobody_can_read_still_gives_the_exit_code(tmp_path: Path)
     assert done.returncode == 1
 
 
+def test_a_temporary_cluster_warns_of_an_archive_that_outlives_it() -> None:
+    settings, lines = read_settings(SHIPPED), list[str]()
+    shared = settings.model_copy(update={"archive": settings.archive.model_copy(update={"url": "/srv/backups"})})
+    warn_of_risks(settings, lines.append, is_temporary=True)
+    warn_of_risks(shared, lines.append)
+    assert lines == []
+    warn_of_risks(shared, lines.append, is_temporary=True)
+    assert lines[0].startswith("warning: the archive /srv/backups is not temporary")
+
+
 def test_nodes_that_other_machines_can_reach_are_warned_of(capsys: pytest.CaptureFixture[str]) -> None:
     settings = read_settings(SHIPPED)
     warn_of_risks(settings, say)

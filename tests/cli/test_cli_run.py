@@ -5,6 +5,7 @@ import os
 import pty
 import re
 import signal
+import socket
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -185,6 +186,22 @@ def test_a_temporary_cluster_is_deleted_when_it_stops(sandbox, ending):
         assert up.wait(WAIT_S) == 0
     assert len(sandbox.seen) == 4
     assert sandbox.leftovers() == []
+
+
+def test_the_hint_for_a_busy_port_does_not_name_the_deleted_directory(sandbox):
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        _, _, err = sandbox.run("up", "--temporary", "--http-port", str(busy.getsockname()[1]))
+    assert "choose another port: trizone up --temporary --http-port" in err
+    assert sandbox.leftovers() == []
+
+
+def test_the_hint_for_a_failed_node_does_not_name_its_deleted_log(sandbox):
+    # The limit on the size of files stands in for a full disk. It would also truncate new .pyc files.
+    limited = ("sh", "-c", 'ulimit -f 16 && PYTHONDONTWRITEBYTECODE=1 exec "$@"', "sh")
+    with sandbox.start("run", "true", prefix=limited, stderr=subprocess.PIPE) as run:
+        err = run.communicate(timeout=WAIT_S)[1]
+    assert f"next: check the free space in {sandbox.path}" in err
+    assert (run.returncode, sandbox.leftovers()) == (1, [])
 
 
 def test_a_failed_start_leaves_nothing_and_does_not_run_the_command(sandbox, tmp_path_factory):
