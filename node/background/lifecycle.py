@@ -120,8 +120,13 @@ def add_progress(
 
 
 def has_news(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
-    """Whether two reports differ in more than the routers' catalog versions, which routers also tell the leader."""
-    return _without_router_versions(report) != _without_router_versions(last)
+    """Whether a report is worth sending. Routers tell the leader their catalog versions themselves.
+
+    A router that is ahead shows that this node lacks a catalog. The response to a report brings it at once, whereas a
+    follower may hear of the commit only with the next heartbeat.
+    """
+    is_behind = any(router.catalog_version > report.catalog_version for router in report.routers)
+    return (is_behind and report != last) or _without_router_versions(report) != _without_router_versions(last)
 
 
 def _without_router_versions(report: data_pb2.NodeReport) -> data_pb2.NodeReport:

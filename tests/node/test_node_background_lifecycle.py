@@ -298,11 +298,13 @@ def test_a_deleted_table_keeps_its_rows_for_its_last_backup() -> None:
     assert proposed(catalog, Partition()) == decided(catalog, ReportBook()) == []
 
 
-def test_a_newer_catalog_on_a_router_is_not_worth_a_report_of_its_own() -> None:
+def test_a_newer_catalog_on_a_router_is_worth_a_report_only_if_this_node_lacks_it() -> None:
     def said(version: int, **routers: int) -> data_pb2.NodeReport:
         known = [data_pb2.RouterVersion(router_id=name, catalog_version=one) for name, one in routers.items()]
         return data_pb2.NodeReport(node_id="n1", catalog_version=version, routers=known)
 
     assert not has_news(said(2, r1=2), said(2, r1=1))
     assert has_news(said(2, r1=1), said(1, r1=1))
+    assert has_news(said(1, r1=2), said(1, r1=1)), "CreateTable waits until this node has fetched the catalog"
+    assert not has_news(said(1, r1=2), said(1, r1=2))
     assert has_news(said(2), said(2, r1=1)), "the leader must stop waiting for a router that has gone"
