@@ -143,6 +143,9 @@ class TransactionChecks:
         # Each round trip waits for its stream's backlog: up to half a second behind a lost packet, more on a slow link.
         if any(network.backlog_s(one, other) > _LOOK_S * pace for one in names for other in names):
             return
+        # So does each commit, even if one node leads all the partitions.
+        if not all(_commits_promptly(leaders[one], one, network, _LOOK_S * pace) for one in transaction.partitions):
+            return
         transaction.open_s += _LOOK_S * pace
         if transaction.open_s > OPEN_S_MAX * pace:
             raise self._world.violation(
@@ -177,6 +180,13 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     running = [process for voter in voters if voter in machines and (process := machines[voter].process) is not None]
     whole = [one for one in running if group_id in one.host.replicas and one.host.group(group_id).rebuild is None]
     return 2 * sum(_can_talk([leader, one], network) for one in whole) > len(voters)
+
+
+def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_s_max: float) -> bool:
+    """Whether the streams between the leader and a majority of the voters have no long backlog in either direction."""
+    own, voters = leader.node_id, leader.host.group(group_id).membership.voters
+    backlogs_s = [max(network.backlog_s(own, voter), network.backlog_s(voter, own)) for voter in voters]
+    return 2 * sum(backlog_s <= backlog_s_max for backlog_s in backlogs_s) > len(voters)
 
 
 def _can_talk(processes: list[Process], network: Network) -> bool:

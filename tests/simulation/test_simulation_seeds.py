@@ -84,7 +84,7 @@ def test_a_seed_gives_the_same_run_in_every_process() -> None:
 
 @pytest.mark.usefixtures("fixed_nodes")
 def test_a_transaction_may_stay_open_while_lost_packets_hold_up_its_leaders() -> None:
-    # A question and its answer take a second between these two leaders.
+    # Lost packets delay the commits that would end it.
     report = run_seed(7875)
     assert Fault.LOSSY_LINK.value in report.faults
     assert not report.violation
