@@ -12,7 +12,6 @@ import typer
 from rich.markup import escape
 
 from cli import console
-from cli.completion import default_folder
 from cli.options import DEFAULT_DATA_HELP, JsonOption
 from local.certificate_report import report
 from local.certificates import (
@@ -25,7 +24,7 @@ from local.certificates import (
     issue_link_client,
 )
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
+from local.folder import DEFAULT_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
 from local.invocation import TRIZONE, option, shortest
 from local.tables import FittedTable
 from runtime.texts import printable

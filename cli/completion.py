@@ -7,7 +7,6 @@ wait; and never an error, which would be written into the line being typed.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -15,16 +14,10 @@ from typing import Any
 import typer
 
 from local.errors import CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import DATA_VARIABLE
+from local.folder import ClusterFolder, default_folder
 from topology.settings import ClusterSettings
 
 Completer = Callable[[typer.Context, str], list[str]]
-
-
-def default_folder() -> Path:
-    """The data directory of a command without `--data`."""
-    return Path(os.environ.get(DATA_VARIABLE) or DEFAULT_FOLDER)
 
 
 def data_folder(context: typer.Context) -> Path:

@@ -11,11 +11,10 @@ from typing import Annotated
 
 import typer
 
-from cli.completion import default_folder
 from cli.console import say
 from cli.options import DEFAULT_DATA_HELP, DaxOption, SecureOption
 from local.dax_choice import remember_dax, require_same_cache_nodes, with_dax
-from local.folder import DEFAULT_CONFIG, SHIPPED_CONFIG, ClusterFolder, read_settings, settings_to_start
+from local.folder import DEFAULT_CONFIG, SHIPPED_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
 from local.invocation import TRIZONE
 from local.ports import spare_ports
 from local.processes import usable_cores

@@ -54,6 +54,11 @@ HEADER = (
 )
 
 
+def default_folder() -> Path:
+    """The data directory of a command without `--data`."""
+    return Path(os.environ.get(DATA_VARIABLE) or DEFAULT_FOLDER)
+
+
 def read_settings(path: Path, *, is_resolved: bool = False) -> ClusterSettings:
     """The settings in `path`; raises CommandError (usage) with every problem, or when it cannot be read."""
     try:
@@ -119,7 +124,7 @@ class ClusterFolder:
         self._given_path = path
         self._regions_path = self.path / "trizone-regions.json"
         # What to add to a command so that it finds this folder.
-        self.option = "" if path == Path(os.environ.get(DATA_VARIABLE) or DEFAULT_FOLDER) else option("--data", path)
+        self.option = "" if path == default_folder() else option("--data", path)
         self.settings_path = self.path / "cluster.yaml"
         self.run_path = self.path / "run"
         self._ports_path = self.path / "ports.json"

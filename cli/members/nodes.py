@@ -13,14 +13,14 @@ from typing import Annotated
 
 import typer
 
-from cli.completion import complete_az, complete_node, default_folder
+from cli.completion import complete_az, complete_node
 from cli.console import note, out, say, show
 from cli.members.listing import node_list, node_table, notes
 from cli.members.waiting import wait_for
 from cli.options import DEFAULT_DATA_HELP, DataOption, JsonOption
 from local import membership
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.folder import DEFAULT_FOLDER, ClusterFolder, default_folder
 from local.invocation import TRIZONE
 from local.joining import join_command
 from local.signals import StopRequests

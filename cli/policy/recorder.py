@@ -22,6 +22,7 @@ from cli.console import note
 from local.credentials import RouterClient, client_environment
 from local.errors import CommandError
 from local.folder import ClusterFolder
+from local.seed.remembered import environment_region
 from local.signals import STOP_SIGNALS
 from topology.settings import RouterSettings
 from wire.http_client import HttpError
@@ -118,7 +119,7 @@ class Recorder:
 
     def _environment(self, inherited: Mapping[str, str], credentials: Mapping[str, str]) -> dict[str, str]:
         ours = client_environment(self._settings)
-        if region := inherited.get("AWS_REGION") or inherited.get("AWS_DEFAULT_REGION"):
+        if region := environment_region(inherited):
             ours |= {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
         if ca_file := ours.get("AWS_CA_BUNDLE"):
             # The SDK for JavaScript does not read AWS_CA_BUNDLE.

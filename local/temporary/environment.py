@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from local.seed.remembered import environment_region
+
 # These would select other credentials or another endpoint, or are left over from another cluster.
 _REMOVED: Final = frozenset(
     {
@@ -33,7 +35,7 @@ def redirected(
     """
     result = {name: value for name, value in environment.items() if name not in _REMOVED} | dict(cluster)
     result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])
-    region = next(filter(None, map(environment.get, _REGIONS)), "")
+    region = environment_region(environment)
     if region and keeps_region:
         result |= dict.fromkeys(_REGIONS, region)
     if any(name.lower() in ("http_proxy", "https_proxy", "all_proxy") for name in environment):
