@@ -163,6 +163,23 @@ kms:
 #   attribute_lists_max: 100000     # distinct sets of top-level attribute names
 #   role: ""                        # role whose permissions apply to tables; if empty, those of the caller
 
+# Throttling, the history of consumed capacity, and auto scaling (docs/guides/capacity.md).
+capacity:
+  # throttling: false               # true: enforce all limits without `trizone throttle on`
+  # burst_s: 300                    # seconds of unused provisioned capacity that are saved for bursts
+  # initial_s: 1                    # seconds of provisioned capacity that are available when throttling starts
+  # key_range_read_units: 3000      # per second, for one key range and therefore for one key
+  # key_range_write_units: 1000
+  # on_demand_read_units: 12000     # per second, for a new on-demand table or global index
+  # on_demand_write_units: 4000
+  # peak_age_s: 1800                # time after a peak until an on-demand table can serve twice that peak
+  # table_quota_units: 40000        # per second, the most that an on-demand table can read, and write
+  # save_interval_ms: 5000          # interval at which a busy router saves its counts
+  # history_hours: 24               # time for which consumption and hot keys are kept
+  # scaling_period_s: 60            # period over which auto scaling averages consumption
+  # scale_out_periods: 2            # periods above the target after which capacity is raised
+  # scale_in_periods: 15            # periods well below the target after which capacity is lowered
+
 # Behavior of DynamoDB Local, for the single container (docs/guides/containers.md).
 dynamodb_local:
   # shared_db: false                # true: all regions see the same tables, which are in us-east-1

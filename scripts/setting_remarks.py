@@ -212,6 +212,23 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "dax.nodes.listen_host": "Address to listen on, if different from `host`.",
         "dax.nodes.advertised_address": "IP address that clients are told to connect to, if they cannot reach `host`.",
         "dax.nodes.advertised_port": "Port that clients are told to connect to. If 0, it is `port`.",
+        "capacity.throttling": "Throttle requests that exceed a limit, unless `trizone throttle` says otherwise. "
+        "Consumption is counted either way.",
+        "capacity.burst_s": "Seconds of unused provisioned capacity that a table or global index saves for bursts.",
+        "capacity.initial_s": "Seconds of provisioned capacity that are available when throttling starts.",
+        "capacity.key_range_read_units": "Read units per second that one key range, and therefore one key, can use.",
+        "capacity.key_range_write_units": "Write units per second that one key range can use.",
+        "capacity.on_demand_read_units": "Read units per second that a new on-demand table or global index can use.",
+        "capacity.on_demand_write_units": "Write units per second that a new on-demand table or global index can use.",
+        "capacity.peak_age_s": "Time after a peak until an on-demand table can serve twice that peak.",
+        "capacity.table_quota_units": "The account's quota of read units and of write units per second for one "
+        "on-demand table or global index.",
+        "capacity.save_interval_ms": "Interval at which a busy router saves its counts. Until then, other routers do "
+        "not see them.",
+        "capacity.history_hours": "Time for which consumption and hot keys are kept.",
+        "capacity.scaling_period_s": "Period over which auto scaling averages consumption. Shorten it for tests.",
+        "capacity.scale_out_periods": "Consecutive periods above the target after which capacity is raised.",
+        "capacity.scale_in_periods": "Consecutive periods well below the target after which capacity is lowered.",
         "dynamodb_local.shared_db": "Serve every client's requests in one region (`regions.own`, or else `us-east-1`), "
         "whichever region they are signed for. All regions then see the same tables, as with DynamoDB Local's "
         "`-sharedDb`. ARNs and `aws:RequestedRegion` name that region.",

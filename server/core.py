@@ -15,6 +15,7 @@ from functools import partial
 from archive.stores import Stores
 from router import limits
 from router.access.authorizer import Authorizer
+from router.capacity.meter import Meter
 from router.counts import Counts
 from router.operations.admission import Admission
 from router.operations.call import ReadTogether, Services, WriteIds, WriteTogether
@@ -61,6 +62,7 @@ class RouterCore:
     # By kind: write, read.
     transactions: Mapping[str, TransactionCounts]
     cluster: Cluster
+    meter: Meter
 
     @property
     def authorizer(self) -> Authorizer:
@@ -145,6 +147,7 @@ def build_core(
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
+    meter = Meter(copy, settings.capacity, random.Random(router_id).random)
     write_together, read_together = _coordinators(dispatcher, rng, transactions)
 
     def services_of(operations: Operations) -> Services:
@@ -176,4 +179,4 @@ def build_core(
     port.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
-    return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster)
+    return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster, meter)

@@ -23,7 +23,7 @@ from runtime.tasks import TaskOwner
 from server.core import build_core
 from services.backups.start_recording import OPENING_MS_MAX
 from services.encryption.start_up import apply_settings
-from services.jobs.table import ACTIVATION_S_MAX
+from services.jobs.hidden_tables import ACTIVATION_S_MAX
 from simulation.clock import DriftingClock
 from simulation.knobs import Encryption, Knobs
 from simulation.life import Life

@@ -26,6 +26,7 @@ from runtime.spelling import did_you_mean
 from topology import relations
 from topology.addresses import Host, Identifier, ListenHost, Port, join_address
 from topology.archive_settings import ArchiveSettings, S3Settings
+from topology.capacity_settings import CapacitySettings
 from topology.dax_settings import CacheNodeSettings, DaxSettings, built_in_cache_nodes
 from topology.dynamodb_local_settings import SHARED_REGION, DynamoDbLocalSettings
 from topology.function_settings import DestinationSettings, FunctionSettings, KinesisSettings
@@ -269,6 +270,7 @@ class ClusterSettings(Section):
     kms: KmsSettings = KmsSettings()
     private_links: Annotated[tuple[PrivateLink, ...], Field(max_length=64)] = ()
     dax: DaxSettings = DaxSettings()
+    capacity: CapacitySettings = CapacitySettings()
     dynamodb_local: DynamoDbLocalSettings = DynamoDbLocalSettings()
     fault_injection: FaultInjectionSettings = FaultInjectionSettings()
     logging: LoggingSettings = LoggingSettings()
@@ -277,7 +279,7 @@ class ClusterSettings(Section):
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Older programs read the resolved file until an upgrade is finished, and refuse keys that they do not know."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
-        newer += ["security", "kms", "private_links", "dax", "dynamodb_local"]
+        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
 

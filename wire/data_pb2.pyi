@@ -53,6 +53,7 @@ class OperationFlag(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RETURN_UPDATED_NEW: _ClassVar[OperationFlag]
     RETURN_COLLECTION_SIZE: _ClassVar[OperationFlag]
     BEHIND_JOURNAL: _ClassVar[OperationFlag]
+    MEASURE: _ClassVar[OperationFlag]
 
 class TokenState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -93,6 +94,7 @@ class ResultStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TRANSACTION_CONFLICT: _ClassVar[ResultStatus]
     HISTORY_FULL: _ClassVar[ResultStatus]
     REPLICATED_CONFLICT: _ClassVar[ResultStatus]
+    THROTTLED: _ClassVar[ResultStatus]
 OPERATION_KIND_UNSPECIFIED: OperationKind
 GET_STRONG: OperationKind
 GET_EVENTUAL: OperationKind
@@ -133,6 +135,7 @@ RETURN_UPDATED_OLD: OperationFlag
 RETURN_UPDATED_NEW: OperationFlag
 RETURN_COLLECTION_SIZE: OperationFlag
 BEHIND_JOURNAL: OperationFlag
+MEASURE: OperationFlag
 TOKEN_FREE: TokenState
 TOKEN_IN_PROGRESS: TokenState
 TOKEN_MISMATCH: TokenState
@@ -161,6 +164,7 @@ TABLE_INDEXED: ResultStatus
 TRANSACTION_CONFLICT: ResultStatus
 HISTORY_FULL: ResultStatus
 REPLICATED_CONFLICT: ResultStatus
+THROTTLED: ResultStatus
 
 class RangeRead(_message.Message):
     __slots__ = ("index_id", "start", "end", "backward", "limit", "bytes_max", "count_only", "key_names", "projected", "fetch")
@@ -423,7 +427,7 @@ class Shipment(_message.Message):
     def __init__(self, table_name: _Optional[str] = ..., sender_id: _Optional[int] = ..., receiver_id: _Optional[int] = ..., rows: _Optional[_Union[VersionedRows, _Mapping]] = ..., clock: _Optional[int] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "partition", "kind", "table_id", "key", "item", "expressions", "flags", "request_id", "range", "term", "is_repeat", "issued_at", "owner")
+    __slots__ = ("id", "partition", "kind", "table_id", "key", "item", "expressions", "flags", "request_id", "range", "term", "is_repeat", "issued_at", "owner", "exhausted_indexes")
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -438,6 +442,7 @@ class Operation(_message.Message):
     IS_REPEAT_FIELD_NUMBER: _ClassVar[int]
     ISSUED_AT_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
+    EXHAUSTED_INDEXES_FIELD_NUMBER: _ClassVar[int]
     id: int
     partition: int
     kind: OperationKind
@@ -452,7 +457,18 @@ class Operation(_message.Message):
     is_repeat: bool
     issued_at: int
     owner: RequestOwner
-    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: bool = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ...) -> None: ...
+    exhausted_indexes: _containers.RepeatedCompositeFieldContainer[ExhaustedIndex]
+    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: bool = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ..., exhausted_indexes: _Optional[_Iterable[_Union[ExhaustedIndex, _Mapping]]] = ...) -> None: ...
+
+class ExhaustedIndex(_message.Message):
+    __slots__ = ("index_id", "key_ranges", "slices")
+    INDEX_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_RANGES_FIELD_NUMBER: _ClassVar[int]
+    SLICES_FIELD_NUMBER: _ClassVar[int]
+    index_id: int
+    key_ranges: _containers.RepeatedScalarFieldContainer[int]
+    slices: int
+    def __init__(self, index_id: _Optional[int] = ..., key_ranges: _Optional[_Iterable[int]] = ..., slices: _Optional[int] = ...) -> None: ...
 
 class RouterHello(_message.Message):
     __slots__ = ("router_id", "cluster_id", "az", "process_id", "stream", "level")
@@ -483,12 +499,16 @@ class RouterFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ...) -> None: ...
 
 class IndexUnits(_message.Message):
-    __slots__ = ("index_id", "units")
+    __slots__ = ("index_id", "units", "ring_hash", "key_json")
     INDEX_ID_FIELD_NUMBER: _ClassVar[int]
     UNITS_FIELD_NUMBER: _ClassVar[int]
+    RING_HASH_FIELD_NUMBER: _ClassVar[int]
+    KEY_JSON_FIELD_NUMBER: _ClassVar[int]
     index_id: int
     units: int
-    def __init__(self, index_id: _Optional[int] = ..., units: _Optional[int] = ...) -> None: ...
+    ring_hash: bytes
+    key_json: bytes
+    def __init__(self, index_id: _Optional[int] = ..., units: _Optional[int] = ..., ring_hash: _Optional[bytes] = ..., key_json: _Optional[bytes] = ...) -> None: ...
 
 class Result(_message.Message):
     __slots__ = ("id", "status", "item", "message", "leader", "old_size", "new_size", "index_units", "collection_bytes", "count", "scanned", "bytes_read", "fetched_units", "last_key")

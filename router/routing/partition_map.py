@@ -31,6 +31,7 @@ class PartitionMap:
         "_replica_delay_ms",
         "addresses",
         "azs",
+        "count",
         "locate",
         "preferred_leaders",
         "replicas",
@@ -43,6 +44,8 @@ class PartitionMap:
         # A bound method: one call on the hot path instead of two.
         self.locate = ring.locate
         self._ranges = tuple((partition, *ring.range_of(partition)) for partition in ring.ids)
+        # Of data partitions.
+        self.count = len(ring.ids)
         self.version = catalog.version
         # What a command said; None: nothing, and cluster.yaml holds.
         self._replica_delay_ms = told(catalog, "replica_delay_ms")

@@ -20,7 +20,7 @@ from dynamo.errors import DynamoError, service_unavailable
 from router.operations.tables import SYSTEM_REGION
 from router.routing.catalog_copy import CatalogCopy
 from services.jobs.client import Json, LocalClient
-from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
+from services.jobs.hidden_tables import create_hidden_table
 
 TABLE: Final = "jobs"
 # A lease that was not renewed for so long may be taken.
@@ -29,7 +29,6 @@ LEASE_S: Final = 10.0
 ABANDONED_AFTER_MS: Final = 30_000
 ADD_ATTEMPTS_MAX: Final = 20
 ADD_PAUSE_MS_MAX: Final = 50
-ACTIVATION_S_MAX: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,22 +247,4 @@ class JobTable:
 
     async def create(self) -> None:
         """Make the table unless it is there."""
-        place = SYSTEM_REGION, TABLE
-        if place in self._copy.tables.active:
-            return
-        if self._copy.level < STREAMS_LEVEL:
-            # Older routers would let clients at the table.
-            raise service_unavailable(needs_finished_upgrade("Background jobs"))
-        keys = {"kind": "HASH", "id": "RANGE"}
-        with ignoring("ResourceInUseException"):
-            await self._call(
-                "CreateTable",
-                KeySchema=[{"AttributeName": name, "KeyType": role} for name, role in keys.items()],
-                AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in keys],
-                BillingMode="PAY_PER_REQUEST",
-            )
-        ended = asyncio.Event()
-        self._copy.watch(lambda tables: place in tables.active, lambda _: ended.set(), self._now_s() + ACTIVATION_S_MAX)
-        await ended.wait()
-        if place not in self._copy.tables.active:
-            raise service_unavailable()
+        await create_hidden_table(self._client, self._copy, self._now_s, TABLE, {"kind": "S", "id": "S"})

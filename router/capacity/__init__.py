@@ -1,0 +1,1 @@
+"""Counts the capacity that requests consume, and throttles them."""

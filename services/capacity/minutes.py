@@ -1,0 +1,65 @@
+"""The consumption and the hot keys of a table or global index, minute by minute, summed over all processes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final, Literal
+
+from dynamo.throttling import Limit
+from dynamo.values import Item
+from topology.capacity import Capacity
+
+MINUTE_S: Final = 60
+MINUTE_MS: Final = 60_000
+
+# By partition key, or by partition and sort key. Reads and writes are weighted by units, the others by events.
+Ranking = Literal["reads", "writes", "item_reads", "item_writes", "throttled", "item_throttled"]
+
+
+@dataclass(slots=True)
+class Flow:
+    """Either the reads or the writes of one minute. The fields are those of router.capacity.usage.Usage."""
+
+    # As it was configured at the last activity in this minute.
+    capacity: Capacity
+    # Whether throttling was on at any time in this minute.
+    is_enforced: bool = False
+    # By the second of the minute. Seconds without consumption are missing.
+    units: dict[int, float] = field(default_factory=dict)
+    # By key range, and then by second.
+    range_units: dict[int, dict[int, float]] = field(default_factory=dict)
+    events: int = 0
+    smallest: float = 0.0
+    largest: float = 0.0
+    throttled_events: int = 0
+    throttled: dict[Limit, int] = field(default_factory=dict)
+    # By second.
+    throttled_units: dict[int, float] = field(default_factory=dict)
+    throttled_requests: dict[str, int] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Minute:
+    start_ms: int
+    reads: Flow
+    writes: Flow
+
+
+@dataclass(frozen=True, slots=True)
+class HotKey:
+    """It is user data."""
+
+    # The hash of its partition key, which places it in a partition and a key range.
+    ring_hash: bytes
+    attributes: Item
+    # An estimate.
+    weight: float
+
+
+@dataclass(slots=True)
+class KeyMinute:
+    start_ms: int
+    # The heaviest keys come first. A ranking without keys is missing.
+    keys: dict[Ranking, list[HotKey]] = field(default_factory=dict)
+    # The weight of all keys, including those that are not listed. Scans have no key and are not included.
+    totals: dict[Ranking, float] = field(default_factory=dict)

@@ -1,0 +1,1 @@
+"""CloudWatch metrics and contributor insights."""
