@@ -1,0 +1,28 @@
+"""Who may see the hot keys of a table or global index.
+
+Invariant: a caller sees no key that its policies would keep it from reading with a Scan.
+"""
+
+from __future__ import annotations
+
+from access.callers import Caller, Need
+from dynamo.arns import table_arn
+from dynamo.indexes import IndexDefinition
+from router.access.authorizer import Authorizer
+from topology.tables import TableInfo
+
+
+def require_keys(authorizer: Authorizer, caller: Caller, table: TableInfo, index: IndexDefinition | None) -> None:
+    """Raises DynamoError unless the caller may scan the key attributes of all items. Confirm the catalog first."""
+    arn = table_arn(table.region, table.name) + ("" if index is None else f"/index/{index.name}")
+    conditions = {
+        "dynamodb:select": ("SPECIFIC_ATTRIBUTES",),
+        "dynamodb:attributes": table.key_schema.names if index is None else index.key_names,
+    }
+    # A real Scan has no partition keys, and so passes every ForAllValues condition on them. A star stands for all keys,
+    # which stops a caller that is restricted to some.
+    places = ("first", "second", "third", "fourth")[: 1 if index is None else len(index.partition)]
+    all_keys = dict.fromkeys(("dynamodb:leadingkeys", *(f"dynamodb:{one}partitionkeyvalues" for one in places)), ("*",))
+    authorizer.require(caller, [Need("dynamodb:Scan", arn, context) for context in (conditions, conditions | all_keys)])
+    if table.key is not None:
+        authorizer.require_key(caller, ["kms:Decrypt"], table.key.arn, table.name)

@@ -1,0 +1,193 @@
+"""Replays recorded consumption against the limits, to estimate what throttling would have refused. Pure.
+
+The history has one total per second, so the replay assumes that the events of a second are evenly spread and of equal
+size. It never refuses a second in which throttling was on: those seconds report what was really throttled.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import ceil
+from typing import NamedTuple
+
+from dynamo.throttling import Limit
+from services.capacity.minutes import MINUTE_MS, MINUTE_S, Flow, Minute
+from topology.capacity import Capacity, Rule, Rules, rules_of
+from topology.capacity_settings import CapacitySettings
+
+
+class Second(NamedTuple):
+    """Either the reads or the writes of one second with activity."""
+
+    time_s: int
+    capacity: Capacity
+    rules: Rules
+    # Throttling was on, so `refused` is real.
+    is_enforced: bool
+    consumed: float
+    # The units that clients asked for, and those that throttling admitted or would have admitted.
+    demand: float
+    admitted: float
+    # The key range with the highest consumption, and the units that it admitted or would have admitted.
+    busiest_range: int
+    range_admitted: float
+    # Events, in total and by limit.
+    refused: float
+    refused_by: Mapping[Limit, float]
+
+    @property
+    def minute_ms(self) -> int:
+        return self.time_s // MINUTE_S * MINUTE_MS
+
+
+def would_throttle(
+    minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int
+) -> dict[int, tuple[dict[Limit, int], dict[Limit, int]]]:
+    """The estimated read and write events by limit, for the `start_ms` of every minute. Each event counts once.
+
+    Pass `capacity.burst_s` of earlier minutes too. A long history takes a while, so call this in a thread.
+    """
+    totals = {minute.start_ms: (Counter[Limit](), Counter[Limit]()) for minute in minutes}
+    for is_write in (False, True):
+        for second in replay(minutes, settings, partitions, created_at_ms, is_write=is_write):
+            if not second.is_enforced:
+                totals[second.minute_ms][is_write].update(second.refused_by)
+    return {start_ms: (_rounded(reads), _rounded(writes)) for start_ms, (reads, writes) in totals.items()}
+
+
+def _rounded(events: Mapping[Limit, float]) -> dict[Limit, int]:
+    return {limit: round(count) for limit, count in events.items() if round(count)}
+
+
+def replay(
+    minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int, *, is_write: bool
+) -> Iterator[Second]:
+    """The seconds with activity, oldest first."""
+    buckets = _Buckets(created_at_ms / 1000 - settings.initial_s)
+    # When each minute starts to count as a previous peak, and its rate.
+    young_peaks: deque[tuple[int, float]] = deque()
+    peak, previous = 0.0, None
+    for minute in minutes:
+        flow, start_s = minute.writes if is_write else minute.reads, minute.start_ms // 1000
+        offsets = sorted(flow.units.keys() | flow.throttled_units.keys())
+        if not offsets:
+            continue
+        while young_peaks and young_peaks[0][0] <= start_s:
+            peak = max(peak, young_peaks.popleft()[1])
+        previous = previous or flow.capacity
+        rules = {one: rules_of(one, settings, partitions, peak) for one in (previous, flow.capacity)}
+        ranges, admitted = _ranges_by_second(flow), 0.0
+        for offset in offsets:
+            time_s = start_s + offset
+            capacity = previous if time_s < flow.capacity.changed_at_ms // 1000 else flow.capacity
+            buckets.refill(time_s, rules[capacity], capacity.changed_at_ms // 1000)
+            second = _replay_second(buckets, flow, time_s, capacity, rules[capacity], ranges.get(offset, {}))
+            admitted += second.admitted
+            yield second
+        young_peaks.append((start_s + MINUTE_S + settings.peak_age_s, admitted / MINUTE_S))
+        previous = flow.capacity
+
+
+def _ranges_by_second(flow: Flow) -> dict[int, dict[int, float]]:
+    ranges: dict[int, dict[int, float]] = {}
+    for key_range, seconds in flow.range_units.items():
+        for offset, units in seconds.items():
+            ranges.setdefault(offset, {})[key_range] = units
+    return ranges
+
+
+@dataclass(slots=True)
+class _Bucket:
+    rule: Rule
+    # What it has to spend until `until_s`. A large event can leave it negative.
+    level: float
+    until_s: float
+
+    def refill(self, time_s: int, rule: Rule, changed_s: int) -> None:
+        """Advance to the end of the second that starts at `time_s`. The rate changed to that of `rule` at some time."""
+        changed = min(time_s, max(self.until_s, changed_s))
+        level = min(self.rule.size, self.level + self.rule.rate * (changed - self.until_s))
+        self.level = min(rule.size, level + rule.rate * (time_s - changed)) + rule.rate
+        self.rule, self.until_s = rule, time_s + 1
+
+    def room(self, event_units: float) -> float:
+        """The units that it admits. The last event may overdraw it."""
+        return max(0, ceil(self.level / event_units)) * event_units
+
+
+class _Buckets:
+    """`empty_at_s` is when a provisioned bucket was empty, if it has been filling ever since."""
+
+    def __init__(self, empty_at_s: float) -> None:
+        self._empty_at_s = empty_at_s
+        self.whole: dict[Limit, _Bucket] = {}
+        # Full buckets are left out.
+        self.ranges: dict[int, _Bucket] = {}
+
+    def refill(self, time_s: int, rules: Rules, changed_s: int) -> None:
+        self.whole = {rule.limit: self.whole.get(rule.limit) or self._new(rule, time_s) for rule in rules.whole}
+        for rule in rules.whole:
+            self.whole[rule.limit].refill(time_s, rule, changed_s)
+        for bucket in self.ranges.values():
+            bucket.refill(time_s, rules.key_range, 0)
+
+    def _new(self, rule: Rule, time_s: int) -> _Bucket:
+        if rule.limit is Limit.PROVISIONED:
+            return _Bucket(rule, 0.0, min(time_s, self._empty_at_s))
+        return _Bucket(rule, rule.size, time_s)
+
+    def watch_ranges(self, time_s: int, rule: Rule, ranges: Mapping[int, float]) -> None:
+        """Add a bucket for each key range that consumes faster than it refills."""
+        for key_range, units in ranges.items():
+            if units > rule.rate and key_range not in self.ranges:
+                self.ranges[key_range] = _Bucket(rule, rule.size + rule.rate, time_s + 1)
+
+    def charge(self, units: float, ranges: Mapping[int, float], debt_max: float) -> None:
+        for bucket in self.whole.values():
+            bucket.level = max(bucket.level - units, min(bucket.level, -debt_max))
+        for key_range, bucket in self.ranges.items():
+            bucket.level = max(bucket.level - ranges.get(key_range, 0.0), min(bucket.level, -debt_max))
+        self.ranges = {key_range: one for key_range, one in self.ranges.items() if one.level < one.rule.size}
+
+
+def _replay_second(
+    buckets: _Buckets, flow: Flow, time_s: int, capacity: Capacity, rules: Rules, ranges: dict[int, float]
+) -> Second:
+    units = demand = admitted = flow.units.get(time_s % MINUTE_S, 0.0)
+    busiest = max(ranges, key=ranges.__getitem__, default=0)
+    event_units = sum(flow.units.values()) / flow.events if units and flow.events else 1.0
+    buckets.watch_ranges(time_s, rules.key_range, ranges)
+    refused, refused_by = 0.0, dict[Limit, float]()
+    if flow.is_enforced or flow.throttled_events:
+        if throttled_units := flow.throttled_units.get(time_s % MINUTE_S, 0.0):
+            part = throttled_units / sum(flow.throttled_units.values())
+            demand, refused = units + throttled_units, part * flow.throttled_events
+            refused_by = {limit: part * count for limit, count in flow.throttled.items()}
+    elif units:
+        limit, tightest = min(buckets.whole.items(), key=lambda entry: entry[1].level)
+        rooms = {one: bucket.room(event_units) for one, bucket in buckets.ranges.items() if ranges.get(one)}
+        passed = _passed_fraction(units, tightest.room(event_units), ranges, rooms)
+        excess = {one: max(0.0, passed * ranges[one] - room) for one, room in rooms.items()}
+        ranges = {one: passed * ranges[one] - excess.get(one, 0.0) for one in ranges}
+        for cause, refused_units in ((limit, (1 - passed) * units), (Limit.KEY_RANGE, sum(excess.values()))):
+            if refused_units:
+                admitted -= refused_units
+                refused += refused_units / event_units
+                refused_by[cause] = refused_by.get(cause, 0.0) + refused_units / event_units
+    buckets.charge(admitted, ranges, max(flow.largest, event_units))
+    is_enforced = flow.is_enforced or bool(flow.throttled_events)
+    range_admitted = ranges.get(busiest, 0.0)
+    return Second(
+        time_s, capacity, rules, is_enforced, units, demand, admitted, busiest, range_admitted, refused, refused_by
+    )
+
+
+def _passed_fraction(units: float, room: float, ranges: Mapping[int, float], rooms: Mapping[int, float]) -> float:
+    """The fraction of events that pass the table's own buckets. Those that a key range then refuses take no `room`."""
+    for key_range in sorted(rooms, key=lambda one: rooms[one] / ranges[one]):
+        if units <= room or rooms[key_range] / ranges[key_range] >= room / units:
+            break
+        units, room = units - ranges[key_range], room - rooms[key_range]
+    return 1.0 if units <= room else room / units
