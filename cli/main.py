@@ -43,6 +43,9 @@ COMMANDS = {
         Command("logs", "cli.processes:logs", "Print the log of a process as JSON lines."),
         Command("health", "cli.status:health", "Check the health of a process on this machine or in this container."),
         Command(
+            "keys", "cli.keys:keys", "Show whether a hot key or the capacity limits a table, and list its hottest keys."
+        ),
+        Command(
             "transactions",
             "cli.transactions:transactions",
             "Show open transactions, recently ended transactions and items in conflict.",
@@ -92,6 +95,11 @@ COMMANDS = {
             "Start a stopped process, or a region created by `up --regions`, and wait until it responds.",
         ),
         Command("fault", "cli.faults:fault", "Inject faults (requires `trizone up --fault-injection`)."),
+        Command(
+            "throttle",
+            "cli.throttle:throttle",
+            "Show or change which tables refuse requests that exceed their capacity.",
+        ),
         Command("replica", "cli.staleness:replica", "Control the staleness of eventually consistent reads."),
         Command(
             "chaos",

@@ -7,7 +7,6 @@ else works where it is not installed.
 from __future__ import annotations
 
 import json
-import re
 from dataclasses import asdict
 from typing import Annotated
 
@@ -16,6 +15,7 @@ import typer
 from cli.console import note, out, say, show
 from cli.name_lookup import require_region, require_table
 from cli.options import DataOption, JsonOption, SettingOption, run_by_default, value_or_setting
+from cli.region_option import RegionOption, region_in
 from cli.streams.view import (
     HistoryRow,
     best_replicas,
@@ -34,7 +34,6 @@ from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.stream_api import StreamsApi
 from local.survey import Surveyor, operator_for
-from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
 from topology.addresses import join_address
@@ -46,33 +45,6 @@ ROLLOVER_TIMEOUT_S = 30.0
 _LOOK_INTERVAL_S = 0.05
 
 stream = typer.Typer(help="Read and manage table streams. The default command is `list`.")
-
-
-def _checked_region(name: str) -> str:
-    if name and not re.fullmatch(r"[a-z0-9-]{1,32}", name):
-        raise typer.BadParameter(f"invalid region {name!r}; expected a name such as {DEFAULT_REGION}")
-    return name
-
-
-RegionOption = Annotated[
-    str,
-    typer.Option(
-        "--region",
-        help=f"Region of the table (default: {DEFAULT_REGION}, or the cluster's own region in a multi-region setup).",
-        callback=_checked_region,
-    ),
-]
-
-
-def _region_in(folder: ClusterFolder, given: str) -> str:
-    """The region to ask. Raises CommandError if another cluster serves it."""
-    regions = folder.settings().regions
-    if any(other.name == given for other in regions.others):
-        root = folder.regions_root
-        option = root.region(given).option if root else " --data and that cluster's data directory"
-        text = f"region {given} is served by another cluster; this one serves {regions.own}"
-        raise CommandError(text, hint=f"run the command with{option}", exit_code=EXIT_USAGE)
-    return given or (regions.own if regions.others else DEFAULT_REGION)
 
 
 @stream.callback(invoke_without_command=True)
@@ -100,7 +72,7 @@ def tail(
     Example: trizone stream tail Orders --from-start --no-follow --json
     """
     folder = ClusterFolder(data)
-    addresses, region = _sdk_addresses(folder), _region_in(folder, region)
+    addresses, region = _sdk_addresses(folder), region_in(folder, region)
     try:
         from trizone import Client, Credentials, errors
     except ImportError as error:
@@ -155,7 +127,7 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
     Example: trizone stream list
     """
     folder = ClusterFolder(data)
-    settings, region = folder.settings(), _region_in(folder, region)
+    settings, region = folder.settings(), region_in(folder, region)
     nodes = list(Surveyor(folder).poll().statuses.values())
     replicas = best_replicas(nodes)
     api = StreamsApi(settings, region, folder.commands)
@@ -241,7 +213,7 @@ def rollover(
     Example: trizone stream rollover Orders
     """
     folder = ClusterFolder(data)
-    settings, region = folder.settings(), _region_in(folder, region)
+    settings, region = folder.settings(), region_in(folder, region)
     api = StreamsApi(settings, region, folder.commands)
     described = next((one for one in api.streams(table) if one["StreamStatus"] == "ENABLED"), None)
     if described is None:

@@ -19,11 +19,13 @@ from access.callers import Caller
 from runtime.clock import SystemClock
 from server.admin import guard, limits, routes
 from server.admin.dax import DaxBridge
+from server.admin.keys import KeysBridge
 from server.admin.peers import End
 from server.admin.replies import Refusal, Reply
 from server.admin.reset import ResetBridge
 from server.admin.rights import Rights, SnapshotFilter
 from server.admin.sign_in import SignIn, Visitor
+from server.admin.throttling import ThrottlingBridge
 from server.admin.watcher import TooManyViewers
 
 PAGE = Path(__file__).parent / "page"
@@ -67,7 +69,9 @@ class Console(Protocol):
     sign_in: SignIn
     rights: Rights
     dax: DaxBridge
+    keys: KeysBridge
     resets: ResetBridge
+    throttling: ThrottlingBridge
 
     def snapshots(self) -> Generator[bytes]:
         """The cluster as it is, again and again. Raises TooManyViewers."""
@@ -201,6 +205,7 @@ class Application:
             "/api/dax-ttls": lambda: console.dax.set_ttls(_object(body)),
             "/api/encryption": console.encryption,
             "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
+            "/api/keys": lambda: console.keys.report(caller, _object(body), region),
             "/api/links": lambda: console.link(body),
             "/api/regions": console.regions,
             routes.RESET: lambda: console.resets.reset(caller, _object(body)),
@@ -208,6 +213,8 @@ class Application:
             "/api/schedules": lambda: console.schedule(caller, _object(body), region),
             "/api/session": lambda: self._session(caller),
             "/api/sign-out": lambda: Reply(b"{}", headers=[console.sign_in.end_session(visitor)]),
+            "/api/throttle": lambda: console.throttling.switch(_object(body)),
+            "/api/throttling": lambda: console.throttling.report(),
             # For commands. Who gets this far could read the token from the page as well.
             "/api/token": lambda: orjson.dumps({"token": console.token, "cluster_id": console.cluster_id}),
             "/api/transactions": console.transactions,

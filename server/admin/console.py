@@ -33,6 +33,7 @@ from server.admin.calls import LoopCalls
 from server.admin.dax import DaxBridge
 from server.admin.encryption import EncryptionBridge
 from server.admin.faults import WrongFault, act
+from server.admin.keys import KeysBridge
 from server.admin.nodes import WRONG_TOKEN
 from server.admin.peers import End, is_own_user
 from server.admin.problems import ProblemReader, checks_of
@@ -45,6 +46,7 @@ from server.admin.routes import backup_needs, schedule_needs
 from server.admin.server import AdminServer
 from server.admin.sign_in import ROUTER_HEADER, SignIn, router_proof
 from server.admin.snapshots import ClusterSnapshots, Surroundings
+from server.admin.throttling import ThrottlingBridge
 from server.admin.traffic import read_counters
 from server.admin.transactions import TransactionReports
 from server.admin.triggers import trigger_status
@@ -115,7 +117,11 @@ class RouterConsole:
         mappings = Mappings(core.cluster, Names(settings, identity.folder))
         self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)
         self.dax = DaxBridge(core.cluster, wait_s)
+        self.keys = KeysBridge(core.cluster, self.own_region, wait_s)
         self.resets = ResetBridge(core.cluster, self.rights, wait_s)
+        self.throttling = ThrottlingBridge(
+            core.cluster, wait_s, self.own_region, lambda: self._surroundings.places().addresses
+        )
         checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
         snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)

@@ -55,6 +55,8 @@ ROUTES: Final[Mapping[str, Route]] = {
     ),
     "/api/dax": Route("POST", "trizone:DescribeDax"),
     "/api/encryption": Route("POST", "trizone:DescribeEncryption", reads=_DESCRIBE),
+    # The handler checks the permissions on the one table and its keys.
+    "/api/keys": Route("POST", "trizone:DescribeHotKeys"),
     "/api/regions": Route("POST", "trizone:DescribeRegions", reads=_DESCRIBE),
     # The report shows the keys of items.
     "/api/transactions": Route("POST", "trizone:DescribeTransactions", reads=(("dynamodb:Scan", ""),)),
@@ -82,6 +84,8 @@ ROUTES: Final[Mapping[str, Route]] = {
     ),
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
     "/api/schedules": Route("POST", "trizone:UpdateBackupSchedule"),
+    "/api/throttle": Route("POST", "trizone:UpdateThrottling", reads=_DESCRIBE),
+    "/api/throttling": Route("POST", "trizone:DescribeThrottling", reads=_DESCRIBE),
 }
 # A snapshot of the cluster summarizes these reports.
 SUMMARIZED: Final = ("/api/backups", "/api/encryption", "/api/regions", "/api/triggers")

@@ -57,6 +57,7 @@ ACTIONS = {
     "/api/dax-flush": "trizone:FlushDax",
     "/api/dax-ttls": "trizone:UpdateDaxTtls",
     "/api/faults": "trizone:InjectFault",
+    "/api/keys": "trizone:DescribeHotKeys",
     "/api/links": "trizone:UpdateRegionLink",
     "/api/reset": "trizone:ResetCluster",
     "/api/root-key": "trizone:RotateRootKey",
@@ -88,6 +89,7 @@ class StubConsole:
 
     def __init__(self, sign_in: SignIn, rights: Rights) -> None:
         self.sign_in, self.rights, self.dax, self.resets = sign_in, rights, self, self
+        self.keys = self
 
     def snapshots(self) -> Generator[bytes]:
         while True:

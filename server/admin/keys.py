@@ -1,0 +1,57 @@
+"""The endpoint of `trizone keys` and of the console's Capacity view."""
+
+from __future__ import annotations
+
+import threading
+from http import HTTPStatus
+from typing import Final
+
+import orjson
+
+from access.callers import Caller
+from dynamo.errors import DynamoError
+from router.http.authorization import scope_of
+from server.admin.loop_bridge import LoopBridge
+from server.admin.replies import Refusal
+from services.capacity.keys_api import describe_keys
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+
+# In progress at once. Each holds the history of a table in memory.
+REPORTS_MAX: Final = 4
+# The extra time for reading and replaying a long history.
+REPORT_MARGIN_S: Final = 30.0
+
+
+class KeysBridge(LoopBridge):
+    """Serves /api/keys."""
+
+    def __init__(self, cluster: Cluster, own_region: str, wait_s: float) -> None:
+        super().__init__(cluster, wait_s + REPORT_MARGIN_S)
+        self._own_region = own_region
+        self._free = threading.Semaphore(REPORTS_MAX)
+
+    def report(self, caller: Caller, body: Json, region: str) -> bytes:
+        """The diagnosis of a table. `{"save_only": true}` only saves what this router has counted. Raises Refusal."""
+        if body == {"save_only": True}:
+            return orjson.dumps(self._run(self._save()))
+        if not self._free.acquire(blocking=False):
+            text = f"too many capacity reports are in progress on this router (limit {REPORTS_MAX}); try again"
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, text)
+        try:
+            return orjson.dumps(self._run(self._report(caller, body, region or self._own_region)))
+        finally:
+            self._free.release()
+
+    async def _save(self) -> Json:
+        return {}
+
+    async def _report(self, caller: Caller, body: Json, region: str) -> Json:
+        # Like a client's region, it must not name the region of the hidden tables.
+        region = scope_of(f"console/0/{region}/dynamodb/aws4_request".encode()).region
+        try:
+            return await describe_keys(self._cluster, caller, region, body)
+        except DynamoError as error:
+            if error.code == "AccessDeniedException":
+                raise Refusal(HTTPStatus.FORBIDDEN, error.message) from error
+            raise

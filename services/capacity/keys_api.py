@@ -1,0 +1,98 @@
+"""The operation behind `trizone keys` and the console's Capacity view: reads a table's history and diagnoses it.
+
+Invariant: a caller that may not read the keys gets none, neither in the lists nor in the sentence.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from access.callers import Caller, Need
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError, resource_not_found, service_unavailable, validation
+from dynamo.indexes import IndexDefinition
+from router.operations.tables import check_key
+from runtime.spelling import did_you_mean
+from services.capacity.history import read_keys, read_minutes
+from services.capacity.key_access import require_keys
+from services.capacity.keys_report import History, Subject, build_report
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from topology.capacity import capacity_of
+from topology.tables import TableInfo
+from topology.throttling import Switches
+from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
+
+SINCE_S_MAX: Final = 24 * 3600
+TOP_MAX: Final = 100
+
+_Name = Annotated[str, Field(min_length=1, max_length=255)]
+
+
+class _Request(BaseModel):
+    model_config = ConfigDict(extra="forbid", strict=True)
+
+    table: _Name
+    index: _Name | None = None
+    since_s: Annotated[int, Field(ge=1, le=SINCE_S_MAX)] = 900
+    top: Annotated[int, Field(ge=1, le=TOP_MAX)] = 10
+
+
+async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Json) -> Json:
+    """The report of services.capacity.keys_report. Raises DynamoError."""
+    request = _parse(body)
+    await cluster.confirm()
+    cluster.authorizer.require(caller, [Need("dynamodb:DescribeTable", table_arn(region, request.table))])
+    if cluster.copy.level < CAPACITY_LEVEL:
+        raise validation(needs_finished_upgrade("The history of capacity"))
+    if (table := cluster.copy.tables.find(region, request.table)) is None:
+        raise resource_not_found(f"table {request.table!r} not found in {region}")
+    if (partition_map := cluster.copy.partition_map) is None:
+        raise service_unavailable("the cluster has no partitions yet")
+    subject = Subject(
+        table=table,
+        index=request.index,
+        since_s=request.since_s,
+        end_ms=cluster.clock.wall_ms(),
+        top=request.top,
+        settings=cluster.settings.capacity,
+        switch=Switches(cluster.copy.catalog, setting=cluster.settings.capacity.throttling).of(table),
+        partitions=partition_map.count,
+        locate=partition_map.locate,
+    )
+    indexes = [None, *table.global_indexes] if request.index is None else [_global_index(table, request.index)]
+    histories = [await _read_history(cluster, caller, subject, index) for index in indexes]
+    return await cluster.offload(build_report, subject, histories)
+
+
+def _parse(body: Json) -> _Request:
+    try:
+        return _Request.model_validate(body)
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise validation(f"invalid parameter {first['loc'][0]!r:.100}: {first['msg']}") from None
+
+
+def _global_index(table: TableInfo, name: str) -> IndexDefinition:
+    indexes = {index.name: index for index in table.global_indexes}
+    if name in indexes:
+        return indexes[name]
+    if table.index(name) is not None:
+        raise validation(f"{name} is a local index, which uses the capacity of its table")
+    raise validation(f"table {table.name} has no global index {name!r}{did_you_mean(name, indexes)}")
+
+
+async def _read_history(cluster: Cluster, caller: Caller, subject: Subject, index: IndexDefinition | None) -> History:
+    table, settings = subject.table, subject.settings
+    # Earlier minutes decide how much burst capacity was left, and how far an on-demand table had grown.
+    earlier_s = settings.burst_s if capacity_of(table, index, is_write=True).provisioned else 2 * settings.peak_age_s
+    minutes = await read_minutes(cluster, table, index, subject.start_ms - earlier_s * 1000, subject.end_ms + 1)
+    try:
+        require_keys(cluster.authorizer, caller, table, index)
+        check_key(table)
+    except DynamoError as error:
+        return History(index=index, minutes=minutes, keys_error=error.message)
+    keys = await read_keys(cluster, table, index, subject.start_ms, subject.end_ms + 1)
+    return History(index=index, minutes=minutes, keys=keys)

@@ -1,0 +1,183 @@
+"""Builds the report of `trizone keys` and the console from the history of a table. Pure.
+
+docs/guides/hot_keys.md describes the JSON.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from math import ceil
+from typing import Final
+
+from dynamo.indexes import IndexDefinition
+from services.capacity.diagnosis import Finding, KeyShare, Load, diagnose, shares
+from services.capacity.minutes import MINUTE_MS, KeyMinute, Minute
+from services.capacity.rankings import merged_keys
+from services.capacity.replay import Second, replay
+from services.capacity.sentence import sentence, short_key
+from services.jobs.client import Json
+from topology.capacity import Rules, capacity_of, key_range_of, rules_of
+from topology.capacity_settings import CapacitySettings
+from topology.tables import TableInfo
+from topology.throttling import Switch
+
+POINTS_MAX: Final = 120
+_STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class History:
+    """That of the table, or of one of its global indexes."""
+
+    index: IndexDefinition | None
+    # They may begin before the window.
+    minutes: Sequence[Minute]
+    keys: Sequence[KeyMinute] = ()
+    # Why the keys are missing.
+    keys_error: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Subject:
+    """What a report is about."""
+
+    table: TableInfo
+    # The index that was asked for.
+    index: str | None
+    since_s: int
+    end_ms: int
+    top: int
+    settings: CapacitySettings
+    switch: Switch | None
+    partitions: int
+    # Maps a hash to its partition.
+    locate: Callable[[bytes], int]
+
+    @property
+    def start_ms(self) -> int:
+        return (self.end_ms // 1000 - self.since_s) * 1000
+
+
+def build_report(subject: Subject, histories: Sequence[History]) -> Json:
+    """A long history takes a while, so call this in a thread."""
+    pairs = [[_load(subject, history, is_write=is_write) for is_write in (False, True)] for history in histories]
+    loads = [load for pair in pairs for load in pair]
+    finding, times = diagnose(loads), _point_times(loads)
+    resources = [
+        {
+            "index": reads.index,
+            "keys_error": history.keys_error,
+            "reads": _flow_json(subject, history, reads, times),
+            "writes": _flow_json(subject, history, writes, times),
+            "throttled_keys": _keys_json(shares(merged_keys(history.keys), "throttled")[: subject.top], "events"),
+        }
+        for history, (reads, writes) in zip(histories, pairs, strict=True)
+    ]
+    return {
+        "region": subject.table.region,
+        "table": subject.table.name,
+        "index": subject.index,
+        "start_ms": subject.start_ms,
+        "end_ms": subject.end_ms,
+        "step_s": times.step,
+        "sentence": sentence(finding, subject.table.name, subject.index, subject.since_s),
+        "finding": _finding_json(finding),
+        "resources": resources,
+    }
+
+
+def _configured_rules(subject: Subject, history: History, *, is_write: bool) -> Rules:
+    return rules_of(capacity_of(subject.table, history.index, is_write=is_write), subject.settings, subject.partitions)
+
+
+def _load(subject: Subject, history: History, *, is_write: bool) -> Load:
+    index, switch, start_ms = history.index, subject.switch, subject.start_ms
+    seconds = replay(
+        history.minutes, subject.settings, subject.partitions, subject.table.created_at_ms, is_write=is_write
+    )
+    slices = _configured_rules(subject, history, is_write=is_write).slices
+    is_set = switch is not None and switch.left is not None and switch.index_id == (index.index_id if index else 0)
+    return Load(
+        index=None if index is None else index.name,
+        is_write=is_write,
+        seconds=[one for one in seconds if one.time_s * 1000 >= start_ms],
+        flows={
+            one.start_ms: one.writes if is_write else one.reads
+            for one in history.minutes
+            if one.start_ms + MINUTE_MS > start_ms
+        },
+        keys=history.keys,
+        key_range_of=lambda ring_hash: key_range_of(subject.locate(ring_hash), ring_hash, slices),
+        switch=switch if is_set else None,
+    )
+
+
+def _point_times(loads: Sequence[Load]) -> range:
+    """The start of each point. The points span the activity, with an empty one on either side."""
+    ends = [second.time_s for load in loads if load.seconds for second in (load.seconds[0], load.seconds[-1])]
+    if not ends:
+        return range(0)
+    first, last = min(ends), max(ends)
+    shortest = ceil((last - first + 1) / (POINTS_MAX - 3))
+    step = next((one for one in _STEPS_S if one >= shortest), shortest)
+    return range((first // step - 1) * step, (last // step + 2) * step, step)
+
+
+def _rate(rules: Rules) -> float:
+    return min(rule.rate for rule in rules.whole)
+
+
+def _events(seconds: Sequence[Second]) -> Json:
+    return {
+        "throttled": ceil(round(sum(one.refused for one in seconds if one.is_enforced), 2)),
+        "would_throttle": round(sum(one.refused for one in seconds if not one.is_enforced)),
+    }
+
+
+def _flow_json(subject: Subject, history: History, load: Load, times: range) -> Json:
+    capacity = capacity_of(subject.table, history.index, is_write=load.is_write)
+    rate = _rate(_configured_rules(subject, history, is_write=load.is_write))
+    # Only the replay knows how far earlier peaks have raised an on-demand table.
+    if load.seconds and load.seconds[-1].capacity == capacity:
+        rate = _rate(load.seconds[-1].rules)
+    return {
+        "mode": "provisioned" if capacity.provisioned else "on_demand",
+        "capacity": rate,
+        "units": sum(one.consumed for one in load.seconds),
+        "peak": max((one.consumed for one in load.seconds), default=0.0),
+        **_events(load.seconds),
+        "keys": _keys_json(load.hot_keys()[: subject.top], "units"),
+        "items": _keys_json(load.hot_keys(by_item=True)[: subject.top], "units"),
+        "series": _series(load.seconds, times, rate),
+    }
+
+
+def _series(seconds: Sequence[Second], times: range, current_rate: float) -> list[Json]:
+    by_point: dict[int, list[Second]] = {time_s: [] for time_s in times}
+    for second in seconds:
+        by_point[second.time_s - second.time_s % times.step].append(second)
+    points, rate = [], _rate(seconds[0].rules) if seconds else current_rate
+    for time_s, own in by_point.items():
+        rate = _rate(own[-1].rules) if own else rate
+        consumed = round(sum(one.consumed for one in own) / times.step, 3)
+        points.append({"time_ms": time_s * 1000, "consumed": consumed, "capacity": rate, **_events(own)})
+    return points
+
+
+def _keys_json(keys: Sequence[KeyShare], unit: str) -> list[Json]:
+    return [
+        {"key": one.attributes, "text": short_key(one.attributes), unit: round(one.weight, 1), "share": one.share}
+        for one in keys
+    ]
+
+
+def _finding_json(finding: Finding) -> Json:
+    return {
+        "state": finding.state,
+        "cause": finding.cause,
+        "limit": None if finding.limit is None else finding.limit.value,
+        "index": finding.index,
+        "kind": None if finding.state == "idle" else "writes" if finding.is_write else "reads",
+        "hottest_share": None if finding.key is None else finding.key.share,
+    }
