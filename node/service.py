@@ -236,7 +236,10 @@ class NodeService:
             settings_json=self._settings_json if request.with_settings else b"",
             founders_met=sorted(host.directory.founders_met),
             encryption=self._tables.encryption.status(),
+            throttling=host.catalog.throttling if host.catalog is not None else (),
         )
+        for session in host.sessions:
+            status.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
         catalog = host.catalog
         streams = {stream.stream_id: stream for stream in catalog.streams} if catalog is not None else {}
         for group_id, partition in host.replicas.items():

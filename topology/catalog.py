@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from google.protobuf.message import DecodeError
 
-from topology import encryption, members, moves, nodes, reset, stream_changes, table_changes, tunables
+from topology import encryption, members, moves, nodes, reset, stream_changes, table_changes, throttling, tunables
 from topology.placement import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
 from topology.region_links import with_link
 from topology.ring import HASH_BYTES, PartitionRing, initial_boundaries
@@ -108,8 +108,7 @@ class CatalogState:
                 return self._change_nodes(command)
             case "request_encryption":
                 self._frame.encryption.request.CopyFrom(command.request_encryption)
-                self._changed()
-                return self._result(pb.CATALOG_OK)
+                return self._done(has_changed=True)
             case "confirm_encryption":
                 return self._confirm_encryption(command.confirm_encryption)
             case "advance_encryption":
@@ -120,6 +119,8 @@ class CatalogState:
                 return self._end_plaintext_archive(command.end_plaintext_archive)
             case "reset":
                 return self._reset(command.reset)
+            case "set_throttling":
+                return self._set_throttling(command.set_throttling)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
 
     def snapshot(self) -> bytes:
@@ -168,6 +169,11 @@ class CatalogState:
     def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None, reason: str = "") -> pb.CatalogResult:
         return pb.CatalogResult(outcome=outcome, table=table, version=self.version, reason=reason)
 
+    def _done(self, *, has_changed: bool) -> pb.CatalogResult:
+        if has_changed:
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
     def _bootstrap(self, catalog: pb.Catalog) -> pb.CatalogResult:
         if self.version != 0:
             return self._result(pb.CATALOG_ALREADY_BOOTSTRAPPED)
@@ -179,8 +185,7 @@ class CatalogState:
         highest = max(ids, default=0)
         self._frame.next_table_id = max(catalog.next_table_id, highest + 1, forgotten_id)
         self._frame.version = 0
-        self._changed()
-        return self._result(pb.CATALOG_OK)
+        return self._done(has_changed=True)
 
     def _create(self, command: pb.CreateTable) -> pb.CatalogResult:
         lacks_root_key = (command.is_encrypted or command.key.arn) and not self._frame.encryption.root_key_id
@@ -237,6 +242,7 @@ class CatalogState:
         del self._by_id[table.table_id]
         del self._by_name[table.region, table.name]
         self._count_by_region[table.region] -= 1
+        throttling.follow_tables(self._frame, self._by_id)
         self._changed()
         return self._result(pb.CATALOG_OK, table)
 
@@ -300,9 +306,7 @@ class CatalogState:
         table = self._by_id.get(table_id)
         if table is not None and table.has_unsettled_stream and stream_changes.are_settled(self._frame, table_id):
             return self._replace(table, table_changes.with_settled_streams(table))
-        if table_id:
-            self._changed()
-        return self._result(pb.CATALOG_OK)
+        return self._done(has_changed=bool(table_id))
 
     def _end_recording(self, command: pb.EndRecording) -> pb.CatalogResult:
         stream = stream_changes.remove_recording(self._frame, command.stream_id)
@@ -347,8 +351,7 @@ class CatalogState:
     def _roll_over(self, command: pb.RollOverStream) -> pb.CatalogResult:
         if not stream_changes.roll_over(self._frame, command):
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
-        self._changed()
-        return self._result(pb.CATALOG_OK)
+        return self._done(has_changed=True)
 
     def _set_index_state(self, command: pb.SetIndexState) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)
@@ -370,10 +373,8 @@ class CatalogState:
         return self._replace(table, changed)
 
     def _set_index_delay(self, command: pb.SetIndexDelay) -> pb.CatalogResult:
-        if self._frame.index_delay_ms != command.index_delay_ms:
-            self._frame.index_delay_ms = command.index_delay_ms
-            self._changed()
-        return self._result(pb.CATALOG_OK)
+        before, self._frame.index_delay_ms = self._frame.index_delay_ms, command.index_delay_ms
+        return self._done(has_changed=before != command.index_delay_ms)
 
     def _set_region_link(self, link: pb.RegionLink) -> pb.CatalogResult:
         links = with_link(self._frame.region_links, link)
@@ -388,18 +389,19 @@ class CatalogState:
     def _set_level(self, command: pb.SetLevel) -> pb.CatalogResult:
         if command.level < self._frame.level:
             return self._result(pb.CATALOG_CONFLICT)
-        if command.level > self._frame.level:
-            self._frame.level = command.level
-            self._changed()
-        return self._result(pb.CATALOG_OK)
+        before, self._frame.level = self._frame.level, command.level
+        return self._done(has_changed=before != command.level)
 
     def _tune(self, command: pb.Tuning) -> pb.CatalogResult:
         name = tunables.FIELDS.get(command.tunable)
         if name is None:
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
-        if tunables.tune(self._frame, name, command):
-            self._changed()
-        return self._result(pb.CATALOG_OK)
+        return self._done(has_changed=tunables.tune(self._frame, name, command))
+
+    def _set_throttling(self, command: pb.SetThrottling) -> pb.CatalogResult:
+        if not throttling.is_for_existing(command.entry, self._by_id):
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        return self._done(has_changed=throttling.apply(self._frame, command))
 
     def _reset(self, command: pb.Reset) -> pb.CatalogResult:
         if command.number == self._frame.resets + 1:
@@ -422,17 +424,16 @@ class CatalogState:
 
     def _change_nodes(self, command: pb.CatalogCommand) -> pb.CatalogResult:
         try:
-            if nodes.apply(self._frame, command):
-                self._changed()
+            return self._done(has_changed=nodes.apply(self._frame, command))
         except nodes.Refused as refusal:
             return self._result(pb.CATALOG_NODE_REFUSED, reason=str(refusal))
-        return self._result(pb.CATALOG_OK)
 
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
         """Put `changed` in the place of `table`; the same message means that nothing changed."""
         if changed is not table:
             self._by_id[table.table_id] = changed
             self._by_name[table.region, table.name] = changed
+            throttling.follow_tables(self._frame, self._by_id)
             self._changed()
         return self._result(pb.CATALOG_OK, changed)
 

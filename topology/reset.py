@@ -17,7 +17,7 @@ def is_needed(catalog: pb.Catalog) -> bool:
         any(table.region != SYSTEM_REGION for table in catalog.tables)
         # A table that came and went may have left idempotency tokens.
         or catalog.next_table_id > catalog.last_reset_id + 1
-        or bool(catalog.streams or catalog.region_links or catalog.index_delay_ms)
+        or bool(catalog.streams or catalog.region_links or catalog.index_delay_ms or catalog.throttling)
         or any(catalog.HasField(name) for name in tunables.FIELDS.values())
     )
 
@@ -31,6 +31,7 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
         result.ClearField(name)
     result.index_delay_ms = 0
     del result.region_links[:]
+    del result.throttling[:]
     del result.streams[:]
     if command.keeps_backups:
         result.streams.extend(stream for stream in catalog.streams if stream.view.for_archive)

@@ -523,7 +523,7 @@ class Catalog(_message.Message):
     def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ..., throttling: _Optional[_Iterable[_Union[Throttling, _Mapping]]] = ...) -> None: ...
 
 class Throttling(_message.Message):
-    __slots__ = ("table_id", "is_on", "number", "since_ms", "left", "is_frozen", "index_id")
+    __slots__ = ("table_id", "is_on", "number", "since_ms", "left", "is_frozen", "index_id", "inherits")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     IS_ON_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
@@ -531,6 +531,7 @@ class Throttling(_message.Message):
     LEFT_FIELD_NUMBER: _ClassVar[int]
     IS_FROZEN_FIELD_NUMBER: _ClassVar[int]
     INDEX_ID_FIELD_NUMBER: _ClassVar[int]
+    INHERITS_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     is_on: bool
     number: int
@@ -538,7 +539,18 @@ class Throttling(_message.Message):
     left: float
     is_frozen: bool
     index_id: int
-    def __init__(self, table_id: _Optional[int] = ..., is_on: bool = ..., number: _Optional[int] = ..., since_ms: _Optional[int] = ..., left: _Optional[float] = ..., is_frozen: bool = ..., index_id: _Optional[int] = ...) -> None: ...
+    inherits: bool
+    def __init__(self, table_id: _Optional[int] = ..., is_on: bool = ..., number: _Optional[int] = ..., since_ms: _Optional[int] = ..., left: _Optional[float] = ..., is_frozen: bool = ..., index_id: _Optional[int] = ..., inherits: bool = ...) -> None: ...
+
+class SetThrottling(_message.Message):
+    __slots__ = ("entry", "setting", "keeps_tables")
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    SETTING_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_TABLES_FIELD_NUMBER: _ClassVar[int]
+    entry: Throttling
+    setting: bool
+    keeps_tables: bool
+    def __init__(self, entry: _Optional[_Union[Throttling, _Mapping]] = ..., setting: bool = ..., keeps_tables: bool = ...) -> None: ...
 
 class CreateTable(_message.Message):
     __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted")
@@ -876,8 +888,8 @@ class CatalogCommand(_message.Message):
     set_key_problem: SetKeyProblem
     end_plaintext_archive: EndPlaintextArchive
     reset: Reset
-    set_throttling: Throttling
-    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[Throttling, _Mapping]] = ...) -> None: ...
+    set_throttling: SetThrottling
+    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[SetThrottling, _Mapping]] = ...) -> None: ...
 
 class CatalogResult(_message.Message):
     __slots__ = ("outcome", "table", "version", "reason")

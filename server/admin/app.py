@@ -129,9 +129,10 @@ class Console(Protocol):
 class Application:
     """The WSGI application."""
 
-    def __init__(self, console: Console, metrics: Wsgi) -> None:
+    def __init__(self, console: Console, metrics: Wsgi, metrics_without_tables: Wsgi) -> None:
         self._console = console
         self._metrics = metrics
+        self._metrics_without_tables = metrics_without_tables
         # Read once: a page of one version never gets scripts of another.
         self._files = {f"/{path.name}": path.read_bytes() for path in PAGE.iterdir() if path.suffix in _TYPES}
         index = self._files.pop("/index.html")
@@ -143,8 +144,9 @@ class Application:
         """Answer one request."""
         try:
             if environ["PATH_INFO"].rstrip("/") == routes.METRICS:
-                self._authorize(environ, routes.METRICS, b"")
-                return self._metrics(environ, start_response)
+                _, caller = self._authorize(environ, routes.METRICS, b"")
+                sees_tables = self._console.rights.sees_table_metrics(caller)
+                return (self._metrics if sees_tables else self._metrics_without_tables)(environ, start_response)
             if environ["PATH_INFO"] == routes.STATE:
                 return self._stream(environ, start_response)
             reply = self._answer(environ)

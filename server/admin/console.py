@@ -21,6 +21,7 @@ from prometheus_client import CollectorRegistry, make_wsgi_app
 
 from access.callers import Caller
 from router.access.gate import Gate
+from router.capacity.metrics import CapacityCollector
 from router.http.authorization import DEFAULT_REGION, scope_of
 from router.regions.elsewhere import for_clients
 from runtime.clock import Clock, SystemClock
@@ -128,6 +129,7 @@ class RouterConsole:
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
+        self.capacity = CapacityCollector(lambda: core.copy.tables)
         self.region_bridge = RegionBridge(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
 
     def _router_headers(self) -> dict[str, str]:
@@ -224,8 +226,10 @@ def _checked_region(given: str) -> str:
 
 def serve(console: RouterConsole, registry: CollectorRegistry, host: str, port: int) -> Callable[[], None]:
     """Start the admin port; returns what stops it. Raises OSError when the port is taken."""
-    registry.register(console.region_bridge)
-    application = Application(console, make_wsgi_app(registry))
+    with_tables = CollectorRegistry()
+    for collector in (registry, console.region_bridge, console.capacity):
+        with_tables.register(collector)
+    application = Application(console, make_wsgi_app(with_tables), make_wsgi_app(registry))
     tls = console.certificates.server("http/1.1", "optional") if console.certificates else None
     request_s_max = limits.REQUEST_S_MAX if console.sign_in.is_required else math.inf
     servers: list[AdminServer] = []

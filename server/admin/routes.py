@@ -87,6 +87,8 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/throttle": Route("POST", "trizone:UpdateThrottling", reads=_DESCRIBE),
     "/api/throttling": Route("POST", "trizone:DescribeThrottling", reads=_DESCRIBE),
 }
+# The metrics that name tables. A caller that may only use METRICS gets the others.
+TABLE_METRICS: Final = Route("GET", "trizone:GetMetrics", reads=_DESCRIBE)
 # A snapshot of the cluster summarizes these reports.
 SUMMARIZED: Final = ("/api/backups", "/api/encryption", "/api/regions", "/api/triggers")
 _WHOLE_ITEMS: Final = {"dynamodb:select": ("ALL_ATTRIBUTES",)}

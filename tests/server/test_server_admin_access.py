@@ -8,6 +8,7 @@ import socket
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -62,6 +63,8 @@ ACTIONS = {
     "/api/reset": "trizone:ResetCluster",
     "/api/root-key": "trizone:RotateRootKey",
     "/api/schedules": "trizone:UpdateBackupSchedule",
+    "/api/throttle": "trizone:UpdateThrottling",
+    "/api/throttling": "trizone:DescribeThrottling",
 }
 FOR_ANY_PRINCIPAL = ("/api/dynamodb/", "/api/session", "/api/sign-out", "/api/token")
 MODES = {"both": (True, True), "access file only": (True, False), "TLS only": (False, True)}
@@ -111,12 +114,12 @@ class Port:
         tables: Any = SimpleNamespace(by_name={("us-east-1", "Orders"): None, ("us-east-1", "Salaries"): None})
         self.rights = Rights(Authorizer(CatalogCopy(), self.clock, bool).require, lambda: tables, "us-east-1")
         console: Any = StubConsole(sign_in, self.rights)
-        self.application = Application(console, self._metrics)
+        self.application = Application(console, partial(self._metrics, b'"all"'), partial(self._metrics, b"{}"))
 
     @staticmethod
-    def _metrics(_environ: object, start_response: Callable[..., Any]) -> Iterable[bytes]:
+    def _metrics(body: bytes, _environ: object, start_response: Callable[..., Any]) -> Iterable[bytes]:
         start_response("200 OK", [])
-        return [b"{}"]
+        return [body]
 
     def _write(self, statements: list[dict[str, Any]], secret: str) -> None:
         policy = {"Version": "2012-10-17", "Statement": statements}
@@ -241,6 +244,14 @@ def test_a_denial_on_one_table_denies_the_report(port: Port, path: str, denial: 
     response = port.ask(path, key=ALICE)
     assert response.status == 403
     assert denial["Action"] in response.json["error"]
+
+
+@pytest.mark.parametrize("denial", [deny("dynamodb:ListTables"), deny("dynamodb:DescribeTable", SALARIES)])
+def test_metrics_name_tables_only_to_those_who_may_describe_them(port: Port, denial: dict[str, Any]) -> None:
+    assert port.ask("/metrics", key=ALICE).json == "all"
+    port.change_alice(EVERYTHING, denial)
+    assert port.ask("/metrics", key=ALICE).json == {}
+    assert port.ask("/metrics", role="monitor").json == "all"
 
 
 def test_a_denial_names_no_table_to_a_principal_that_may_not_list_them(port: Port) -> None:

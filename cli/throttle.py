@@ -1,0 +1,131 @@
+"""`trizone throttle`: shows and sets which tables refuse requests that exceed their capacity."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated, Final
+
+import typer
+
+from cli.console import note, say
+from cli.options import DataOption, JsonOption, SettingOption
+from local.console_api import Json
+from local.errors import EXIT_USAGE, CommandError, unknown_name
+from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.invocation import TRIZONE
+from local.throttling import State, Throttler
+from topology.throttling import LEFT_UNITS_MAX
+
+_STATES: Final[dict[str, State]] = {"on": "on", "off": "off"}
+
+
+def throttle(
+    words: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[on|off] [TABLE]", help="Without a table, the switch applies to all tables."),
+    ] = None,
+    left: Annotated[
+        float | None,
+        typer.Option(metavar="UNITS", help="Turn throttling on, with this many read units and write units left."),
+    ] = None,
+    frozen: Annotated[bool, typer.Option("--frozen", help="Never refill the units of --left.")] = False,
+    index: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Apply --left to this global index instead of the table.")
+    ] = None,
+    setting: SettingOption = False,
+    region: Annotated[str, typer.Option(help="Region of the table (default: the first region, or us-east-1).")] = "",
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Show or change which tables refuse requests that exceed their capacity.
+
+    A change is in effect on all routers when the command returns, and it survives restarts.
+
+    Example: trizone throttle
+    Example: trizone throttle on
+    Example: trizone throttle off Orders
+    Example: trizone throttle Orders --left 10 --frozen
+    """
+    state, table = parse_words(words or [], has_left=left is not None, is_setting=setting)
+    check_budget(table, left, frozen=frozen, index=index)
+    root, reports = ClusterFolder(data), {}
+    for name, folder in _clusters(root, region, table, is_change=state is not None).items():
+        where = region or name or None
+        if state is None:
+            reports[name] = Throttler(folder).show()
+        else:
+            reports[name] = Throttler(folder).set(
+                state, table=table, region=where, left=left, frozen=frozen, index=index
+            )
+        for router in reports[name].get("unconfirmed", ()):
+            note(f"warning: {router} has not confirmed the change; check it with `{folder.commands.status}`")
+        if not as_json:
+            for line in report_lines(reports[name]):
+                say(f"{name}: {line}" if name else line)
+    if as_json:
+        typer.echo(json.dumps(reports.get("") or {"regions": reports}, indent=2))
+
+
+def _usage(message: str, hint: str) -> CommandError:
+    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
+
+
+def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[State | None, str | None]:
+    """The state to set, or None to show the switches, and the table. Raises CommandError."""
+    if is_setting:
+        if words or has_left:
+            raise _usage("--setting applies to all tables, and takes no other arguments", "pass only --setting")
+        return "default", None
+    if has_left and len(words) == 1 and words != ["on"]:
+        # This is also how to name a table that is called "off". No table can be called "on".
+        return "on", words[0]
+    if not words:
+        return None, None
+    if len(words) > 2 or words[0] not in _STATES:
+        hint = f"use `{TRIZONE} throttle on|off [TABLE]`, or `{TRIZONE} throttle TABLE --left UNITS`"
+        raise _usage(f"expected on or off and at most one table, not {' '.join(words)!r}", hint)
+    if has_left and words[0] == "off":
+        raise _usage("--left turns throttling on, so it cannot be combined with off", "omit one of them")
+    return _STATES[words[0]], words[1] if len(words) == 2 else None
+
+
+def check_budget(table: str | None, left: float | None, *, frozen: bool, index: str | None) -> None:
+    """Raises CommandError unless --left, --frozen and --index make sense together."""
+    example = f"for example: {TRIZONE} throttle Orders --left 10 --frozen"
+    if left is None:
+        if frozen or index is not None:
+            raise _usage(f"{'--frozen' if frozen else '--index'} requires --left", example)
+    elif not 0 <= left <= LEFT_UNITS_MAX:
+        raise _usage(f"--left must be a number from 0 to {LEFT_UNITS_MAX}, not {left:g}", example)
+    elif table is None:
+        raise _usage("--left requires a table", example)
+
+
+def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change: bool) -> dict[str, ClusterFolder]:
+    """The clusters to ask, by region; the key is empty in the data directory of a single cluster."""
+    if regions := root.regions():
+        if region and region not in regions:
+            raise unknown_name("region", region, regions)
+        name = region or next(iter(regions))
+        return regions if table is None and not region else {name: regions[name]}
+    known = root.settings().regions
+    if any(other.name == region for other in known.others):
+        raise _usage(f"region {region} is served by another cluster", "pass that cluster's directory as --data")
+    if is_change and table is None and region and not (known.others and region == known.own):
+        raise _usage("this cluster has one switch for all of its regions", "name a table, or omit --region")
+    return {"": root}
+
+
+def report_lines(report: Json) -> list[str]:
+    """The switches of one cluster, for people."""
+    scope = "all other tables" if report["tables"] else "all tables"
+    return [*map(_table_line, report["tables"]), f"throttling is {'on' if report['on'] else 'off'} for {scope}"]
+
+
+def _table_line(row: Json) -> str:
+    line = f"throttling is {'on' if row['on'] else 'off'} for {row['table']} in {row['region']}"
+    if row["left"] is None:
+        return line
+    owner = f"index {row['index']}" if row["index"] else "it"
+    budget = f"{owner} was given {row['left']:.12g} {'unit' if row['left'] == 1 else 'units'} each for reads and writes"
+    return f"{line}: {budget}{', frozen' if row['frozen'] else ''}"

@@ -1,0 +1,72 @@
+"""The endpoints of `trizone throttle`.
+
+Invariant: the response to a change names every connected router or cache node that may not obey it yet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
+from threading import Event
+from typing import Final
+
+import orjson
+
+from server.admin.loop_bridge import LoopBridge
+from services.capacity.switch_api import describe_throttling, set_throttling
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from wire import data_pb2 as pb
+from wire.channels import Channels, node_reply
+from wire.services import ADMIN_STATUS
+
+# How long a router that is connected gets to load the new catalog, and a node to say which routers have.
+CONFIRM_S_MAX: Final = 3.0
+STATUS_S_MAX: Final = 1.0
+POLL_S: Final = 0.005
+
+
+def routers_behind(statuses: Iterable[pb.NodeStatus], version: int) -> list[str]:
+    """The connected routers and cache nodes that have not confirmed this catalog version to any node."""
+    connected, confirmed = set[str](), set[str]()
+    for status in statuses:
+        names = {router.router_id for router in status.routers}
+        connected |= names
+        # A router's worker connects under the same id.
+        confirmed |= names - {router.router_id for router in status.routers if router.catalog_version < version}
+    return sorted(connected - confirmed)
+
+
+class ThrottlingBridge(LoopBridge):
+    """Serves /api/throttling and /api/throttle. Both methods raise Refusal."""
+
+    def __init__(
+        self, cluster: Cluster, wait_s: float, own_region: str, addresses: Callable[[], Mapping[str, str]]
+    ) -> None:
+        """`addresses` returns those of the nodes, by id."""
+        super().__init__(cluster, wait_s)
+        self._own_region = own_region
+        self._addresses = addresses
+
+    def report(self) -> bytes:
+        """The switches."""
+        return orjson.dumps(self._run(describe_throttling(self._cluster)))
+
+    def switch(self, request: Json) -> bytes:
+        """Set a switch, and wait until it is in effect everywhere."""
+        report = self._run(set_throttling(self._cluster, request, self._own_region))
+        return orjson.dumps(report | {"unconfirmed": self._await_routers(self._cluster.copy.version)})
+
+    def _await_routers(self, version: int) -> list[str]:
+        cluster, addresses = self._cluster, self._addresses()
+        deadline_s = cluster.clock.monotonic() + CONFIRM_S_MAX
+        with closing(Channels(addresses, cluster.certificates)) as channels:
+            while True:
+                calls = channels.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, STATUS_S_MAX)
+                replies = {node: node_reply(call, node, cluster.cluster_id) for node, call in calls.items()}
+                statuses = {node: reply for node, reply in replies.items() if isinstance(reply, pb.NodeStatus)}
+                behind = routers_behind(statuses.values(), version)
+                if not behind or cluster.clock.monotonic() >= deadline_s:
+                    return behind
+                channels.set_addresses({node: addresses[node] for node in statuses})
+                Event().wait(POLL_S)
