@@ -11,14 +11,15 @@ import os
 import random
 import uuid
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 import orjson
 
 from trizone import forks, requests
-from trizone.batches import BatchWriter, in_parallel
-from trizone.caller import Caller, Kind, kind_of
+from trizone.batches import BatchWriter, ThrottledBatch, in_parallel
+from trizone.caller import Caller, Kind, OnThrottled, kind_of
 from trizone.changes import PATIENCE_S, Changes
 from trizone.credentials import CredentialsSource
 from trizone.dialer import Security
@@ -67,6 +68,7 @@ class AsyncClient:
     - `az`: the availability zone in which this program runs (default $TRIZONE_AZ). Routers in that zone are preferred.
     - `timeout_s`: the timeout of each call in seconds, including retries. Use `within` to override it.
     - `hedge`: whether to send a slow eventually consistent read to a second router as well.
+    - `on_throttled`: a function that receives the error of each throttled attempt that the client is about to retry.
     - `credentials`: a `trizone.Credentials`, or a function that returns current ones (default: the AWS variables).
     - `tls`: True requires TLS (as does TRIZONE_TLS=1), and False forbids it. By default, the router's port decides.
     - `ca_file`: the authorities that may sign the routers' certificates (default $AWS_CA_BUNDLE). Implies `tls`.
@@ -82,6 +84,7 @@ class AsyncClient:
         timeout_s: float = TIMEOUT_S,
         hedge: bool = True,
         hooks: Hooks | None = None,
+        on_throttled: OnThrottled | None = None,
         credentials: CredentialsSource | None = None,
         tls: bool | None = None,
         ca_file: FilePath | None = None,
@@ -101,6 +104,7 @@ class AsyncClient:
         self._timeout_s = timeout_s
         self._is_hedging = hedge and len(self._addresses) > 1
         self._hooks = hooks
+        self._on_throttled = on_throttled
         self._routers: Routers | None = None
         self._caller: Caller | None = None
 
@@ -111,7 +115,7 @@ class AsyncClient:
         self._routers = Routers(
             self._addresses, az=self._az, region=self._region, client=client, rng=rng, security=self._security
         )
-        self._caller = Caller(self._routers, rng, hedges=self._is_hedging)
+        self._caller = Caller(self._routers, rng, hedges=self._is_hedging, on_throttled=self._on_throttled)
         return self
 
     async def __aexit__(
@@ -230,19 +234,22 @@ class AsyncClient:
 
     async def batch_get(self, table: str, keys: Iterable[Key], *, consistent: bool = False) -> list[Item | None]:
         """Read any number of items and return them in the order of `keys`, with None for each missing item."""
-        return await in_parallel(self.get_item(table, key, consistent=consistent) for key in keys)
+        batch = ThrottledBatch(self._timeout_s)
+        return await in_parallel(batch.run(self.get_item, table, key, consistent=consistent) for key in keys)
 
     async def batch_write(self, table: str, put: Iterable[Mapping[str, Any]] = (), delete: Iterable[Key] = ()) -> None:
         """Put and delete any number of items, applying each write only once.
 
         The writes run concurrently, so do not list an item more than once.
         """
-        await in_parallel(self.put_item(table, item) for item in put)
-        await in_parallel(self.delete_item(table, key) for key in delete)
+        batch = ThrottledBatch(self._timeout_s)
+        await in_parallel(batch.run(self.put_item, table, item) for item in put)
+        await in_parallel(batch.run(self.delete_item, table, key) for key in delete)
 
     def batch_writer(self, table: str) -> BatchWriter:
         """Return a context manager that writes items in the background.
 
         Example: `async with db.batch_writer("Music") as batch: await batch.put(item)`
         """
-        return BatchWriter(lambda item: self.put_item(table, item), lambda key: self.delete_item(table, key))
+        batch = ThrottledBatch(self._timeout_s)
+        return BatchWriter(partial(batch.run, self.put_item, table), partial(batch.run, self.delete_item, table))

@@ -7,13 +7,45 @@ most AT_ONCE_MAX operations are in flight, and all of them finish before an erro
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+from trizone.errors import ThrottlingError
+from trizone.retries import BACKOFF_S_MAX
+
 T = TypeVar("T")
 
 AT_ONCE_MAX = 256
+
+
+class ThrottledBatch:
+    """Retries the throttled operations of one batch for as long as the batch makes progress.
+
+    A call's own timeout is not enough, because it competes with the rest of the batch for the table's capacity.
+    """
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._succeeded_at_s = 0.0
+        self._rng = random.SystemRandom()
+
+    async def run(self, operation: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
+        """Raises ThrottlingError once no operation of the batch has succeeded for `timeout_s`."""
+        now_s = asyncio.get_running_loop().time
+        began_at_s = now_s()
+        while True:
+            try:
+                result = await operation(*args, **kwargs)
+            except ThrottlingError:
+                pause_s = self._rng.uniform(BACKOFF_S_MAX / 2, BACKOFF_S_MAX)
+                if now_s() + pause_s >= max(began_at_s, self._succeeded_at_s) + self._timeout_s:
+                    raise
+                await asyncio.sleep(pause_s)
+            else:
+                self._succeeded_at_s = now_s()
+                return result
 
 
 async def in_parallel(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Callable
 from enum import Enum, auto
 from itertools import count
 from typing import Any, Protocol
@@ -21,6 +22,7 @@ from trizone.errors import (
     NoRouter,
     OutcomeUnknown,
     ServiceError,
+    ThrottlingError,
     TlsError,
     TrizoneError,
     error_of,
@@ -43,8 +45,11 @@ _CONFLICTS = frozenset(("TransactionConflictException", "ReplicatedWriteConflict
 _HISTORY_FULL = "streams.node_bytes_max"
 _IN_PROGRESS = "TransactionInProgressException"
 _CANCELED = "TransactionCanceledException"
+_THROTTLED_ACTION = frozenset(("ProvisionedThroughputExceeded", "ThrottlingError"))
 # These errors promise that the call had no effect, so they must not be raised once an attempt is in doubt.
 _NOT_CONNECTED = (NoRouter, AuthenticationError, TlsError)
+
+OnThrottled = Callable[[ThrottlingError], object]
 
 
 class Kind(Enum):
@@ -121,8 +126,11 @@ class RequestIds:
 class Caller:
     """Sends the calls of one client. Made on the loop that uses it."""
 
-    def __init__(self, routers: Sessions, rng: random.Random, *, hedges: bool) -> None:
+    def __init__(
+        self, routers: Sessions, rng: random.Random, *, hedges: bool, on_throttled: OnThrottled | None = None
+    ) -> None:
         """`hedges`: whether a slow eventual read is asked elsewhere too."""
+        self._on_throttled = on_throttled
         self._routers = routers
         self._rng = rng
         self._loop = asyncio.get_running_loop()
@@ -228,7 +236,8 @@ class Caller:
         """A transaction, whose token is in its request: sent again until its verdict is known.
 
         Of one that may be with a router yet a cancellation says nothing: its conditions may hold when that goes on. So
-        it is asked for again until that router has given up.
+        it is asked for again until that router has given up. A cancellation for throttling never settles an earlier
+        attempt, because a router can throttle a transaction without looking up its token.
         """
         attempt = 0
         avoid: Session | None = None
@@ -251,7 +260,7 @@ class Caller:
                 error = _service_error(answer.failure)
                 is_known = error.status < 500 or error.code in REFUSALS
                 if is_known and error.code not in REFUSALS and error.code != _IN_PROGRESS:
-                    if doubt_until_s is None or (error.code == _CANCELED and asked_at_s >= doubt_until_s):
+                    if doubt_until_s is None or (_is_final_cancellation(error) and asked_at_s >= doubt_until_s):
                         raise error
                     if error.code != _CANCELED:
                         raise OutcomeUnknown(f"{operation} outcome unknown; a retry was rejected: {error}") from error
@@ -278,6 +287,8 @@ class Caller:
         pause_s = backoff_s(attempt, self._rng)
         if now_s + pause_s >= until_s:
             return False
+        if self._on_throttled is not None and isinstance(error, ThrottlingError):
+            self._on_throttled(error)
         await asyncio.sleep(pause_s)
         return True
 
@@ -310,6 +321,14 @@ class Caller:
             return
         if self._hedges.take(self._loop.time()):
             other.ask(operation, request, answered, until_s)
+
+
+def _is_final_cancellation(error: ServiceError) -> bool:
+    """Whether the partitions cancelled the transaction, which proves that its token had not been committed."""
+    return error.code == _CANCELED and not any(
+        reason["Code"] in _THROTTLED_ACTION and _HISTORY_FULL not in reason.get("Message", "")
+        for reason in error.members.get("CancellationReasons", ())
+    )
 
 
 def _service_error(failure: pb.Failure) -> ServiceError:

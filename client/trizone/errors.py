@@ -68,16 +68,34 @@ class ResourceInUseException(ServiceError):
     """The table already exists or is being modified."""
 
 
-class ThrottlingException(ServiceError):
-    """The cluster is overloaded, or has no space for a stream record. The request had no effect."""
+class ThrottlingReason(NamedTuple):
+    """A limit that a request exceeded, such as `TableWriteKeyRangeThroughputExceeded`, and the table or index ARN."""
+
+    reason: str
+    resource: str
 
 
-class ProvisionedThroughputExceededException(ServiceError):
-    """The table's throughput was exceeded. The request had no effect."""
+class ThrottlingError(ServiceError):
+    """Base class of the three throttling errors. The request had no effect."""
+
+    @property
+    def reasons(self) -> list[ThrottlingReason]:
+        """The limits that the request exceeded. Empty if the cause was not the capacity of a table or index."""
+        # DynamoDB spells this member differently in ThrottlingException.
+        listed = self.members.get("ThrottlingReasons") or self.members.get("throttlingReasons") or ()
+        return [ThrottlingReason(one.get("reason", ""), one.get("resource", "")) for one in listed]
 
 
-class RequestLimitExceeded(ServiceError):
-    """The account's throughput was exceeded. The request had no effect."""
+class ThrottlingException(ThrottlingError):
+    """An on-demand table exceeded a limit, the cluster is overloaded, or there is no space for a stream record."""
+
+
+class ProvisionedThroughputExceededException(ThrottlingError):
+    """A provisioned table or one of its global indexes exceeded a limit."""
+
+
+class RequestLimitExceeded(ThrottlingError):
+    """The account's throughput quota for a table was exceeded."""
 
 
 class ServiceUnavailable(ServiceError):

@@ -17,6 +17,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from trizone import forks, requests
 from trizone.aio import TIMEOUT_S, AsyncClient
+from trizone.caller import OnThrottled
 from trizone.changes import PATIENCE_S, Run, SyncChanges
 from trizone.credentials import CredentialsSource
 from trizone.hooks import Hooks
@@ -83,6 +84,7 @@ class Client:
     - `az`: the availability zone in which this program runs (default $TRIZONE_AZ). Routers in that zone are preferred.
     - `timeout_s`: the timeout of each call in seconds, including retries. Use `within` to override it.
     - `hedge`: whether to send a slow eventually consistent read to a second router as well.
+    - `on_throttled`: a function that receives the error of each throttled attempt that the client is about to retry.
     - `credentials`: a `trizone.Credentials`, or a function that returns current ones (default: the AWS variables).
     - `tls`: True requires TLS (as does TRIZONE_TLS=1), and False forbids it. By default, the router's port decides.
     - `ca_file`: the authorities that may sign the routers' certificates (default $AWS_CA_BUNDLE). Implies `tls`.
@@ -98,6 +100,7 @@ class Client:
         timeout_s: float = TIMEOUT_S,
         hedge: bool = True,
         hooks: Hooks | None = None,
+        on_throttled: OnThrottled | None = None,
         credentials: CredentialsSource | None = None,
         tls: bool | None = None,
         ca_file: FilePath | None = None,
@@ -111,6 +114,7 @@ class Client:
             timeout_s=timeout_s,
             hedge=hedge,
             hooks=hooks,
+            on_throttled=on_throttled,
             credentials=credentials,
             tls=tls,
             ca_file=ca_file,

@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 from jumping_clock import run_jumping
 from trizone import errors
-from trizone.batches import in_parallel
+from trizone.batches import ThrottledBatch, in_parallel
 from trizone.caller import IN_FLIGHT_MAX, Caller, Kind
 from trizone.connection import Answered, Connection, NotAnswered
 from trizone.stubs import api_pb2 as pb
 
-from dynamo.errors import HISTORY_FULL
+from dynamo.errors import HISTORY_FULL, DynamoError, transaction_canceled
+from dynamo.throttling import Limit, Reason, cancellation_reason, throttling_error
 
 pytestmark = pytest.mark.unit
 
@@ -32,6 +33,15 @@ CANCELED = pb.Answer(failure=pb.Failure(code="TransactionCanceledException", sta
 LOST = NotAnswered("lost", was_sent=True)
 NOT_SENT = NotAnswered("lost before it left", was_sent=False)
 SILENCE = None
+THROTTLING = {
+    "ProvisionedThroughputExceededException": Reason("arn:table", False, True, False, Limit.PROVISIONED),
+    "ThrottlingException": Reason("arn:index", True, True, True, Limit.KEY_RANGE),
+    "RequestLimitExceeded": Reason("arn:table", False, True, True, Limit.ACCOUNT),
+}
+
+
+def failure(error: DynamoError) -> pb.Answer:
+    return pb.Answer(failure=pb.Failure(code=error.code, message=error.message, status=400, members=error.members))
 
 
 class Router:
@@ -150,6 +160,60 @@ def test_a_transaction_is_sent_again_through_any_router(end: Any) -> None:
     first, second = Router(end), Router(UNAVAILABLE)
     assert run(first, second, kind=Kind.TRANSACTION) == b"{}"
     assert (len(first.asked), len(second.asked)) == (2, 1)
+
+
+@pytest.mark.parametrize("kind", [Kind.READ, Kind.WRITE, Kind.TRANSACTION, Kind.OTHER])
+@pytest.mark.parametrize("code", THROTTLING)
+def test_a_throttled_call_backs_off_and_ends_with_its_reasons(code: str, kind: Kind) -> None:
+    reason = THROTTLING[code]
+    router = Router(*[failure(throttling_error([reason]))] * 99)
+    retried: list[errors.ThrottlingError] = []
+
+    async def call() -> None:
+        caller = Caller(Routers(router), random.Random(1), hedges=False, on_throttled=retried.append)
+        await caller.call("PutItem", b"{}", kind, 5.0)
+
+    with pytest.raises(errors.ThrottlingError) as raised:
+        run_jumping(call())
+    assert type(raised.value).__name__ == code
+    assert raised.value.reasons == [(reason.name, reason.arn)]
+    assert 5 < len(router.asked) == len(retried) + 1 < 30
+    assert not any(write and write.is_repeat for write in router.asked), "a repeat would bypass throttling"
+
+
+@pytest.mark.parametrize("kind", [Kind.WRITE, Kind.TRANSACTION])
+@pytest.mark.parametrize("code", THROTTLING)
+def test_throttling_does_not_settle_an_attempt_in_doubt(code: str, kind: Kind) -> None:
+    with pytest.raises(errors.OutcomeUnknown):
+        run(Router(LOST, *[failure(throttling_error([THROTTLING[code]]))] * 99), kind=kind)
+
+
+@pytest.mark.parametrize("code", THROTTLING)
+def test_a_cancellation_for_throttling_is_final_only_without_an_attempt_in_doubt(code: str) -> None:
+    throttled = failure(transaction_canceled([{"Code": "None"}, cancellation_reason(THROTTLING[code])]))
+    with pytest.raises(errors.TransactionCanceledException):
+        run(Router(throttled), kind=Kind.TRANSACTION)
+    with pytest.raises(errors.OutcomeUnknown):
+        run(Router(LOST, *[throttled] * 99), kind=Kind.TRANSACTION, timeout_s=20.0)
+    assert run(Router(LOST, *[throttled] * 20), kind=Kind.TRANSACTION, timeout_s=30.0) == b"{}"
+
+
+def test_a_throttled_batch_continues_while_it_makes_progress() -> None:
+    async def write(items: int, budget: int) -> list[int]:
+        loop, written = asyncio.get_running_loop(), list[int]()
+
+        async def put(number: int) -> None:
+            if len(written) >= min(budget, 10 * loop.time()):
+                raise errors.ProvisionedThroughputExceededException("")
+            written.append(number)
+
+        batch = ThrottledBatch(timeout_s=3.0)
+        await in_parallel(batch.run(put, number) for number in range(items))
+        return written
+
+    assert sorted(run_jumping(write(300, budget=300))) == list(range(300))
+    with pytest.raises(errors.ProvisionedThroughputExceededException):
+        run_jumping(write(300, budget=100))
 
 
 def test_a_cancellation_counts_when_no_router_can_be_at_it_any_more() -> None:
