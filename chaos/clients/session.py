@@ -30,7 +30,9 @@ UNEXPECTED_MAX = 100
 CONDITION_FAILED = "ConditionalCheckFailedException"
 CANCELLED = "TransactionCanceledException"
 # Why transactions are cancelled without any fault.
-CANCELLATIONS = frozenset(("ConditionalCheckFailed", "TransactionConflict", "ThrottlingError"))
+CANCELLATIONS = frozenset(
+    ("ConditionalCheckFailed", "TransactionConflict", "ThrottlingError", "ProvisionedThroughputExceeded")
+)
 # An earlier request with the same token is under way: nobody knows its end yet.
 IN_PROGRESS = "TransactionInProgressException"
 # A transaction holds the item.
@@ -39,7 +41,14 @@ STREAM_OPERATIONS = frozenset(("DescribeStream", "GetShardIterator", "GetRecords
 # Kinds of requests that change something.
 WRITES = frozenset(("write", "transfer"))
 # Errors with which a request is refused before anything happened.
-REFUSED = frozenset({(503, "ServiceUnavailable"), (400, "ThrottlingException"), (400, "RequestLimitExceeded")})
+REFUSED = frozenset(
+    {
+        (503, "ServiceUnavailable"),
+        (400, "ThrottlingException"),
+        (400, "ProvisionedThroughputExceededException"),
+        (400, "RequestLimitExceeded"),
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,8 @@ def reply(code: str, **members: Any) -> Reply:
     [
         (["None", "TransactionConflict"], Told.OK, "cancelled: TransactionConflict"),
         (["ConditionalCheckFailed", "None"], Told.OK, "cancelled: ConditionalCheckFailed"),
+        (["ProvisionedThroughputExceeded"], Told.OK, "cancelled: ProvisionedThroughputExceeded"),
+        (["None", "ThrottlingError"], Told.OK, "cancelled: ThrottlingError"),
         (["ValidationError"], Told.UNKNOWN, "unexpected cancelled: ValidationError"),
         ([], Told.UNKNOWN, "unexpected cancelled: "),
     ],

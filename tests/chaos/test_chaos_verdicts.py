@@ -141,6 +141,8 @@ def bank(balances: list[int]) -> dict[str, dict[str, str]]:
         (500, "InternalServerError", "read", Told.FAILED),
         (503, "ServiceUnavailable", "write", Told.FAILED),
         (400, "ThrottlingException", "write", Told.FAILED),
+        (400, "ProvisionedThroughputExceededException", "write", Told.FAILED),
+        (400, "RequestLimitExceeded", "write", Told.FAILED),
         (400, "ConditionalCheckFailedException", "write", Told.OK),
         (400, "ValidationException", "write", Told.UNKNOWN),
     ],
