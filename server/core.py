@@ -15,7 +15,11 @@ from functools import partial
 from archive.stores import Stores
 from router import limits
 from router.access.authorizer import Authorizer
+from router.capacity.account import Surroundings
+from router.capacity.gate import Gate
 from router.capacity.meter import Meter
+from router.capacity.throttle import Throttle
+from router.capacity.transactions import MeteredTransactions
 from router.counts import Counts
 from router.operations.admission import Admission
 from router.operations.call import ReadTogether, Services, WriteIds, WriteTogether
@@ -38,6 +42,8 @@ from runtime.root_key import RootKey, open_root_key
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking, Threads
 from server import features
+from services.capacity.bucket_store import BucketStore
+from services.capacity.recorder import Recorder
 from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
 from services.jobs.task_runner import TaskRunner
@@ -63,6 +69,8 @@ class RouterCore:
     transactions: Mapping[str, TransactionCounts]
     cluster: Cluster
     meter: Meter
+    # It saves nothing until it is started.
+    recorder: Recorder
 
     @property
     def authorizer(self) -> Authorizer:
@@ -109,6 +117,13 @@ def _coordinators(
     )
 
 
+def _throttle(
+    settings: ClusterSettings, copy: CatalogCopy, buckets: BucketStore, clock: Clock, dispatcher: Dispatcher
+) -> Throttle:
+    surroundings = Surroundings(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
+    return Throttle(copy, settings.capacity, surroundings)
+
+
 def build_core(
     settings: ClusterSettings,
     router_id: str,
@@ -148,11 +163,14 @@ def build_core(
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
     meter = Meter(copy, settings.capacity, random.Random(router_id).random)
-    write_together, read_together = _coordinators(dispatcher, rng, transactions)
+    buckets = BucketStore(tasks)
+    gate = Gate(port, copy, meter, _throttle(settings, copy, buckets, clock, dispatcher))
+    together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, rng, transactions))
 
     def services_of(operations: Operations) -> Services:
         return Services(
             port=port,
+            capacity=gate,
             copy=copy,
             clock=clock,
             table_counts=TableCounts(dispatcher, copy, clock),
@@ -163,8 +181,8 @@ def build_core(
             retry=operations.retry,
             run_guarded=operations.run_guarded,
             run_native=operations.run_native,
-            write_together=write_together,
-            read_together=read_together,
+            write_together=together.write,
+            read_together=together.read,
             has_kinesis=bool(settings.kinesis.endpoint),
             run_task=lambda name, call, request: task_runner.run(name, call, request),
             encrypts_all=settings.security.encryption == "all",
@@ -177,6 +195,9 @@ def build_core(
     new_cluster = partial(Cluster, settings, cluster_id, operations, reader, stores, offload, rng, regions_of)
     cluster = new_cluster(root_key, authorizer, dispatcher.certificates)
     port.attach(cluster)
+    buckets.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
-    return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster, meter)
+    recorder = Recorder(cluster, meter, lambda: dispatcher.reaches_majority)
+    parts = copy, reader, counts, dispatcher, operations, memory, write_check, transactions
+    return RouterCore(*parts, cluster, meter, recorder)

@@ -128,6 +128,8 @@ async def _start(
 
     core.dispatcher.start()
     stack.callback(core.dispatcher.close)
+    core.recorder.start()
+    stack.push_async_callback(core.recorder.stop)
     tasks.start("parameters", service.watch_parameters())
     if access is not None:
         tasks.start("access-files", access.watch())

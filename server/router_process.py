@@ -174,6 +174,7 @@ async def run(
     parts = build(settings, identity, tasks, node_sources)
     worker = TaskOwner(stop.fail)
     stop_admin: Callable[[], None] | None = None
+    parts.core.recorder.start()
     try:
         stop_admin = await _begin(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)
@@ -202,6 +203,7 @@ async def run(
         drain_ms = settings.timeouts.drain_ms
         await asyncio.gather(*(server.stop(drain_ms) for ports in parts.ports for server in (ports.http, ports.rpc)))
     finally:
+        await parts.core.recorder.stop()
         parts.core.dispatcher.close()
         await loop.run_in_executor(None, parts.large.close)
         await tasks.close()

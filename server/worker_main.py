@@ -61,11 +61,13 @@ async def serve(
     loop.add_reader(channel, stop)
     core.dispatcher.acknowledges_catalog = False
     core.dispatcher.start()
+    core.recorder.start()
     end_start_up(_GC_THRESHOLDS)
     try:
         if idle_version := await worker.run():
             os.write(channel, b"%d" % idle_version)
     finally:
+        await core.recorder.stop()
         core.dispatcher.close()
         await tasks.close()
 

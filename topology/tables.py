@@ -21,6 +21,8 @@ ACTIVE: Final = pb.TABLE_ACTIVE
 DELETING: Final = pb.TABLE_DELETING
 # The region of the cluster's internal tables. Clients cannot address it, and no ARN of another region leads there.
 SYSTEM_REGION: Final = "*system"
+# The internal table with the history of consumption, which contains hot keys of all other tables.
+CAPACITY_TABLE: Final = "capacity"
 
 
 # The refusals with which a KMS confirms that it has the key. AWS KMS also denies access to keys that do not exist.

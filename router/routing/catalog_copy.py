@@ -44,7 +44,7 @@ class CatalogCopy:
         # What may be said in this cluster (wire.levels).
         self.level = 0
         # Called after every change.
-        self.on_change: Callable[[], None] | None = None
+        self.listeners: list[Callable[[], None]] = []
         self._watches: list[_Watch] = []
 
     @property
@@ -79,8 +79,8 @@ class CatalogCopy:
         self.recordings = {stream.consumer: stream for stream in catalog.streams if stream.job_json}
         self.stream_delay_ms = in_force(catalog, "stream_delay_ms", self._stream_delay_setting_ms)
         self._settle([watch for watch in self._watches if watch.is_met(self.tables)], met=True)
-        if self.on_change is not None:
-            self.on_change()
+        for listener in self.listeners:
+            listener()
         return True
 
     def watch(

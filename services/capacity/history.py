@@ -1,22 +1,88 @@
-"""Reads the history of consumption and hot keys."""
+"""Reads the history of consumption and hot keys.
+
+Invariant: a read includes everything that this process has counted, exactly once. Other processes lag by at most
+`capacity.save_interval_ms`.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from dynamo.errors import validation
 from dynamo.indexes import IndexDefinition
-from services.capacity.minutes import KeyMinute, Minute
+from router.operations.tables import check_key
+from services.capacity.minutes import HOUR_MS, MINUTE_MS, KeyMinute, Minute
+from services.capacity.recorder import Recorder
+from services.capacity.records import Kind, Record, key_minutes_of, minutes_of, name_at
+from services.capacity.table import find_table, pages_of
 from services.jobs.cluster import Cluster
 from topology.tables import TableInfo
+from wire.levels import CAPACITY_LEVEL
+
+READ_BYTES_MAX: Final = 64 << 20
+
+_T = TypeVar("_T")
 
 
 async def read_minutes(
     cluster: Cluster, table: TableInfo, index: IndexDefinition | None, start_ms: int, end_ms: int
 ) -> list[Minute]:
-    """The minutes with activity that overlap the interval, oldest first. Raises DynamoError."""
-    return []
+    """The minutes with activity that overlap [start_ms, end_ms), oldest first. Raises DynamoError."""
+    return await _read(cluster, table, index, "numbers", (start_ms, end_ms), minutes_of)
 
 
 async def read_keys(
     cluster: Cluster, table: TableInfo, index: IndexDefinition | None, start_ms: int, end_ms: int
 ) -> list[KeyMinute]:
-    """The same for hot keys."""
-    return []
+    """The hot keys of those minutes. Raises DynamoError, also if the table's KMS key is unusable."""
+    check_key(table)
+    return await _read(cluster, table, index, "keys", (start_ms, end_ms), key_minutes_of)
+
+
+async def save_now(cluster: Cluster) -> None:
+    """Save what this process has counted, so that other processes see it. Gives up quietly after a short time."""
+    await _recorder_of(cluster).save_now()
+
+
+def _recorder_of(cluster: Cluster) -> Recorder:
+    assert isinstance(cluster.recorder, Recorder)
+    return cluster.recorder
+
+
+async def _read(
+    cluster: Cluster,
+    table: TableInfo,
+    index: IndexDefinition | None,
+    kind: Kind,
+    interval_ms: tuple[int, int],
+    decode: Callable[[list[Record]], list[_T]],
+) -> list[_T]:
+    resource_id, recorder = table.table_id if index is None else index.index_id, _recorder_of(cluster)
+    # Older items may still be stored, because an idle cluster does not prune.
+    start_ms = max(interval_ms[0], cluster.clock.wall_ms() - cluster.settings.capacity.history_hours * HOUR_MS)
+    if start_ms >= interval_ms[1]:
+        return []
+    starts = range(start_ms - start_ms % MINUTE_MS, interval_ms[1])
+    async with recorder.reads:
+        # Before the query: a tally that is saved and discarded in the meantime must not be missed.
+        own = recorder.records(resource_id, kind, starts)
+        stored = await _stored(cluster, resource_id, (name_at(kind, starts.start), name_at(kind, starts.stop)))
+        records = list({record.name: record for record in stored + own}.values())
+        return await cluster.offload(decode, records) if records else []
+
+
+async def _stored(cluster: Cluster, resource_id: int, between: tuple[str, str]) -> list[Record]:
+    records: list[Record] = []
+    if find_table(cluster) is None and cluster.copy.level >= CAPACITY_LEVEL:
+        # Another process may have created it just now.
+        await cluster.confirm()
+    if find_table(cluster) is None:
+        return records
+    size_bytes = 0
+    async for items in pages_of(cluster, resource_id, between, ("data",)):
+        records += [Record(item["name"]["S"], item["data"]["S"]) for item in items]
+        size_bytes += sum(len(item["data"]["S"]) for item in items)
+        if size_bytes > READ_BYTES_MAX:
+            raise validation(f"The history of this interval exceeds {READ_BYTES_MAX >> 20} MiB; request a shorter one")
+    return records

@@ -11,8 +11,10 @@ from topology.capacity import Capacity
 
 MINUTE_S: Final = 60
 MINUTE_MS: Final = 60_000
+HOUR_MS: Final = 3_600_000
 
 # By partition key, or by partition and sort key. Reads and writes are weighted by units, the others by events.
+# A table or index without a sort key has no `item_` rankings.
 Ranking = Literal["reads", "writes", "item_reads", "item_writes", "throttled", "item_throttled"]
 
 

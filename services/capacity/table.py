@@ -5,14 +5,43 @@ Its partition key `id` is the id of a table or global index. Its sort key `name`
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import Final
 
+from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.hidden_tables import create_hidden_table
+from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo
 
-TABLE: Final = "capacity"
+TABLE: Final = CAPACITY_TABLE
 
 
 async def ensure_table(cluster: Cluster) -> None:
     """Create the table unless it exists. Raises DynamoError."""
     await create_hidden_table(cluster.client, cluster.copy, cluster.clock.monotonic, TABLE, {"id": "N", "name": "S"})
+
+
+def find_table(cluster: Cluster) -> TableInfo | None:
+    """The table, once it is active."""
+    return cluster.copy.tables.active.get((SYSTEM_REGION, TABLE))
+
+
+async def pages_of(
+    cluster: Cluster, resource_id: int, between: tuple[str, str] | None, attributes: tuple[str, ...]
+) -> AsyncIterator[list[Json]]:
+    """The key and these attributes of all items with an id, or of those between two names. Raises DynamoError."""
+    values = {":id": {"N": str(resource_id)}}
+    if between is not None:
+        values |= {":first": {"S": between[0]}, ":last": {"S": between[1]}}
+    query: Json = {
+        "KeyConditionExpression": "#id = :id" + (" AND #name BETWEEN :first AND :last" if between else ""),
+        "ProjectionExpression": ", ".join(f"#{name}" for name in ("id", "name", *attributes)),
+        "ExpressionAttributeNames": {f"#{name}": name for name in ("id", "name", *attributes)},
+        "ExpressionAttributeValues": values,
+    }
+    while True:
+        page = await cluster.client.call("Query", TableName=TABLE, ConsistentRead=True, **query)
+        yield page["Items"]
+        if "LastEvaluatedKey" not in page:
+            return
+        query["ExclusiveStartKey"] = page["LastEvaluatedKey"]

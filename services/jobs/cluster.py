@@ -79,6 +79,8 @@ class Cluster:
         self.steady_clock = SteadyClock(self.clock)
         self.jobs = JobTable(self.client, self.copy, self.clock.monotonic, rng)
         self._reader = reader
+        # Set by services.capacity.recorder, which this package cannot import.
+        self.recorder: object = None
         self.regions: Regions = regions_of(self)
 
     def new_id(self) -> str:

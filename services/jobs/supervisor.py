@@ -43,7 +43,7 @@ class WorkerSupervisor:
         self._copy = copy
         self._command = [sys.executable, "-P", "-m", "trizone_server.run", "services", str(folder), router_id]
         self._changed = asyncio.Event()
-        copy.on_change = self._changed.set
+        copy.listeners.append(self._changed.set)
 
     async def run(self) -> None:
         """Until it is cancelled; then the worker has a moment to save its progress."""

@@ -52,7 +52,7 @@ class Worker:
         self._expiry_due_s = context.clock.monotonic()
         self._added: set[int] = set()
         self._changed = asyncio.Event()
-        context.copy.on_change = self._changed.set
+        context.copy.listeners.append(self._changed.set)
 
     def stop(self) -> None:
         """Let `run` return."""

@@ -1,0 +1,71 @@
+"""Deletes old history, and all items of tables and global indexes that are gone.
+
+Every step can be repeated, and any number of processes may take it at once. Invariant: an id that this process's
+catalog has not assigned yet is never taken for a deleted one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Final
+
+from dynamo.errors import service_unavailable
+from services.capacity.minutes import HOUR_MS, MINUTE_MS
+from services.capacity.records import KINDS, name_at
+from services.capacity.table import TABLE, pages_of
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from topology.tables import DELETING, SYSTEM_REGION, TableInfo, TablesByName
+
+_BATCH_ITEMS: Final = 25
+# Sorts after every name.
+_LAST_NAME: Final = {"S": "~"}
+
+
+def _resource_ids(table: TableInfo | None) -> set[int]:
+    if table is None or table.state == DELETING or table.region == SYSTEM_REGION:
+        return set()
+    return {table.table_id, *(index.index_id for index in table.global_indexes)}
+
+
+def deleted_between(before: TablesByName, after: TablesByName) -> set[int]:
+    """The ids of the tables and global indexes that were deleted between two catalog versions."""
+    changed = [table for table in before.by_id.values() if after.by_id.get(table.table_id) is not table]
+    return {one for table in changed for one in _resource_ids(table) - _resource_ids(after.by_id.get(table.table_id))}
+
+
+async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, str] | None = None) -> None:
+    """Delete all items with an id, or those between two names. Raises DynamoError."""
+    async for keys in pages_of(cluster, resource_id, between, ()):
+        for at in range(0, len(keys), _BATCH_ITEMS):
+            deletes = [{"DeleteRequest": {"Key": key}} for key in keys[at : at + _BATCH_ITEMS]]
+            response = await cluster.client.call("BatchWriteItem", RequestItems={TABLE: deletes})
+            if response.get("UnprocessedItems"):
+                raise service_unavailable()
+
+
+async def sweep(cluster: Cluster) -> None:
+    """Go through the whole table, and delete what has expired or has lost its table. Raises DynamoError."""
+    catalog = cluster.copy.catalog
+    tables = [table for table in catalog.tables if table.state != DELETING]
+    # Hidden indexes count too, because they are about to replace visible ones.
+    live = {table.table_id for table in tables} | {index.index_id for table in tables for index in table.indexes}
+    expired_ms = cluster.steady_clock.wall_ms() - cluster.settings.capacity.history_hours * HOUR_MS - MINUTE_MS
+    async for resource_id in _stored_ids(cluster):
+        if resource_id in live:
+            for kind in KINDS:
+                await delete_items(cluster, resource_id, (name_at(kind, 0), name_at(kind, expired_ms)))
+        elif resource_id < catalog.next_table_id:
+            await delete_items(cluster, resource_id)
+
+
+async def _stored_ids(cluster: Cluster) -> AsyncIterator[int]:
+    """Reads one item of each id, and skips the others."""
+    scan: Json = {"TableName": TABLE, "Limit": 1, "ProjectionExpression": "id", "ConsistentRead": True}
+    while True:
+        page = await cluster.client.call("Scan", **scan)
+        for item in page["Items"]:
+            yield int(item["id"]["N"])
+        if "LastEvaluatedKey" not in page:
+            return
+        scan["ExclusiveStartKey"] = page["LastEvaluatedKey"] | {"name": _LAST_NAME}

@@ -1,0 +1,256 @@
+"""Drains this process's meter every second, and saves the counts in the hidden table.
+
+Invariants: there is no timer unless something waits to be drained, saved or pruned. No failure here reaches a client or
+stops the process. Saving a tally again replaces its earlier version, so nothing is counted twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from dynamo.errors import DynamoError
+from router.capacity.meter import Meter
+from router.capacity.usage import Usage
+from runtime.logs import get_logger
+from runtime.tasks import TaskOwner
+from services.capacity import pruning
+from services.capacity.minutes import HOUR_MS, MINUTE_MS
+from services.capacity.records import KINDS, Kind, Record, record_of
+from services.capacity.table import TABLE, ensure_table, find_table
+from services.capacity.tallies import Tallies, Tally
+from services.jobs.cluster import Cluster
+from topology.tables import DELETING, TableInfo
+from topology.throttling import Switches
+from wire import catalog_pb2 as pb
+from wire.levels import CAPACITY_LEVEL
+
+log = get_logger()
+
+SAVES_IN_FLIGHT_MAX: Final = 8
+READS_IN_FLIGHT_MAX: Final = 4
+# A round of saves ends after this many failures.
+FAILURES_MAX: Final = 16
+RETRY_PAUSE_S_MAX: Final = 60.0
+# How long a reader or a stopping process waits for a save.
+SAVE_NOW_S_MAX: Final = 1.0
+SWEEP_INTERVAL_S: Final = 3600.0
+# With more deleted tables than this, a sweep finds their items.
+DELETED_MAX: Final = 10_000
+
+
+class _Chore:
+    """Work that is done once, a pause after it is requested. If it fails, it is retried with growing pauses."""
+
+    def __init__(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
+        self._name = name
+        self._work = work
+        self._pause_s = pause_s
+        self._requested = asyncio.Event()
+        self._has_failed = False
+
+    def request(self) -> None:
+        self._requested.set()
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        pause_s = self._pause_s
+        while True:
+            await self._requested.wait()
+            await asyncio.sleep(pause_s)
+            await self.attempt()
+            pause_s = max(self._pause_s, min(2 * pause_s, RETRY_PAUSE_S_MAX) if self._has_failed else 0.0)
+
+    async def attempt(self) -> None:
+        """Do the work now."""
+        self._requested.clear()
+        try:
+            await self._work()
+        except Exception as error:
+            if not self._has_failed:
+                # The message is left out, because it could quote a key.
+                reason = error.code if isinstance(error, DynamoError) else type(error).__name__
+                log.warning("capacity_history_delayed", step=self._name, reason=reason)
+            self._has_failed = True
+            self.request()
+        else:
+            self._has_failed = False
+
+
+class Recorder:
+    """Until it is started, it drains the meter only for readers, and stores nothing."""
+
+    def __init__(self, cluster: Cluster, meter: Meter, is_connected: Callable[[], bool]) -> None:
+        self._cluster = cluster
+        self._meter = meter
+        self._is_connected = is_connected
+        self._tallies = Tallies()
+        self._writer = ""
+        self._tasks = TaskOwner()
+        self._drain_timer: asyncio.TimerHandle | None = None
+        # The time and the catalog at the meter's first event after a drain.
+        self._first_event = 0, cluster.copy.catalog
+        self._minute_ms = 0
+        self._tables = cluster.copy.tables
+        self._deleted: set[int] = set()
+        self._sweep_due_s = 0.0
+        pause_s = cluster.settings.capacity.save_interval_ms / 1000
+        self._saving, self._pruning = _Chore("save", self._save, pause_s), _Chore("prune", self._prune, pause_s)
+        # Limits the memory of readers (services.capacity.history).
+        self.reads = asyncio.Semaphore(READS_IN_FLIGHT_MAX)
+        # Called with what each drain has found.
+        self.listeners: list[Callable[[Sequence[Usage]], None]] = []
+        meter.on_first_event = self._on_first_event
+        cluster.recorder = self
+
+    def start(self) -> None:
+        """Begin to save and to prune."""
+        self._writer = self._cluster.services.new_uuid()
+        self._tables = self._cluster.copy.tables
+        self._cluster.copy.listeners.append(self._on_catalog)
+        self._tasks.start("capacity-save", self._saving.run())
+        self._tasks.start("capacity-prune", self._pruning.run())
+
+    async def stop(self) -> None:
+        """Save what is left, if that is possible within a short time."""
+        await self._tasks.close()
+        await self.save_now()
+
+    async def save_now(self) -> None:
+        """Save without waiting for the interval. Gives up after a short time."""
+        self.drain()
+        if self._writer and self._is_connected():
+            try:
+                async with asyncio.timeout(SAVE_NOW_S_MAX):
+                    await self._saving.attempt()
+            except TimeoutError:
+                pass
+            finally:
+                if self._unsaved():
+                    self._saving.request()
+
+    def records(self, resource_id: int, kind: Kind, starts: range) -> list[Record]:
+        """What this process holds of the minutes that start at these times, whether it is saved or not."""
+        self.drain()
+        tallies = [one for one in self._tallies.all() if one.resource_id == resource_id and one.start_ms in starts]
+        return [record_of(one, kind, self._writer) for one in tallies if kind == "numbers" or one.sketches]
+
+    def drain(self) -> None:
+        """Move the meter's counts into the tallies."""
+        if self._drain_timer is not None:
+            self._drain_timer.cancel()
+            self._drain_timer = None
+        if not (usages := self._meter.drain()):
+            return
+        at_ms, first_catalog = self._first_event
+        copy, setting = self._cluster.copy, self._cluster.settings.capacity.throttling
+        switches = Switches(first_catalog, setting=setting), Switches(copy.catalog, setting=setting)
+        for usage in usages:
+            table = copy.tables.by_id.get(usage.table_id)
+            if table is None:
+                continue
+            index = next((one for one in table.indexes if one.index_id == usage.resource_id), None)
+            if index is not None or usage.resource_id == table.table_id:
+                is_enforced = bool(usage.throttled_events) or any(one.of(table) for one in switches)
+                self._tallies.add(table, index, usage, at_ms, is_enforced=is_enforced)
+        if at_ms - at_ms % MINUTE_MS != self._minute_ms:
+            self._minute_ms = at_ms - at_ms % MINUTE_MS
+            self._tallies.discard(self._is_obsolete)
+        for listener in self.listeners:
+            listener(usages)
+
+    def _on_first_event(self) -> None:
+        now_ms = self._cluster.clock.wall_ms()
+        self._first_event = now_ms, self._cluster.copy.catalog
+        if self._writer:
+            self._drain_timer = asyncio.get_running_loop().call_later((1000 - now_ms % 1000) / 1000, self.drain)
+            self._saving.request()
+
+    def _on_catalog(self) -> None:
+        before, self._tables = self._tables, self._cluster.copy.tables
+        if not (deleted := pruning.deleted_between(before, self._tables)):
+            return
+        self._tallies.discard(lambda tally: tally.resource_id in deleted)
+        if find_table(self._cluster) is not None:
+            self._deleted |= deleted
+            if len(self._deleted) > DELETED_MAX:
+                self._deleted, self._sweep_due_s = set(), 0.0
+            self._pruning.request()
+
+    def _table_of(self, tally: Tally) -> TableInfo | None:
+        """None if the table or the index is gone."""
+        table = self._cluster.copy.tables.by_id.get(tally.table.table_id)
+        if table is None or table.state == DELETING:
+            return None
+        return table if tally.index is None or any(one.index_id == tally.resource_id for one in table.indexes) else None
+
+    def _is_obsolete(self, tally: Tally) -> bool:
+        age_ms = self._cluster.steady_clock.wall_ms() - tally.start_ms - MINUTE_MS
+        is_expired = age_ms > self._cluster.settings.capacity.history_hours * HOUR_MS
+        return is_expired or (tally.is_saved and age_ms > 0) or self._table_of(tally) is None
+
+    def _unsaved(self) -> list[Tally]:
+        return [tally for tally in self._tallies.all() if not tally.is_saved]
+
+    async def _save(self) -> None:
+        self.drain()
+        self._tallies.discard(self._is_obsolete)
+        waiting = self._unsaved()
+        if not waiting or self._cluster.copy.level < CAPACITY_LEVEL:
+            return
+        await ensure_table(self._cluster)
+        failures: list[DynamoError] = []
+
+        async def save_some() -> None:
+            while waiting and len(failures) < FAILURES_MAX:
+                try:
+                    await self._save_tally(waiting.pop())
+                except DynamoError as error:
+                    failures.append(error)
+
+        await asyncio.gather(*(save_some() for _ in range(min(len(waiting), SAVES_IN_FLIGHT_MAX))))
+        if failures:
+            raise failures[0]
+        if self._cluster.clock.monotonic() >= self._sweep_due_s:
+            self._pruning.request()
+
+    async def _save_tally(self, tally: Tally) -> None:
+        version = tally.version
+        for kind in KINDS if tally.sketches else KINDS[:1]:
+            if (table := self._table_of(tally)) is None:
+                return
+            if kind == "keys" and not self._may_store_keys(table):
+                self._saving.request()
+                return
+            await self._put(tally.resource_id, record_of(tally, kind, self._writer), tally.version)
+        tally.saved_version = max(tally.saved_version, version)
+
+    def _may_store_keys(self, table: TableInfo) -> bool:
+        """The keys of an encrypted table wait until every partition encrypts the hidden table."""
+        hidden = find_table(self._cluster)
+        is_protected = hidden is not None and hidden.encryption not in (pb.NOT_ENCRYPTED, pb.ENCRYPTION_STARTING)
+        return is_protected or table.encryption == pb.NOT_ENCRYPTED
+
+    async def _put(self, resource_id: int, record: Record, version: int) -> None:
+        key = {"id": {"N": str(resource_id)}, "name": {"S": record.name}}
+        try:
+            await self._cluster.client.call(
+                "PutItem",
+                TableName=TABLE,
+                Item=key | {"version": {"N": str(version)}, "data": {"S": record.data}},
+                # An earlier save that timed out may still arrive.
+                ConditionExpression="attribute_not_exists(version) OR version < :version",
+                ExpressionAttributeValues={":version": {"N": str(version)}},
+            )
+        except DynamoError as error:
+            if error.code != "ConditionalCheckFailedException":
+                raise
+
+    async def _prune(self) -> None:
+        for resource_id in list(self._deleted):
+            await pruning.delete_items(self._cluster, resource_id)
+            self._deleted.discard(resource_id)
+        if self._cluster.clock.monotonic() >= self._sweep_due_s:
+            await pruning.sweep(self._cluster)
+            self._sweep_due_s = self._cluster.clock.monotonic() + SWEEP_INTERVAL_S

@@ -1,0 +1,183 @@
+"""What one process has counted in recent minutes, by table and global index. Pure.
+
+Invariant: all tallies together stay within a budget of bytes, whatever the number of keys and tables, and however long
+they cannot be saved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from heapq import nlargest
+from operator import itemgetter
+from typing import Final, TypeVar
+
+from dynamo.indexes import IndexDefinition
+from dynamo.keys import PARTITION_HASH_BYTES
+from router.capacity.usage import Sample, Usage
+from services.capacity.minutes import MINUTE_MS, Flow, Ranking
+from services.capacity.sketch import Sketch
+from topology.capacity import capacity_of
+from topology.tables import TableInfo
+
+BYTES_MAX: Final = 32 << 20
+# Of each second, only the busiest key ranges are kept.
+RANGES_MAX: Final = 64
+# What is left of each sketch when memory is short.
+KEYS_MIN: Final = 8
+# What Python needs for an empty tally, for the units of one second, and for a key range.
+_TALLY_BYTES: Final = 2500
+_SECOND_BYTES: Final = 70
+_RANGE_BYTES: Final = 320
+
+_K = TypeVar("_K")
+_N = TypeVar("_N", int, float)
+
+
+def add_counts(sums: dict[_K, _N], counts: Iterable[tuple[_K, _N]]) -> None:
+    """Add each count to the sum with the same key."""
+    for key, count in counts:
+        sums[key] = sums.get(key, 0) + count
+
+
+def add_events(flow: Flow, events: int, smallest: float, largest: float) -> None:
+    """Add events whose units lie between `smallest` and `largest`."""
+    if events:
+        flow.smallest = min(flow.smallest, smallest) if flow.events else smallest
+        flow.largest = max(flow.largest, largest)
+        flow.events += events
+
+
+def key_names(table: TableInfo, index: IndexDefinition | None) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The attributes of the partition key, and those of the sort key."""
+    if index is None:
+        return table.key_schema.names[:1], table.key_schema.names[1:]
+    return tuple(one.name for one in index.partition), tuple(one.name for one in index.sort)
+
+
+class Tally:
+    """One minute of a table or global index, as far as this process has counted it."""
+
+    def __init__(self, table: TableInfo, index: IndexDefinition | None, start_ms: int, number: int) -> None:
+        self.table, self.index = table, index
+        self.resource_id = table.table_id if index is None else index.index_id
+        self.start_ms = start_ms
+        # No other tally of this process has it.
+        self.number = number
+        self.reads = Flow(capacity_of(table, index, is_write=False))
+        self.writes = Flow(capacity_of(table, index, is_write=True))
+        self.sketches: dict[Ranking, Sketch] = {}
+        self.updated_ms = start_ms
+        # Grows with every change.
+        self.version = 0
+        self.saved_version = 0
+        self._numbers_bytes = _TALLY_BYTES
+        self._has_sort_key = bool(key_names(table, index)[1])
+
+    @property
+    def is_saved(self) -> bool:
+        return self.saved_version == self.version
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of its memory."""
+        return self._numbers_bytes + sum([sketch.size_bytes for sketch in self.sketches.values()])
+
+    def describe(self, table: TableInfo, index: IndexDefinition | None, *, is_enforced: bool) -> None:
+        """Record how the table is configured now."""
+        if table is not self.table:
+            self.table, self.index = table, index
+            self.reads.capacity = capacity_of(table, index, is_write=False)
+            self.writes.capacity = capacity_of(table, index, is_write=True)
+        if is_enforced:
+            self.reads.is_enforced = self.writes.is_enforced = True
+
+    def add(self, usage: Usage, at_ms: int) -> None:
+        """Add what was counted in the second that contains `at_ms`."""
+        flow, second = self.writes if usage.is_write else self.reads, at_ms % MINUTE_MS // 1000
+        add_events(flow, usage.events, usage.smallest, usage.largest)
+        self._add_units(flow.units, second, usage.units)
+        for key_range, units in nlargest(RANGES_MAX, usage.range_units.items(), key=itemgetter(1)):
+            if key_range not in flow.range_units:
+                flow.range_units[key_range] = {}
+                self._numbers_bytes += _RANGE_BYTES
+            self._add_units(flow.range_units[key_range], second, units)
+        flow.throttled_events += usage.throttled_events
+        add_counts(flow.throttled, usage.throttled.items())
+        add_counts(flow.throttled_requests, usage.throttled_requests.items())
+        self._add_units(flow.throttled_units, second, usage.throttled_units)
+        if usage.is_write:
+            self._add_keys("writes", "item_writes", usage.keys.samples)
+        else:
+            self._add_keys("reads", "item_reads", usage.keys.samples)
+        self._add_keys("throttled", "item_throttled", usage.throttled_keys.samples)
+        self.updated_ms = at_ms
+        self.version += 1
+
+    def _add_units(self, by_second: dict[int, float], second: int, units: float) -> None:
+        if second in by_second:
+            by_second[second] += units
+        elif units:
+            by_second[second] = units
+            self._numbers_bytes += _SECOND_BYTES
+
+    def _add_keys(self, by_partition: Ranking, by_item: Ranking, samples: list[Sample]) -> None:
+        if not samples:
+            return
+        sketch = self.sketches.setdefault(by_partition, Sketch())
+        for sample in samples:
+            sketch.add(sample.key[:PARTITION_HASH_BYTES], sample)
+        sketch.trim()
+        if self._has_sort_key:
+            sketch = self.sketches.setdefault(by_item, Sketch())
+            for sample in samples:
+                sketch.add(sample.attributes_json or sample.key, sample)
+            sketch.trim()
+
+
+class Tallies:
+    """The tallies of a process, oldest first."""
+
+    def __init__(self, bytes_max: int = BYTES_MAX) -> None:
+        self._bytes_max = bytes_max
+        # By the id of the table or index, and the start of the minute.
+        self._tallies: dict[tuple[int, int], Tally] = {}
+        self._created = 0
+        self.size_bytes = 0
+
+    def all(self) -> list[Tally]:
+        return list(self._tallies.values())
+
+    def add(
+        self, table: TableInfo, index: IndexDefinition | None, usage: Usage, at_ms: int, *, is_enforced: bool
+    ) -> None:
+        """Add what was counted for this table or index in the second that contains `at_ms`."""
+        start_ms = at_ms - at_ms % MINUTE_MS
+        tally = self._tallies.get((usage.resource_id, start_ms))
+        if tally is None:
+            self._created += 1
+            tally = self._tallies[usage.resource_id, start_ms] = Tally(table, index, start_ms, self._created)
+        else:
+            self.size_bytes -= tally.size_bytes
+        tally.describe(table, index, is_enforced=is_enforced)
+        tally.add(usage, at_ms)
+        self.size_bytes += tally.size_bytes
+        if self.size_bytes > self._bytes_max:
+            self._shed(self._bytes_max * 3 // 4)
+
+    def discard(self, is_obsolete: Callable[[Tally], bool]) -> None:
+        """Remove tallies. If the same minute has more activity, it gets a new tally that is saved separately."""
+        self._tallies = {place: tally for place, tally in self._tallies.items() if not is_obsolete(tally)}
+        self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
+
+    def _shed(self, goal_bytes: int) -> None:
+        """Give up what is saved, then all but the hottest keys, and then the oldest minutes."""
+        self.discard(lambda tally: tally.is_saved)
+        for tally in self._tallies.values():
+            for sketch in tally.sketches.values():
+                if self.size_bytes > goal_bytes:
+                    self.size_bytes -= sketch.size_bytes
+                    sketch.trim(KEYS_MIN)
+                    self.size_bytes += sketch.size_bytes
+        for place in list(self._tallies):
+            if self.size_bytes > goal_bytes:
+                self.size_bytes -= self._tallies.pop(place).size_bytes
