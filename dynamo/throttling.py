@@ -13,6 +13,11 @@ import orjson
 
 from dynamo.errors import DynamoError
 
+# The codes of `throttling_error`. A request that fails with one of them has had no effect.
+THROTTLING_CODES: Final = frozenset(
+    {"ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException"}
+)
+
 
 class Limit(Enum):
     """The values are the words that DynamoDB uses in throttling reasons and in metric names."""
@@ -36,9 +41,8 @@ class Reason(NamedTuple):
     @property
     def name(self) -> str:
         """For example, `TableWriteKeyRangeThroughputExceeded`."""
-        return (
-            f"{'Index' if self.is_index else 'Table'}{'Write' if self.is_write else 'Read'}{self.limit.value}Exceeded"
-        )
+        resource, operation = "Index" if self.is_index else "Table", "Write" if self.is_write else "Read"
+        return f"{resource}{operation}{self.limit.value}Exceeded"
 
 
 _PROVISIONED_TABLE: Final = (

@@ -16,6 +16,7 @@ from dax.cache.node import CacheNode, Writing
 from dax.operations.item_cache import ItemCache
 from dax.operations.tables import ItemKey, Json, TableCall, TableReplaced, Tables, item_key
 from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
+from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
 from topology.tables import TableInfo
 
@@ -24,7 +25,7 @@ BATCH_RETRY_PAUSES_S: Final = (0.02, 0.1, 0.5)
 # How long a response waits for written items to be read back into the cache.
 FILL_S_MAX: Final = 1.0
 # A batch that fails with one of these has not written anything. Other errors may concern only some of its items.
-_BATCH_REFUSALS: Final = frozenset(("ThrottlingException", "AccessDeniedException", "ResourceNotFoundException"))
+_BATCH_REFUSALS: Final = THROTTLING_CODES | {"AccessDeniedException", "ResourceNotFoundException"}
 
 
 class _Change(NamedTuple):
@@ -103,7 +104,7 @@ class Writes:
                 later = await self._write_batch(replace(call, request=call.request | {"RequestItems": unprocessed}))
             except DynamoError as error:
                 # An error that invites a retry of the whole batch would hide that a part of it has been written.
-                if error.status < SERVER_ERROR_STATUS and error.code != "ThrottlingException":
+                if error.status < SERVER_ERROR_STATUS and error.code not in THROTTLING_CODES:
                     raise
             else:
                 _merge_batch(response, later)

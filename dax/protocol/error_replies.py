@@ -19,6 +19,7 @@ from dax.protocol.keys import KeyAttributes
 from dax.protocol.methods import GO_USER_AGENT, PYTHON_USER_AGENT
 from dax.protocol.replies import ListIds, PendingItems
 from dynamo.errors import DynamoError
+from dynamo.throttling import THROTTLING_CODES
 
 # First codes. The code 2 is not used: it makes the JavaScript client wait until the leader changes.
 _RETRY: Final = 1
@@ -56,10 +57,6 @@ _CODES: Final[dict[str, tuple[int, ...]]] = {
 }
 # Ends with a number that no client knows, so that they use the name. Python fails on a path that ends early.
 _OTHER_ERROR: Final = (*_DYNAMODB_ERROR, 0)
-# Clients retry these with a backoff, which they choose by the codes or the name.
-_THROTTLING_ERRORS: Final = frozenset(
-    {"ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException"}
-)
 # Nothing was written, and the SDKs retry these although their status is 400.
 _TRANSIENT_ERRORS: Final = frozenset({"ReplicatedWriteConflictException", "TransactionInProgressException"})
 
@@ -113,7 +110,7 @@ def _error_codes(error: DynamoError, *, user_agent: str, is_write: bool) -> tupl
         return _AUTHENTICATE_AGAIN
     # Go reports an unknown path as "Unknown", but keeps the name of an error that has only a first code.
     path = _CODES.get(error.code, () if user_agent.startswith(GO_USER_AGENT) else _OTHER_ERROR)
-    if error.code in _THROTTLING_ERRORS:
+    if error.code in THROTTLING_CODES:
         return (_CLIENT_FAULT, *path)
     if error.status == 503 or error.code in _TRANSIENT_ERRORS or (error.status >= 500 and not is_write):
         return (_RETRY, *path)

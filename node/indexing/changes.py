@@ -18,7 +18,7 @@ from dynamo.json_pieces import loads_any_size
 from dynamo.keys import partition_hash
 from dynamo.limits import ITEM_COLLECTION_BYTES_MAX
 from dynamo.records import encode_record, record_json, record_size
-from dynamo.values import Item, item_size
+from dynamo.values import Item, encode_item, item_size
 from wire import data_pb2, log_pb2
 
 # The partition that owns a 16-byte hash.
@@ -119,9 +119,8 @@ def changes_of(
             local_writes += _local_writes(index.index_id, item_key, before, after)
         else:
             changes += _global_changes(index.index_id, before, after)
-        taken = _units(before, after)
-        if taken:
-            units.append(data_pb2.IndexUnits(index_id=index.index_id, units=taken))
+        if (taken := _units(before, after)) and (entry := after or before) is not None:
+            units.append(_charged(index, entry, taken))
     if sizes is None:
         return Changes(local_writes, changes, units, None)
     version = new or old
@@ -181,6 +180,14 @@ def _units(before: _Entry | None, after: _Entry | None) -> int:
         same_key=before is not None and after is not None and before.key == after.key,
         changed=before is None or after is None or before.projected != after.projected,
     )
+
+
+def _charged(index: IndexDefinition, entry: _Entry, units: int) -> data_pb2.IndexUnits:
+    if index.kind is IndexKind.LOCAL:
+        return data_pb2.IndexUnits(index_id=index.index_id, units=units)
+    key_json = encode_item({one.name: entry.projected[one.name] for one in (*index.partition, *index.sort)})
+    ring_hash = partition_hash(entry.key)
+    return data_pb2.IndexUnits(index_id=index.index_id, units=units, ring_hash=ring_hash, key_json=key_json)
 
 
 def _local_writes(

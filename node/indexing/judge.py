@@ -21,6 +21,7 @@ from node.indexing.changes import (
 from node.indexing.cluster import CatalogUnknown
 from node.leader.evaluator import Evaluator
 from node.storage import keyspace
+from topology.capacity import key_range_of
 from wire import data_pb2
 
 # What a write may do to all global indexes together before it counts as large: twenty copies of an item of 400 KB keep
@@ -73,9 +74,26 @@ def judge_indexed(
         return Decision(data_pb2.COLLECTION_TOO_LARGE), None
     except CatalogUnknown:
         return Decision(data_pb2.UNAVAILABLE), None
-    units = tuple(effects.units) if operation.flags & data_pb2.RETURN_SIZES else ()
-    decision.index_units, decision.collection_bytes = units, _reported(operation, effects)
+    if operation.flags and (throttled := _throttled_indexes(operation, effects, locate)):
+        return Decision(data_pb2.THROTTLED, index_units=throttled), None
+    decision.index_units, decision.collection_bytes = tuple(effects.units), _reported(operation, effects)
     return decision, effects
+
+
+def _throttled_indexes(
+    operation: data_pb2.Operation, effects: Effects, locate: Locate
+) -> tuple[data_pb2.IndexUnits, ...]:
+    """The changes of global indexes that have no write capacity left, according to the router."""
+    return tuple(
+        taken
+        for index in operation.exhausted_indexes
+        for taken in effects.units
+        if taken.index_id == index.index_id
+        and (
+            not index.key_ranges
+            or key_range_of(locate(taken.ring_hash), taken.ring_hash, index.slices) in index.key_ranges
+        )
+    )
 
 
 def _reported(operation: data_pb2.Operation, effects: Effects) -> int:

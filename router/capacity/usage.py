@@ -107,8 +107,8 @@ class Usage:
         # Whole requests that failed, by the name of the operation. Only a table has them.
         self.throttled_requests: dict[str, int] = {}
 
-    def add(self, partition: int, key: bytes, attributes_json: bytes, units: float) -> None:
-        """Count one event. `key` is as in `Sample`; without a hash, as for a Scan, it is not sampled. Hot path."""
+    def add(self, partition: int, key: bytes, attributes_json: bytes | None, units: float) -> None:
+        """Count one event. Its key is as in `Sample`. With None for the attributes, it is not sampled. Hot path."""
         self.units += units
         self.events += 1
         if units > self.largest:
@@ -117,14 +117,14 @@ class Usage:
             self.smallest = units
         key_range = key_range_of(partition, key, self.slices)
         self.range_units[key_range] = self.range_units.get(key_range, 0.0) + units
-        if key:
+        if key and attributes_json is not None:
             self.keys.add(key, attributes_json, units)
 
-    def add_throttled(self, limits: list[Limit], key: bytes, attributes_json: bytes, units: float) -> None:
+    def add_throttled(self, limits: list[Limit], key: bytes, attributes_json: bytes | None, units: float) -> None:
         """Count one throttled event."""
         self.throttled_events += 1
         self.throttled_units += units
         for limit in limits:
             self.throttled[limit] = self.throttled.get(limit, 0) + 1
-        if key:
+        if key and attributes_json is not None:
             self.throttled_keys.add(key, attributes_json, 1.0)

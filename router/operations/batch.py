@@ -11,15 +11,16 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dynamo.errors import DynamoError, history_full, service_unavailable
-from router.operations.call import Call, Services
+from router.capacity.gate import Metered
+from router.operations.call import Call, Services, operation_of
 from router.operations.items import result_error
 from router.operations.tables import denied, find_active
-from router.routing.pending import Failure, Pending
+from router.routing.pending import Failure
 from topology.tables import TableInfo
 from wire import data_pb2
 
 
-class BatchPart(Pending):
+class BatchPart(Metered):
     """One operation: afterwards `result` is the node's verdict, or `failure` why there is none."""
 
     __slots__ = ("batch", "failure", "result", "table_name")
@@ -40,18 +41,20 @@ class BatchPart(Pending):
     def give_up(self, failure: Failure) -> None:
         """Keep why there is no verdict."""
         self.failure = failure
+        self.batch.capacity.count_failure(self, failure)
         self.batch.part_ended()
 
 
 class Batch:
     """The operations of one request; `finish` answers the call when all have ended, in whatever order."""
 
-    __slots__ = ("_call", "_finish", "_left", "_services", "parts")
+    __slots__ = ("_call", "_finish", "_left", "_services", "capacity", "parts")
 
     def __init__(
         self, services: Services, call: Call, parts: list[BatchPart], finish: Callable[[Sequence[BatchPart]], None]
     ) -> None:
         self.parts = parts
+        self.capacity = services.capacity
         self._services = services
         self._call = call
         self._finish = finish
@@ -65,7 +68,7 @@ class Batch:
         for part in parts:
             part.batch = self
         for part in parts:
-            self._services.port.submit(part)
+            self.capacity.submit(part)
 
     def replace(self, part: BatchPart, others: Sequence[BatchPart]) -> None:
         """Send `others` instead of a part of which nothing has happened."""
@@ -80,13 +83,18 @@ class Batch:
         if not self._left:
             # Not kept: they refer to this object, and a cycle of so many items is work for the garbage collector.
             parts, self.parts = self.parts, []
-            self._services.run_guarded(self._call, lambda: self._finish(parts))
+            self._services.run_guarded(self._call, lambda: self._answer(parts))
+
+    def _answer(self, parts: list[BatchPart]) -> None:
+        if all(part.result is not None and part.result.status == data_pb2.THROTTLED for part in parts):
+            raise self.capacity.throttled_request(operation_of(self._call), parts)
+        self._finish(parts)
 
 
 def raise_refusals(parts: Sequence[BatchPart]) -> None:
     """Raise what no retry of the client's would mend: a verdict that is an error, or no room for any item."""
     conflicts = (data_pb2.TRANSACTION_CONFLICT, data_pb2.REPLICATED_CONFLICT)
-    mendable = (data_pb2.OK, data_pb2.TABLE_GONE, data_pb2.HISTORY_FULL, *conflicts)
+    mendable = (data_pb2.OK, data_pb2.TABLE_GONE, data_pb2.HISTORY_FULL, data_pb2.THROTTLED, *conflicts)
     for part in parts:
         if part.result is not None and part.result.status not in mendable:
             raise result_error(part.result)

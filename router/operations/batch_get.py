@@ -90,7 +90,9 @@ class _KeyRead(BatchPart):
         """Keep the verdict, and the item if the answer can have it."""
         self.result = result
         self.item, self.size = b"", 0
-        if record := result.item:
+        record = result.item
+        self.batch.capacity.count_read(self, result, record)
+        if record:
             self.item, self.size = record_json(record), record_size(record)
             self.room.take(self, self.size)
             if self.item and self.projecting is not None:
@@ -217,7 +219,7 @@ class _Answer:
         name = read.table_name
         asked = self._asked[name]
         result = read.result
-        if result is None:
+        if result is None or result.status == data_pb2.THROTTLED:
             self._unprocessed.setdefault(name, []).append(read.table_position)
             return
         if result.status == data_pb2.TABLE_GONE:

@@ -1,9 +1,9 @@
 """BatchWriteItem (API reference: BatchWriteItem): up to 25 puts and deletes on several tables.
 
 Called by router.operations.registry. Those for one partition of a table travel as one operation and share its verdict,
-unless the answer is to tell something of each item, or indexes want to judge each. What has no verdict comes back in
-UnprocessedItems (also when its outcome is not known: putting or deleting once more does no harm that the first did not
-do).
+unless the answer is to tell something of each item, or indexes or throttling must judge each. What is throttled or has
+no verdict comes back in UnprocessedItems (also when its outcome is not known: putting or deleting once more does no
+harm that the first did not do).
 """
 
 from __future__ import annotations
@@ -54,19 +54,24 @@ class _WritePart(BatchPart):
         """Keep the verdict; a partition that knows of an index before this router does is sent each write alone."""
         if result.status == data_pb2.TABLE_INDEXED:
             self.batch.replace(self, [self.target.part(self.partition, [row], self.deadline_s) for row in self.rows])
-        else:
-            super().complete(result)
+            return
+        if self.kind != data_pb2.WRITE_ROWS:
+            self.batch.capacity.count_write(self, self.target.table, result)
+        elif result.status == data_pb2.OK:
+            _, keys, records = zip(*self.rows, strict=True)
+            self.batch.capacity.count_rows(self.table_id, self.partition, keys, records)
+        super().complete(result)
 
 
 class _Target:
     """One of the tables of a request."""
 
-    __slots__ = ("_flags", "_services", "_table", "_table_name")
+    __slots__ = ("_flags", "_services", "_table_name", "table")
 
     def __init__(self, services: Services, table_name: str, table: TableInfo, flags: int) -> None:
         self._services = services
         self._table_name = table_name
-        self._table = table
+        self.table = table
         self._flags = flags
 
     def parts(self, keys: Iterable[bytes], writes: Iterable[_Write]) -> list[_WritePart]:
@@ -74,7 +79,8 @@ class _Target:
         partition_map = self._services.copy.partition_map
         assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
         locate = partition_map.locate
-        may_share = not (self._flags or self._table.indexes)
+        is_throttled = self._services.capacity.accounts_of(self.table.table_id) is not None
+        may_share = not (self._flags or self.table.indexes or is_throttled)
         parts = []
         together: dict[int, list[_Row]] = {}
         for position, (key, (_, record)) in enumerate(zip(keys, writes, strict=True)):
@@ -90,7 +96,7 @@ class _Target:
 
     def part(self, partition: int, rows: Sequence[_Row], deadline_s: float = 0.0) -> _WritePart:
         """One operation for all of `rows`, which are in one partition; `deadline_s` as Pending has it."""
-        table_id = self._table.table_id
+        table_id = self.table.table_id
         if len(rows) == 1:
             ((_, key, record),) = rows
             part = _WritePart(data_pb2.PUT if record else data_pb2.DELETE, partition, table_id, key)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol
 
 from access.callers import Caller
 from dynamo.errors import DynamoError
+from router.capacity.gate import Gate
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.port import SubmitPort
 from router.transactions.outcome import Outcome
@@ -142,6 +143,8 @@ class Services:
     """
 
     port: SubmitPort
+    # Reads and writes for clients are submitted here instead.
+    capacity: Gate
     copy: CatalogCopy
     clock: Clock
     table_counts: CountsPort

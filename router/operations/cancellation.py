@@ -85,6 +85,9 @@ def _reason(result: data_pb2.Result | None, *, is_insert: bool) -> Reason:
         return NO_REASON
     if result.status == data_pb2.VALIDATION_FAILED:
         return reason_of(validation(result.message))
+    if result.status == data_pb2.THROTTLED:
+        throttled: Reason = orjson.loads(result.item)
+        return throttled
     if result.status == data_pb2.CONDITION_FAILED:
         if is_insert:
             return _DUPLICATE

@@ -25,13 +25,19 @@ _PARAMETERS: Final = ParameterNames(("ProjectionExpression",), ("AttributesToGet
 
 
 class _GetPending(ItemPending):
-    __slots__ = ("parsed",)
+    __slots__ = ("parsed", "record")
 
     parsed: Expressions | None
+    # Each access to the result's item would copy it.
+    record: bytes
 
-    def render(self, result: data_pb2.Result) -> bytes:
+    def count(self, result: data_pb2.Result) -> None:
+        self.record = result.item
+        self.services.capacity.count_read(self, result, self.record)
+
+    def render(self, result: data_pb2.Result) -> bytes:  # noqa: ARG002 - `count` has taken the item from it
         """`{"Item": ...}`, `{}` for a missing item, plus ConsumedCapacity when asked for."""
-        record = result.item
+        record = self.record
         if self.parsed is None and self.request.get("ReturnConsumedCapacity") not in CAPACITY_MODES:
             return b'{"Item":%b}' % record[RECORD_HEAD_BYTES:] if record else b"{}"
         return self._render_slowly(record)
@@ -75,4 +81,4 @@ def get_item(services: Services, call: Call, request: dict[str, Any]) -> None:
     pending.call = call
     pending.request = request
     pending.parsed = expressions
-    services.port.submit(pending)
+    services.capacity.submit(pending)

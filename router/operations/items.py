@@ -26,7 +26,8 @@ from dynamo.errors import (
     validation,
 )
 from dynamo.wording import reworded
-from router.operations.call import Call, Services, owner_of
+from router.capacity.gate import Metered
+from router.operations.call import Call, Services, operation_of, owner_of
 from router.operations.metering import (
     CAPACITY_MODES,
     Consumed,
@@ -35,7 +36,7 @@ from router.operations.metering import (
 )
 from router.operations.parameters import Expressions
 from router.operations.tables import denied, find_active
-from router.routing.pending import Failure, Pending
+from router.routing.pending import Failure
 from topology.tables import TableInfo
 from wire import data_pb2
 
@@ -77,7 +78,7 @@ def capacity_member(request: dict[str, Any], units: float) -> bytes:
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class ItemPending(Pending):
+class ItemPending(Metered):
     """One item operation that answers `call` when it ends."""
 
     __slots__ = ("call", "request", "services")
@@ -89,6 +90,7 @@ class ItemPending(Pending):
     def complete(self, result: data_pb2.Result) -> None:
         """Answer with the node's verdict."""
         status = result.status
+        self.count(result)
         if status == data_pb2.OK:
             try:
                 body = self.render(result)
@@ -100,12 +102,19 @@ class ItemPending(Pending):
         elif status == data_pb2.TABLE_GONE and not self.call.catalog_confirmed:
             # Nothing happened; the name may belong to a newer table by now.
             self.services.retry(self.call)
+        elif status == data_pb2.THROTTLED:
+            self.call.fail(self.services.capacity.throttled_request(operation_of(self.call), [self]))
         else:
             self.call.fail(result_error(result))
 
     def give_up(self, failure: Failure) -> None:
         """Answer that there is no verdict."""
+        self.services.capacity.count_failure(self, failure)
         self.call.fail(failure_error(failure))
+
+    def count(self, result: data_pb2.Result) -> None:
+        """Count the capacity that the operation has consumed."""
+        raise NotImplementedError
 
     def render(self, result: data_pb2.Result) -> bytes:
         """The body of a successful answer."""
@@ -119,10 +128,13 @@ class WritePending(ItemPending):
 
     table: TableInfo
 
+    def count(self, result: data_pb2.Result) -> None:
+        self.services.capacity.count_write(self, self.table, result)
+
     def render(self, result: data_pb2.Result) -> bytes:
         """Attributes, capacity and collection metrics when asked for, else `{}`."""
         item = result.item
-        flags = self.flags
+        flags = self.flags & ~data_pb2.MEASURE
         if not flags and not item:
             return b"{}"
         request = self.request
@@ -216,7 +228,8 @@ def submit_write(
     # Finished here: a constructor that takes all of this adds half a microsecond to each write (1.6 instead of 1.1).
     pending = WritePending(kind, partition_map.locate(key[:16]), table.table_id, key)
     pending.item = item
-    pending.flags = flags
+    # A delete costs as much as the item that it finds.
+    pending.flags = flags | data_pb2.MEASURE if kind == data_pb2.DELETE else flags
     named = call.client_write
     if named is None:
         pending.request_id = services.write_ids.next()
@@ -233,4 +246,4 @@ def submit_write(
     pending.call = call
     pending.request = request
     pending.table = table
-    services.port.submit(pending)
+    services.capacity.submit(pending)

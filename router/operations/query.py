@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from typing import Any
 
+import orjson
+
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.queries.key_conditions import KeyConditions
 from dynamo.queries.legacy import key_conditions_of_parameter
 from dynamo.queries.start_keys import query_range
 from dynamo.wording import reworded
+from router.capacity.gate import Access
 from router.operations.call import Call, Services
 from router.operations.items import ItemPending
 from router.operations.parameters import ParameterNames
@@ -30,9 +33,17 @@ _PARAMETERS = ParameterNames(
 
 
 class _QueryPending(ItemPending):
-    __slots__ = ("plan",)
+    __slots__ = ("access", "plan")
 
+    access: Access
     plan: RangePlan
+
+    def count(self, result: data_pb2.Result) -> None:
+        if result.status == data_pb2.OK:
+            units = self.plan.units(result.bytes_read, result.fetched_units)
+            self.services.capacity.count(self.access, units, self.ticket, is_write=False)
+        else:
+            self.services.capacity.count_refusal(self, result)
 
     def render(self, result: data_pb2.Result) -> bytes:
         page = Page()
@@ -67,7 +78,9 @@ def query(services: Services, call: Call, request: dict[str, Any]) -> None:
     pending.call = call
     pending.request = request
     pending.plan = plan
-    services.port.submit(pending)
+    partition_key = orjson.dumps({one.name: conditions[one.name].values[0] for one in layout.partition})
+    pending.access = Access(table.table_id, plan.entries_id, part.partition, key_range.start[:16], partition_key)
+    services.capacity.submit_page(pending, pending.access)
 
 
 def _read(read: RangeRequest, body_bytes: int) -> KeyConditions:

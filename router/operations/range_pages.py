@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import orjson
 
+from dynamo.capacity import read_units
 from dynamo.errors import validation
 from dynamo.indexes import IndexDefinition, IndexKind, IndexState
 from router.operations.call import Call
@@ -97,6 +98,10 @@ class RangePlan:
             projected=self.projected,
             fetch=self.fetch,
         )
+
+    def units(self, bytes_read: int, fetched_units: int) -> float:
+        """What a page costs the table, including its local index, or the global index that it reads."""
+        return read_units(bytes_read, self.is_consistent) + (1.0 if self.is_consistent else 0.5) * fetched_units
 
     def render(self, page: Page) -> bytes:
         """The body of the answer, members in the service's order (alphabetical)."""

@@ -10,7 +10,9 @@ from typing import Any
 
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.queries.start_keys import check_segments, scan_range
-from router.operations.call import Call, Services
+from router.capacity.gate import Access, Metered
+from router.capacity.tickets import Ticket
+from router.operations.call import Call, Services, operation_of
 from router.operations.items import failure_error, result_error
 from router.operations.parameters import ParameterNames
 from router.operations.range_pages import Page, RangePlan
@@ -18,7 +20,7 @@ from router.operations.range_request import RangeRequest
 from router.operations.scan_merge import Ask, ScanMerge
 from router.operations.tables import denied, find_active
 from router.routing.partition_map import PartitionMap, RangeSlice
-from router.routing.pending import Failure, Pending
+from router.routing.pending import Failure
 from wire import data_pb2
 
 _PARAMETERS = ParameterNames(
@@ -26,7 +28,7 @@ _PARAMETERS = ParameterNames(
 )
 
 
-class _SlicePending(Pending):
+class _SlicePending(Metered):
     """The read of one partition's part."""
 
     __slots__ = ("ask", "run")
@@ -40,17 +42,17 @@ class _SlicePending(Pending):
 
     def complete(self, result: data_pb2.Result) -> None:
         """Hand the verdict to the page."""
-        self.run.received(self.ask, result)
+        self.run.received(self, result)
 
     def give_up(self, failure: Failure) -> None:
         """Without this part there is no page."""
-        self.run.failed(failure)
+        self.run.failed(self, failure)
 
 
 class _ScanRun:
     """One page under way. Answers its call exactly once; what comes later is ignored."""
 
-    __slots__ = ("_call", "_deadline_s", "_ended", "_merge", "_plan", "_services", "_slices")
+    __slots__ = ("_access", "_call", "_deadline_s", "_ended", "_merge", "_plan", "_services", "_slices", "_ticket")
 
     def __init__(self, services: Services, call: Call, plan: RangePlan, slices: list[RangeSlice]) -> None:
         self._services = services
@@ -60,47 +62,65 @@ class _ScanRun:
         self._merge = ScanMerge(slices, plan.limit, PAGE_BYTES_MAX)
         self._deadline_s = services.port.new_deadline_s()
         self._ended = False
+        # The whole page is charged to the key range in which it starts.
+        self._access = Access(plan.table.table_id, plan.entries_id, slices[0].partition, slices[0].start, None)
+        self._ticket: Ticket | None = None
 
     def begin(self) -> None:
         """Ask the first partition."""
-        self._submit(self._merge.begin())
+        (ask,) = self._merge.begin()
+        self._services.capacity.submit_page(self._read(ask, follows_read=False), self._access)
 
-    def received(self, ask: Ask, result: data_pb2.Result) -> None:
+    def received(self, pending: _SlicePending, result: data_pb2.Result) -> None:
         if self._ended:
             return
+        self._ticket = pending.ticket
         if result.status == data_pb2.OK:
-            self._services.run_guarded(self._call, lambda: self._merge_in(ask, result))
+            self._services.run_guarded(self._call, lambda: self._merge_in(pending.ask, result))
             return
-        self._ended = True
-        if result.status == data_pb2.TABLE_GONE and not self._call.catalog_confirmed:
+        self._abandon(pending)
+        if result.status == data_pb2.THROTTLED:
+            self._call.fail(self._services.capacity.throttled_request(operation_of(self._call), [pending]))
+        elif result.status == data_pb2.TABLE_GONE and not self._call.catalog_confirmed:
             # The name may belong to a newer table by now.
             self._services.retry(self._call)
         else:
             self._call.fail(result_error(result))
 
-    def failed(self, failure: Failure) -> None:
+    def failed(self, pending: _SlicePending, failure: Failure) -> None:
         """One partition has not answered."""
         if not self._ended:
-            self._ended = True
+            self._abandon(pending)
             self._call.fail(failure_error(failure))
+
+    def _abandon(self, pending: _SlicePending) -> None:
+        self._ended = True
+        if pending.ticket is not None:
+            pending.ticket.release()
 
     def _merge_in(self, ask: Ask, result: data_pb2.Result) -> None:
         try:
             asks = self._merge.received(ask, result)
             if self._merge.ended:
                 self._ended = True
-                self._call.succeed(self._plan.render(self._merge.page))
+                page = self._merge.page
+                units = self._plan.units(page.bytes_read, page.fetched_units)
+                self._services.capacity.count(self._access, units, self._ticket, is_write=False)
+                self._call.succeed(self._plan.render(page))
             else:
-                self._submit(asks, follows_read=True)
+                self._submit(asks)
         except Exception:
             self._ended = True
             raise
 
-    def _submit(self, asks: list[Ask], *, follows_read: bool = False) -> None:
+    def _read(self, ask: Ask, *, follows_read: bool) -> _SlicePending:
+        pending = _SlicePending(self, ask, self._plan, self._slices[ask.position])
+        pending.deadline_s, pending.follows_read, pending.ticket = self._deadline_s, follows_read, self._ticket
+        return pending
+
+    def _submit(self, asks: list[Ask]) -> None:
         for ask in asks:
-            pending = _SlicePending(self, ask, self._plan, self._slices[ask.position])
-            pending.deadline_s, pending.follows_read = self._deadline_s, follows_read
-            self._services.port.submit(pending)
+            self._services.port.submit(self._read(ask, follows_read=True))
             if self._ended:
                 # Refused at once: the rest would be read for nobody.
                 return

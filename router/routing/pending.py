@@ -6,7 +6,7 @@ once; what happened to a write is never guessed (`Failure.UNKNOWN` is its own ou
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import Final, cast
 
@@ -39,6 +39,7 @@ class Pending:
         "deadline_s",
         "done",
         "entries_after",
+        "exhausted_indexes",
         "expressions",
         "flags",
         "follows_read",
@@ -75,6 +76,8 @@ class Pending:
         self.item = b""
         self.expressions = b""
         self.flags = 0
+        # Only together with flags.
+        self.exhausted_indexes: Sequence[pb.ExhaustedIndex] = ()
         self.request_id = b""
         # Of the request id: ROUTER, CLIENT or CLIENT_AGAIN. A client's write comes with its `issued_at`.
         self.owner = 0
@@ -157,6 +160,8 @@ class Pending:
             written.expressions = self.expressions
         if self.flags:
             written.flags = self.flags
+            if self.exhausted_indexes:
+                written.exhausted_indexes.extend(self.exhausted_indexes)
         if self.owner:
             written.owner = cast(pb.RequestOwner, self.owner)
         if self.is_repeat:

@@ -38,6 +38,7 @@ _FINAL: Final = frozenset(
         pb.TABLE_INDEXED,
         pb.TRANSACTION_CONFLICT,
         pb.HISTORY_FULL,
+        pb.THROTTLED,
     }
 )
 

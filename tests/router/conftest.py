@@ -17,6 +17,8 @@ from dynamo.values import canonical_item, item_size
 from node.ranges import RangeReader, TableGone
 from node.storage import keyspace
 from router.access.authorizer import Authorizer
+from router.capacity.gate import Gate
+from router.capacity.meter import Meter
 from router.operations.admission import Admission
 from router.operations.call import Services, WriteIds
 from router.operations.registry import Operations
@@ -29,6 +31,7 @@ from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
 from runtime.memory import Budget
 from server.features import OPERATIONS
+from topology.capacity_settings import CapacitySettings
 from topology.ring import initial_boundaries
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL
@@ -86,6 +89,7 @@ class StoreBench:
     def _services_of(self, operations: Operations) -> Services:
         services = Services(
             port=self,
+            capacity=Gate(self, self.copy, Meter(self.copy, CapacitySettings(), random.Random(1).random)),
             copy=self.copy,
             clock=self.clock,
             table_counts=TableCounts(self, self.copy, self.clock),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable
 from typing import Any
 
@@ -10,6 +11,8 @@ from recorded_call import REGION, RecordedCall
 
 from dynamo.errors import DynamoError
 from dynamo.requests import validator_for
+from router.capacity.gate import Gate
+from router.capacity.meter import Meter
 from router.operations.call import Call, NeedsCatalog, Services, WriteIds
 from router.operations.control_plane import CONTROL_OPERATIONS
 from router.operations.create_table import create_table
@@ -20,6 +23,7 @@ from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from runtime.clock import ManualClock
 from services.triggers.feature import TRIGGERS
+from topology.capacity_settings import CapacitySettings
 from topology.catalog import CatalogState, bootstrap_catalog
 from topology.settings import load_settings
 from wire import catalog_pb2 as pb
@@ -58,6 +62,7 @@ class Bench:
         self.fails: Failure | None = None
         self.services = Services(
             port=self,
+            capacity=Gate(self, self.copy, Meter(self.copy, CapacitySettings(), random.Random(1).random)),
             copy=self.copy,
             clock=self.clock,
             # Over a copy without partitions nothing is counted.

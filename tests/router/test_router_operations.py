@@ -13,6 +13,8 @@ from recorded_call import REGION, RecordedCall
 
 from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json
+from router.capacity.gate import Gate
+from router.capacity.meter import Meter
 from router.operations.admission import Admission
 from router.operations.call import Services, WriteIds
 from router.operations.registry import Operations
@@ -25,6 +27,7 @@ from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
 from runtime.memory import Budget
 from server.features import OPERATIONS
+from topology.capacity_settings import CapacitySettings
 from topology.ring import initial_boundaries
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL, TRANSACTIONS_LEVEL
@@ -58,6 +61,7 @@ class Bench:
     def _services_of(self, operations: Operations) -> Services:
         return Services(
             port=self,
+            capacity=Gate(self, self.copy, Meter(self.copy, CapacitySettings(), random.Random(1).random)),
             copy=self.copy,
             clock=self.clock,
             # Over a copy without partitions nothing is counted.

@@ -87,6 +87,8 @@ class StrongPort:
         deadline_s = roles.site.now_s() + 2 * roles.site.patience_s()
         match pending.kind:
             case data_pb2.PUT | data_pb2.UPDATE | data_pb2.DELETE:
+                # Their ids mean nothing in the region that evaluates the write.
+                pending.exhausted_indexes = ()
                 frame = data_pb2.RouterFrame()
                 pending.write_to(frame.operations.add)
                 write = frame.operations[0]

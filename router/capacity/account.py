@@ -1,0 +1,274 @@
+"""One router's share of the token buckets for the reads or the writes of a table or global index.
+
+A busy router keeps a small stock of units and admits requests from it without waiting. A request that the stock does
+not cover waits for the next draw from the shared buckets. Invariants: one draw is in flight at a time, every claim is
+decided exactly once, and an account that is not used gives its stock back and stops its timer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NamedTuple
+
+from dynamo.throttling import Limit
+from router.capacity.buckets import NO_RANGE, WHOLE, Buckets, Draw, Grant, Terms, draw, needed_units
+from runtime.clock import Clock
+
+TICK_MS: Final = 200
+# The stock covers this many ticks at the recent rate.
+STOCK_TICKS: Final = 2
+# With fewer units per tick, a router keeps no stock, and the shared buckets decide each request.
+BUSY_UNITS_MIN: Final = 4.0
+# An empty bucket is not asked again sooner than this.
+PAUSE_S_MIN: Final = 0.05
+# After so long without a response to a draw, a router goes on alone.
+PATIENCE_S: Final = 0.25
+# Further requests are refused as overload.
+WAITING_MAX: Final = 20_000
+
+# Gets the limits that refuse a request, which are empty if it is admitted, or None if it cannot be decided.
+Decided = Callable[[tuple[Limit, ...] | None], None]
+# Draws from the stored buckets of a table or index. It calls back later, with None if that failed.
+DrawShared = Callable[[int, Terms, Draw, Callable[[Grant | None], None]], None]
+
+
+class Surroundings(NamedTuple):
+    """What all accounts of a process use."""
+
+    draw_shared: DrawShared
+    clock: Clock
+    call_later: Callable[[int, Callable[[], None]], None]
+    # How many processes serve clients. Each takes an equal share while the shared buckets are out of reach.
+    routers: int
+
+
+class _Claim(NamedTuple):
+    key_range: int
+    units: float
+    decided: Decided
+
+
+class _Flight:
+    """A draw that has not been answered."""
+
+    def __init__(self, asked: Draw, claims: list[_Claim], sent_s: float) -> None:
+        self.asked = asked
+        # Emptied if they are decided without it.
+        self.claims = claims
+        self.sent_s = sent_s
+
+
+def _add(units_by_key: dict[int, float], key: int, units: float) -> None:
+    if key != NO_RANGE:
+        units_by_key[key] = units_by_key.get(key, 0.0) + units
+
+
+class Account:
+    def __init__(self, resource_id: int, terms: Terms, surroundings: Surroundings) -> None:
+        self.resource_id = resource_id
+        # May be replaced by newer terms for the same switch.
+        self.terms = terms
+        self.is_frozen = terms.switch.is_frozen
+        self.slices = terms.rules().slices
+        self._surroundings = surroundings
+        # These are by key range, and for WHOLE.
+        self._stock: dict[int, float] = {}
+        self._used: dict[int, float] = {}
+        self._used_before: dict[int, float] = {}
+        self._paused: dict[int, tuple[float, tuple[Limit, ...]]] = {}
+        self._waiting: list[_Claim] = []
+        self._flight: _Flight | None = None
+        self._is_ticking = False
+        self._is_closed = False
+        # While it is alone, the router draws from its last copy of the buckets, and pays for that later.
+        self._is_alone = False
+        self._copy: Buckets | None = None
+        self._owed = 0.0
+
+    def take(self, key_range: int, units: float) -> bool:
+        """Admit a request from the stock, if that is enough. Hot path."""
+        stock, used, needed = self._stock, self._used, needed_units(units, self.is_frozen)
+        whole = stock.get(WHOLE, 0.0)
+        if whole < needed:
+            return False
+        if key_range != NO_RANGE:
+            part = stock.get(key_range, 0.0)
+            if part < needed:
+                return False
+            stock[key_range] = part - units
+            used[key_range] = used.get(key_range, 0.0) + units
+        stock[WHOLE] = whole - units
+        used[WHOLE] = used.get(WHOLE, 0.0) + units
+        return True
+
+    def claim(self, key_range: int, units: float, decided: Decided) -> None:
+        """Decide a request that `take` did not admit. `decided` may be called before this returns."""
+        if limits := self._pausing_limits(key_range, units):
+            decided(limits)
+        elif len(self._waiting) >= WAITING_MAX:
+            decided(None)
+        else:
+            self._waiting.append(_Claim(key_range, units, decided))
+            self._draw()
+
+    def charge(self, key_range: int, range_units: float, whole_units: float) -> None:
+        """Add what a request has cost beyond its admission. Negative units are a refund."""
+        for key, units in ((key_range, range_units), (WHOLE, whole_units)):
+            _add(self._stock, key, units)
+            _add(self._used, key, max(0.0, units))
+        if self._is_unsettled:
+            self._draw()
+        self._start_ticking()
+
+    def paused_ranges(self) -> list[int]:
+        """The key ranges that are known to be empty now."""
+        return [key for key in self._paused if key != WHOLE and self._is_paused(key, 1.0)] if self._paused else []
+
+    def close(self) -> None:
+        """The table is gone or has another switch. Requests that are waiting are still decided."""
+        self._is_closed = True
+
+    def _is_paused(self, key: int, units: float) -> bool:
+        pause = self._paused.get(key)
+        if pause is None or self._stock.get(key, 0.0) >= needed_units(units, self.is_frozen):
+            return False
+        return self._surroundings.clock.monotonic() < pause[0]
+
+    def _pausing_limits(self, key_range: int, units: float) -> tuple[Limit, ...]:
+        paused = [key for key in (WHOLE, key_range) if self._is_paused(key, units)]
+        return tuple(dict.fromkeys([limit for key in paused for limit in self._paused[key][1]]))
+
+    @property
+    def _is_unsettled(self) -> bool:
+        """Whether other routers could admit too much, or too little of a frozen bucket, until the next draw."""
+        if self.is_frozen:
+            return any(self._stock.values())
+        return any(units < 0 and not self._is_paused(key, 1.0) for key, units in self._stock.items())
+
+    # --- drawing ------------------------------------------------------------------------------------------------
+
+    def _draw(self) -> None:
+        if self._is_closed and not self._waiting:
+            return
+        self._start_ticking()
+        if self._is_alone:
+            self._draw_alone()
+        elif self._flight is None:
+            asked, claims = self._next_draw()
+            if claims or asked.spent or asked.wanted or self._owed:
+                self._send(asked, claims)
+
+    def _next_draw(self) -> tuple[Draw, list[_Claim]]:
+        """Bring the stock to what the recent use calls for, and take along the waiting requests."""
+        claims, self._waiting = self._waiting, []
+        demand = {key: max(self._used.get(key, 0.0), units) for key, units in (self._used | self._used_before).items()}
+        is_busy = demand.get(WHOLE, 0.0) >= BUSY_UNITS_MIN and not self.is_frozen and not self._is_closed
+        targets = {key: STOCK_TICKS * units for key, units in demand.items()} if is_busy else {}
+        # Less than one unit is of no use here.
+        kept = {key: min(units, targets[key]) for key, units in self._stock.items() if units >= 1 and key in targets}
+        spent = {key: kept.get(key, 0.0) - units for key, units in self._stock.items() if units != kept.get(key, 0.0)}
+        wanted = {key: units - kept.get(key, 0.0) for key, units in targets.items() if units >= kept.get(key, 0.0) + 1}
+        self._stock = kept
+        return Draw(spent, [(claim.key_range, claim.units) for claim in claims], wanted), claims
+
+    def _send(self, asked: Draw, claims: list[_Claim]) -> None:
+        asked, self._owed = Draw(asked.spent, asked.claims, asked.wanted, self._owed), 0.0
+        flight = self._flight = _Flight(asked, claims, self._surroundings.clock.monotonic())
+        self._surroundings.draw_shared(self.resource_id, self.terms, asked, partial(self._answered, flight))
+
+    def _answered(self, flight: _Flight, grant: Grant | None) -> None:
+        self._flight = None
+        if grant is None:
+            self._failed(flight)
+            return
+        self._is_alone = False
+        if not flight.claims:
+            # They were decided meanwhile, and must not be charged twice.
+            for (key_range, units), limits in zip(flight.asked.claims, grant.refusals, strict=True):
+                if not limits:
+                    _add(self._stock, key_range, units)
+                    _add(self._stock, WHOLE, units)
+        self._apply(grant, flight.claims, 1)
+
+    def _failed(self, flight: _Flight) -> None:
+        # It may have been stored after all, so what it gave back is not given back again.
+        self._owed += max(0.0, flight.asked.owed + flight.asked.spent.get(WHOLE, 0.0))
+        if not self.is_frozen:
+            self._go_on_alone(flight)
+            return
+        claims, self._waiting = flight.claims + self._waiting, []
+        for claim in claims:
+            claim.decided(None)
+
+    def _go_on_alone(self, flight: _Flight) -> None:
+        self._is_alone = True
+        self._waiting, flight.claims = flight.claims + self._waiting, []
+        self._draw_alone()
+
+    def _draw_alone(self) -> None:
+        """Each unit is taken from the copy once for every router, which leaves this router its share."""
+        asked, claims = self._next_draw()
+        routers = self._surroundings.routers
+        scaled = Draw(
+            {key: units * routers for key, units in asked.spent.items()},
+            [(key_range, units * routers) for key_range, units in asked.claims],
+            {key: units * routers for key, units in asked.wanted.items()},
+        )
+        grant = draw(self._copy, self.terms, scaled, self._surroundings.clock.wall_ms())
+        admitted = sum([claim.units for claim, limits in zip(claims, grant.refusals, strict=True) if not limits])
+        self._owed += asked.spent.get(WHOLE, 0.0) + admitted + grant.stock.get(WHOLE, 0.0) / routers
+        self._apply(grant, claims, routers)
+
+    def _apply(self, grant: Grant, claims: list[_Claim], scale: int) -> None:
+        now_s = self._surroundings.clock.monotonic()
+        self._copy, self.slices = grant.buckets, grant.slices
+        for key, units in grant.stock.items():
+            _add(self._stock, key, units / scale)
+        self._paused = {key: pause for key, pause in self._paused.items() if key != WHOLE and pause[0] > now_s}
+        for key, shortage in grant.shortages.items():
+            self._paused[key] = now_s + max(PAUSE_S_MIN, shortage.wait_s), shortage.limits
+        verdicts = list(zip(claims, grant.refusals, strict=False))
+        for claim, limits in verdicts:
+            if not limits:
+                _add(self._used, claim.key_range, claim.units)
+                _add(self._used, WHOLE, claim.units)
+        waiting, self._waiting = self._waiting, []
+        for claim in waiting:
+            if self.take(claim.key_range, claim.units):
+                verdicts.append((claim, ()))
+            elif limits := self._pausing_limits(claim.key_range, claim.units):
+                verdicts.append((claim, limits))
+            else:
+                self._waiting.append(claim)
+        if self._waiting or self._is_unsettled:
+            self._draw()
+        # Last, because they may make new claims.
+        for claim, limits in verdicts:
+            claim.decided(limits)
+
+    def change_terms(self, terms: Terms) -> None:
+        """The catalog has changed, but not the switch."""
+        if terms.capacity != self.terms.capacity:
+            self._paused = {}
+        self.terms = terms
+
+    # --- the timer ----------------------------------------------------------------------------------------------
+
+    def _start_ticking(self) -> None:
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._surroundings.call_later(TICK_MS, self._tick)
+
+    def _tick(self) -> None:
+        self._used_before, self._used = self._used, {}
+        flight, now_s = self._flight, self._surroundings.clock.monotonic()
+        if flight is not None and now_s - flight.sent_s >= PATIENCE_S and not (self.is_frozen or self._is_alone):
+            self._go_on_alone(flight)
+        else:
+            self._draw()
+        if self._is_alone and self._flight is None and not self._is_closed:
+            self._send(Draw({}, [], {}), [])
+        self._is_ticking = False
+        if self._flight is not None or (not self._is_closed and (self._stock or self._used_before or self._owed)):
+            self._start_ticking()

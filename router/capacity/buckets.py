@@ -1,0 +1,215 @@
+"""The token buckets for the reads or the writes of one table or global index, which all routers share. Pure.
+
+A router draws from them in one step: it reports what it owes, has its waiting requests decided, and takes a stock of
+units for the requests that it expects next. Invariant: every unit that a router hands out was taken from the buckets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from math import inf
+from typing import Final, NamedTuple
+
+from dynamo.throttling import Limit
+from topology.capacity import Capacity, Rule, Rules, rules_of
+from topology.capacity_settings import CapacitySettings
+from topology.throttling import Switch
+
+# In the place of a key range: the buckets that every request is charged to.
+WHOLE: Final = -1
+# The key range of a request that is charged only to those.
+NO_RANGE: Final = -2
+# A router whose clock is further behind the last draw than this assumes that the other clock was wrong.
+CLOCK_SKEW_MS_MAX: Final = 60_000
+_MINUTE_MS: Final = 60_000
+# Absorbs rounding, so that ten tenths of a unit are enough for one.
+_EPSILON: Final = 1e-9
+
+
+class Terms(NamedTuple):
+    """Everything that determines the buckets, as of one catalog version."""
+
+    capacity: Capacity
+    # It has `left` only if that applies to this table or index.
+    switch: Switch
+    settings: CapacitySettings
+    partitions: int
+    catalog_version: int
+
+    def rules(self, peak: float = 0.0) -> Rules:
+        rules = rules_of(self.capacity, self.settings, self.partitions, peak)
+        if not self.switch.is_frozen:
+            return rules
+        limit = Limit.PROVISIONED if self.capacity.provisioned else Limit.MAX_ON_DEMAND
+        return rules._replace(whole=(Rule(limit, 0.0, inf),))
+
+
+@dataclass(slots=True)
+class Buckets:
+    """The stored state. A negative level is a debt."""
+
+    # Of the switch that they were started for.
+    number: int
+    at_ms: int
+    # The provisioned units at that time.
+    provisioned: int
+    # By the value of the limit. A bucket that is missing here or in `ranges` is full.
+    whole: dict[str, float] = field(default_factory=dict)
+    ranges: dict[int, float] = field(default_factory=dict)
+    # For on-demand tables: the highest rate of any minute that is old enough, the higher ones since then with the time
+    # at which they ended, and the units of the current minute.
+    peak: float = 0.0
+    recent_peaks: list[tuple[int, float]] = field(default_factory=list)
+    minute_units: float = 0.0
+
+
+class Draw(NamedTuple):
+    """What a router asks for. Units are given by key range, or for WHOLE."""
+
+    # Consumed beyond its stock; negative for stock that it gives back.
+    spent: Mapping[int, float]
+    # The key range and the units of each waiting request.
+    claims: Sequence[tuple[int, float]]
+    wanted: Mapping[int, float]
+    # Consumed while the buckets were out of reach. Only buckets that save capacity remember that far back.
+    owed: float = 0.0
+
+
+class Shortage(NamedTuple):
+    """Buckets that cannot admit even the smallest request."""
+
+    limits: tuple[Limit, ...]
+    wait_s: float
+
+
+class Grant(NamedTuple):
+    buckets: Buckets
+    # Whether anything was taken or given back, so that `buckets` must be stored.
+    is_change: bool
+    # For each claim, the limits that refuse it. An admitted claim has none, and has been charged.
+    refusals: list[tuple[Limit, ...]]
+    stock: dict[int, float]
+    shortages: dict[int, Shortage]
+    slices: int
+
+
+def needed_units(units: float, is_frozen: bool) -> float:
+    """What a bucket must hold to admit a request. A large request may overdraw it, or it could never be served."""
+    return (units if is_frozen or units < 1.0 else 1.0) - _EPSILON
+
+
+def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Grant:
+    """Refill the buckets up to now and serve a draw. `stored` is not modified."""
+    buckets, rules = _refilled(stored, terms, now_ms)
+    levels = _Levels(buckets, rules)
+    for key, units in asked.spent.items():
+        levels.take(key, units)
+    if asked.owed and (terms.capacity.provisioned or terms.switch.is_frozen):
+        levels.take(WHOLE, asked.owed)
+    refusals = []
+    for key_range, units in asked.claims:
+        needed = needed_units(units, terms.switch.is_frozen)
+        short = levels.below(WHOLE, needed) + levels.below(key_range, needed)
+        refusals.append(tuple(dict.fromkeys(rule.limit for rule, _ in short)))
+        if not short:
+            levels.take(WHOLE, units)
+            levels.take(key_range, units)
+    stock = {}
+    for key, wanted in asked.wanted.items():
+        if (units := min(wanted, *(level for _, level in levels.of(key)))) >= 1.0:
+            levels.take(key, units)
+            stock[key] = units
+    keys = {WHOLE, *asked.spent, *asked.wanted, *(key_range for key_range, _ in asked.claims)}
+    smallest = 1.0 if terms.capacity.is_write else 0.5
+    shortages = {key: shortage for key in sorted(keys) if (shortage := levels.shortage(key, smallest))}
+    return Grant(buckets, levels.is_changed, refusals, stock, shortages, rules.slices)
+
+
+class _Levels:
+    def __init__(self, buckets: Buckets, rules: Rules) -> None:
+        self._buckets = buckets
+        self._rules = rules
+        self.is_changed = False
+
+    def of(self, key: int) -> list[tuple[Rule, float]]:
+        if key == WHOLE:
+            return [(rule, self._buckets.whole[rule.limit.value]) for rule in self._rules.whole]
+        rule = self._rules.key_range
+        return [] if key == NO_RANGE else [(rule, self._buckets.ranges.get(key, rule.size))]
+
+    def below(self, key: int, units: float) -> list[tuple[Rule, float]]:
+        return [(rule, level) for rule, level in self.of(key) if level < units]
+
+    def shortage(self, key: int, units: float) -> Shortage | None:
+        # A frozen bucket has none: only another router can refill it, by giving units back at any time.
+        short = [(rule, level) for rule, level in self.below(key, units - _EPSILON) if rule.rate]
+        if not short:
+            return None
+        wait_s = max((units - level) / rule.rate for rule, level in short)
+        return Shortage(tuple(rule.limit for rule, _ in short), wait_s)
+
+    def take(self, key: int, units: float) -> None:
+        for rule, level in self.of(key) if units else ():
+            self.is_changed = True
+            if key == WHOLE:
+                self._buckets.whole[rule.limit.value] = min(rule.size, level - units)
+            else:
+                self._buckets.ranges[key] = min(rule.size, level - units)
+        if key == WHOLE:
+            self._buckets.minute_units += units
+
+
+def _refilled(stored: Buckets | None, terms: Terms, now_ms: int) -> tuple[Buckets, Rules]:
+    capacity = terms.capacity
+    before = stored if stored is not None and stored.number == terms.switch.number else _initial(terms)
+    if before.at_ms > now_ms + CLOCK_SKEW_MS_MAX:
+        before = replace(before, at_ms=now_ms)
+    now_ms = max(now_ms, before.at_ms)
+    if before.provisioned != capacity.provisioned:
+        before = _at_change_of_capacity(before, terms, now_ms)
+    buckets = Buckets(before.number, now_ms, capacity.provisioned)
+    _carry_peaks(before, buckets, terms.settings.peak_age_s)
+    rules, elapsed_s = terms.rules(buckets.peak), (now_ms - before.at_ms) / 1000
+    for rule in rules.whole:
+        level = before.whole.get(rule.limit.value, rule.size)
+        buckets.whole[rule.limit.value] = min(rule.size, level + rule.rate * elapsed_s)
+    gain, size = rules.key_range.rate * elapsed_s, rules.key_range.size
+    buckets.ranges = {key: level + gain for key, level in before.ranges.items() if level + gain < size}
+    return buckets, rules
+
+
+def _initial(terms: Terms) -> Buckets:
+    capacity, switch = terms.capacity, terms.switch
+    # The capacity before its last change is not known, so nothing is saved from that time.
+    buckets = Buckets(switch.number, max(switch.since_ms, capacity.changed_at_ms), capacity.provisioned)
+    if switch.left is not None:
+        buckets.whole = {rule.limit.value: switch.left for rule in terms.rules().whole}
+    elif capacity.provisioned:
+        buckets.whole = {Limit.PROVISIONED.value: capacity.provisioned * terms.settings.initial_s}
+    return buckets
+
+
+def _at_change_of_capacity(before: Buckets, terms: Terms, now_ms: int) -> Buckets:
+    """Refill at the old rate until the provisioned units or the billing mode changed."""
+    capacity, settings = terms.capacity, terms.settings
+    if terms.switch.is_frozen:
+        (level,) = before.whole.values()
+        return replace(before, whole={terms.rules().whole[0].limit.value: level})
+    at_ms = min(now_ms, max(before.at_ms, capacity.changed_at_ms))
+    level = capacity.provisioned * settings.initial_s
+    if before.provisioned:
+        gain = before.provisioned * (at_ms - before.at_ms) / 1000
+        level = min(before.provisioned * settings.burst_s, before.whole[Limit.PROVISIONED.value] + gain)
+    return replace(before, at_ms=at_ms, whole={Limit.PROVISIONED.value: level})
+
+
+def _carry_peaks(before: Buckets, buckets: Buckets, age_s: int) -> None:
+    peaks, minute = list(before.recent_peaks), before.at_ms // _MINUTE_MS
+    if minute == buckets.at_ms // _MINUTE_MS:
+        buckets.minute_units = before.minute_units
+    elif (rate := before.minute_units / 60) > (peaks[-1][1] if peaks else before.peak):
+        peaks.append(((minute + 1) * _MINUTE_MS, rate))
+    old_ms = buckets.at_ms - age_s * 1000
+    buckets.peak = max([before.peak, *(rate for ended_ms, rate in peaks if ended_ms <= old_ms)])
+    buckets.recent_peaks = [(ended_ms, rate) for ended_ms, rate in peaks if ended_ms > old_ms]

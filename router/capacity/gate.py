@@ -1,0 +1,233 @@
+"""What operations call to have their reads and writes admitted and counted.
+
+Invariants: a throttled operation is never sent, and completes with the status THROTTLED. An operation is counted when
+it has succeeded or its condition has failed. A write that a client repeats is never throttled, because its first
+attempt may have been applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+from mypy_extensions import mypyc_attr
+
+from dynamo.capacity import read_units, write_units
+from dynamo.errors import DynamoError
+from dynamo.records import record_size
+from dynamo.throttling import throttling_error
+from router.capacity.meter import Meter
+from router.capacity.throttle import TableAccounts, Throttle
+from router.capacity.tickets import Ticket
+from router.routing.catalog_copy import CatalogCopy
+from router.routing.pending import Failure, Pending
+from router.routing.port import SubmitPort
+from topology.tables import TableInfo
+from wire import data_pb2
+
+_PUT: Final = data_pb2.PUT
+_GET_STRONG: Final = data_pb2.GET_STRONG
+_GET_EVENTUAL: Final = data_pb2.GET_EVENTUAL
+_MEASURE: Final = data_pb2.MEASURE
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Metered(Pending):
+    """An operation that is submitted through the gate."""
+
+    __slots__ = ("ticket",)
+
+    # None if its table is not throttled.
+    ticket: Ticket | None
+
+
+class Access(NamedTuple):
+    """What a request reads or writes."""
+
+    table_id: int
+    # The id of the table again, or that of a global index.
+    resource_id: int
+    partition: int
+    # As in router.capacity.usage.Sample. A Scan has None for its attributes, and the key at which it starts.
+    key: bytes
+    attributes_json: bytes | None
+
+
+class Gate:
+    def __init__(self, port: SubmitPort, copy: CatalogCopy, meter: Meter, throttle: Throttle | None = None) -> None:
+        self._submit = port.submit
+        self._copy = copy
+        self._meter = meter
+        self._throttle = throttle
+
+    def accounts_of(self, table_id: int) -> TableAccounts | None:
+        """None if the table is not throttled."""
+        return None if self._throttle is None else self._throttle.accounts_of(table_id)
+
+    # --- admission ----------------------------------------------------------------------------------------------
+
+    def submit(self, pending: Metered) -> None:
+        """Submit the read or write of one item, or rows of a table that is not throttled. Hot path."""
+        accounts = None if self._throttle is None else self._throttle.accounts_of(pending.table_id)
+        if accounts is None:
+            pending.ticket = None
+            self._submit(pending)
+            return
+        table, kind = accounts.table, pending.kind
+        if kind in (_GET_STRONG, _GET_EVENTUAL):
+            account, units = accounts.reads.get(table.table_id), 1.0 if kind == _GET_STRONG else 0.5
+            ticket = Ticket(table, account, (), pending.partition, pending.key, units)
+        else:
+            units = write_units(0, record_size(pending.item)) if kind == _PUT else 1.0
+            ticket = Ticket(table, accounts.writes, accounts.index_writes, pending.partition, pending.key, units)
+            pending.flags |= _MEASURE
+        pending.ticket = ticket
+        if pending.is_repeat or ticket.take_at_once():
+            self._submit(pending)
+        else:
+            access = Access(table.table_id, table.table_id, pending.partition, pending.key, b"")
+            ticket.claim(partial(self._decided, pending, ticket, access))
+
+    def submit_page(self, pending: Metered, access: Access) -> None:
+        """Submit the first read of a Query or Scan."""
+        accounts = self.accounts_of(access.table_id)
+        if accounts is None:
+            pending.ticket = None
+            self._submit(pending)
+            return
+        account, units = accounts.reads.get(access.resource_id), 0.5 if pending.is_eventual else 1.0
+        ticket = pending.ticket = Ticket(accounts.table, account, (), access.partition, access.key, units)
+        ticket.claim(partial(self._decided, pending, ticket, access))
+
+    def _decided(self, pending: Metered, ticket: Ticket, access: Access) -> None:
+        if ticket.is_admitted:
+            pending.exhausted_indexes = ticket.exhausted_indexes()
+            self._submit(pending)
+            return
+        pending.done = True
+        if ticket.refusals:
+            self.count_throttled(ticket, access)
+            pending.complete(data_pb2.Result(status=data_pb2.THROTTLED))
+        else:
+            pending.give_up(Failure.NOT_DONE)
+
+    # --- outcomes -----------------------------------------------------------------------------------------------
+
+    def count_read(self, pending: Metered, result: data_pb2.Result, record: bytes) -> None:
+        """A read of one item has a verdict, of whatever kind. `record` is the result's item. Hot path."""
+        if not record and result.status != data_pb2.OK:
+            self.count_refusal(pending, result)
+            return
+        units = read_units(record_size(record) if record else 0, pending.kind == _GET_STRONG)
+        usage = self._meter.usage(pending.table_id, pending.table_id, False)
+        if usage is not None:
+            usage.add(pending.partition, pending.key, b"", units)
+        if pending.ticket is not None:
+            pending.ticket.settle(units)
+
+    def count_write(self, pending: Metered, table: TableInfo, result: data_pb2.Result) -> None:
+        """A write of one item has a verdict, of whatever kind. Hot path."""
+        status = result.status
+        if status != data_pb2.OK and status != data_pb2.CONDITION_FAILED:
+            self.count_refusal(pending, result)
+            return
+        # The leader does not read the item that a plain put replaces, and then reports no sizes.
+        new_size = record_size(pending.item) if pending.kind == _PUT and status == data_pb2.OK else result.new_size
+        units = write_units(result.old_size, new_size)
+        ticket = pending.ticket
+        if table.indexes:
+            access = Access(table.table_id, table.table_id, pending.partition, pending.key, b"")
+            self.count_indexed_write(table, access, units, result.index_units[:], ticket)
+            return
+        usage = self._meter.usage(pending.table_id, pending.table_id, True)
+        if usage is not None:
+            usage.add(pending.partition, pending.key, b"", units)
+        if ticket is not None:
+            ticket.settle(units)
+
+    def count_indexed_write(
+        self,
+        table: TableInfo,
+        access: Access,
+        units: float,
+        consumed: Sequence[data_pb2.IndexUnits],
+        ticket: Ticket | None,
+    ) -> None:
+        """Count a write together with what it has cost the indexes."""
+        partition_map = self._copy.partition_map
+        assert partition_map is not None, "a table and the map come from the same catalog"
+        for taken in consumed:
+            if ring_hash := taken.ring_hash:
+                usage = self._meter.usage(table.table_id, taken.index_id, True)
+                if usage is not None:
+                    usage.add(partition_map.locate(ring_hash), ring_hash, taken.key_json, float(taken.units))
+            elif any(index.index_id == taken.index_id for index in table.local_indexes):
+                units += taken.units
+        self.count(access, units, ticket, is_write=True)
+        if ticket is not None:
+            ticket.settle_indexes(consumed, partition_map.locate)
+
+    def count(self, access: Access, units: float, ticket: Ticket | None, *, is_write: bool) -> None:
+        """Count any one event."""
+        usage = self._meter.usage(access.table_id, access.resource_id, is_write)
+        if usage is not None:
+            usage.add(access.partition, access.key, access.attributes_json, units)
+        if ticket is not None:
+            ticket.settle(units)
+
+    def count_rows(self, table_id: int, partition: int, keys: Sequence[bytes], records: Sequence[bytes]) -> None:
+        """Puts and deletes that were written without reading the items that they replace."""
+        usage = self._meter.usage(table_id, table_id, True)
+        if usage is not None:
+            for key, record in zip(keys, records, strict=True):
+                usage.add(partition, key, b"", write_units(0, record_size(record) if record else 0))
+
+    def count_refusal(self, pending: Metered, result: data_pb2.Result) -> None:
+        """An operation has a verdict that costs nothing."""
+        ticket = pending.ticket
+        if ticket is None or ticket.refusals:
+            return
+        if result.status == data_pb2.THROTTLED:
+            self.count_back_pressure(ticket, result)
+        else:
+            ticket.release()
+
+    def count_failure(self, pending: Metered, failure: Failure) -> None:
+        """An operation has no verdict. If it may have been applied, its reservation stays charged."""
+        if pending.ticket is not None and failure is not Failure.UNKNOWN:
+            pending.ticket.release()
+
+    def count_throttled(self, ticket: Ticket, access: Access) -> None:
+        """This router has refused a ticket."""
+        for account, limits in ticket.refusals:
+            usage = self._meter.usage(access.table_id, account.resource_id, account.terms.capacity.is_write)
+            if usage is not None:
+                attributes_json = access.attributes_json if account.resource_id == access.resource_id else None
+                usage.add_throttled(list(limits), access.key, attributes_json, ticket.units)
+
+    def count_back_pressure(self, ticket: Ticket, result: data_pb2.Result) -> None:
+        """A leader has refused a write because of exhausted indexes."""
+        ticket.refused_by_leader(result)
+        by_id = {taken.index_id: taken for taken in result.index_units}
+        for account, limits in ticket.refusals:
+            usage, taken = (
+                self._meter.usage(ticket.table.table_id, account.resource_id, True),
+                by_id[account.resource_id],
+            )
+            if usage is not None:
+                usage.add_throttled(list(limits), taken.ring_hash, taken.key_json, float(taken.units))
+
+    def count_throttled_request(self, operation: str, tickets: Sequence[Ticket]) -> None:
+        """A whole request has failed. It counts once for each table that refused a part of it."""
+        refused = {one.table.table_id: one.refusals[0][0].terms.capacity.is_write for one in tickets if one.refusals}
+        for table_id, is_write in refused.items():
+            usage = self._meter.usage(table_id, table_id, is_write)
+            if usage is not None:
+                usage.throttled_requests[operation] = usage.throttled_requests.get(operation, 0) + 1
+
+    def throttled_request(self, operation: str, parts: Sequence[Metered]) -> DynamoError:
+        """Count a request whose operations were all throttled, and return its error."""
+        tickets = [part.ticket for part in parts if part.ticket is not None]
+        self.count_throttled_request(operation, tickets)
+        return throttling_error([reason for ticket in tickets for reason in ticket.reasons])

@@ -1,0 +1,103 @@
+"""The accounts of the throttled tables that this router has served, kept in step with the catalog."""
+
+from __future__ import annotations
+
+from dynamo.indexes import IndexDefinition, IndexState
+from router.capacity.account import Account, Surroundings
+from router.capacity.buckets import Terms
+from router.routing.catalog_copy import CatalogCopy
+from topology.capacity import capacity_of
+from topology.capacity_settings import CapacitySettings
+from topology.tables import TableInfo
+from topology.throttling import Switch, Switches
+from wire.levels import CAPACITY_LEVEL
+
+
+class TableAccounts:
+    """While a table or one of its indexes is frozen, the others have no accounts."""
+
+    def __init__(self, table: TableInfo, switch: Switch, partitions: int) -> None:
+        self.table = table
+        self.switch = switch
+        self.partitions = partitions
+        # By the id of the table or global index.
+        self.reads: dict[int, Account] = {}
+        self.writes: Account | None = None
+        self.index_writes: list[Account] = []
+
+    def all(self) -> list[Account]:
+        return [*self.reads.values(), *self.index_writes, *([] if self.writes is None else [self.writes])]
+
+
+class Throttle:
+    def __init__(self, copy: CatalogCopy, settings: CapacitySettings, surroundings: Surroundings) -> None:
+        self._copy = copy
+        self._settings = settings
+        self._surroundings = surroundings
+        self._catalog = copy.catalog
+        # None while no table is throttled.
+        self._switches: Switches | None = None
+        self._tables: dict[int, TableAccounts] = {}
+        self._follow_catalog()
+
+    def accounts_of(self, table_id: int) -> TableAccounts | None:
+        """None if the table is not throttled. Hot path."""
+        if self._copy.catalog is not self._catalog:
+            self._follow_catalog()
+        if self._switches is None:
+            return None
+        accounts = self._tables.get(table_id)
+        return accounts if accounts is not None else self._open(table_id, None)
+
+    def _follow_catalog(self) -> None:
+        self._catalog = self._copy.catalog
+        switches = Switches(self._catalog, setting=self._settings.throttling)
+        self._switches = switches if switches.is_any_on and self._catalog.level >= CAPACITY_LEVEL else None
+        earlier, self._tables = self._tables, {}
+        for table_id, before in earlier.items():
+            accounts = self._open(table_id, before)
+            if accounts is not before:
+                kept = [] if accounts is None else accounts.all()
+                for account in before.all():
+                    if account not in kept:
+                        account.close()
+
+    def _open(self, table_id: int, before: TableAccounts | None) -> TableAccounts | None:
+        table, partition_map = self._copy.tables.by_id.get(table_id), self._copy.partition_map
+        if table is None or partition_map is None or self._switches is None:
+            return None
+        if (switch := self._switches.of(table)) is None:
+            return None
+        if before is not None and before.switch != switch:
+            before = None
+        if before is not None and before.table is table and before.partitions == partition_map.count:
+            self._tables[table_id] = before
+            return before
+        accounts = self._tables[table_id] = TableAccounts(table, switch, partition_map.count)
+        known = {(one.resource_id, one.terms.capacity.is_write): one for one in (before.all() if before else [])}
+        indexes: list[IndexDefinition | None] = [None]
+        indexes += [index for index in table.global_indexes if index.state is not IndexState.DELETING]
+        for index in indexes:
+            self._add(accounts, index, known)
+        return accounts
+
+    def _add(
+        self, accounts: TableAccounts, index: IndexDefinition | None, known: dict[tuple[int, bool], Account]
+    ) -> None:
+        table, switch = accounts.table, accounts.switch
+        resource_id = table.table_id if index is None else index.index_id
+        if resource_id != (switch.index_id or table.table_id):
+            if switch.is_frozen:
+                return
+            switch = Switch(switch.number, switch.since_ms)
+        for is_write in (False, True):
+            capacity = capacity_of(table, index, is_write=is_write)
+            terms = Terms(capacity, switch, self._settings, accounts.partitions, self._catalog.version)
+            account = known.get((resource_id, is_write)) or Account(resource_id, terms, self._surroundings)
+            account.change_terms(terms)
+            if not is_write:
+                accounts.reads[resource_id] = account
+            elif index is None:
+                accounts.writes = account
+            else:
+                accounts.index_writes.append(account)

@@ -1,0 +1,183 @@
+"""Admits and counts the actions of transactions.
+
+Invariants: a transaction runs only if all its actions are admitted, and otherwise costs nothing. One that is cancelled
+for another reason is charged in full, as in DynamoDB. A transaction that has committed under its token is never
+reported as throttled when the client retries it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+import orjson
+
+from dynamo.capacity import read_units, write_units
+from dynamo.records import record_size
+from dynamo.throttling import cancellation_reason
+from router.capacity.gate import Access, Gate
+from router.capacity.tickets import Ticket
+from router.routing.catalog_copy import CatalogCopy
+from router.routing.pending import Failure
+from router.transactions.outcome import Ending, Outcome
+from wire import data_pb2
+
+Ended = Callable[[Outcome], None]
+Actions = Sequence[data_pb2.Operation]
+# By the place of the action; only for throttled tables.
+Tickets = dict[int, Ticket]
+
+_NEVER: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
+_NO_RESULT: Final = data_pb2.Result()
+
+
+def _put_size(action: data_pb2.Operation) -> int:
+    return record_size(action.item) if action.kind == data_pb2.PUT else 0
+
+
+def _access(action: data_pb2.Operation) -> Access:
+    return Access(action.table_id, action.table_id, action.partition, action.key, b"")
+
+
+class MeteredTransactions:
+    """Wraps the coordinators of router.transactions. The `item` of a THROTTLED result is its CancellationReason."""
+
+    def __init__(
+        self,
+        gate: Gate,
+        copy: CatalogCopy,
+        write: Callable[[Actions, data_pb2.TokenClaim | None, Ended], None],
+        read: Callable[[Actions, Ended], None],
+    ) -> None:
+        self._gate = gate
+        self._copy = copy
+        self._write = write
+        self._read = read
+
+    def write(self, actions: Actions, token: data_pb2.TokenClaim | None, ended: Ended) -> None:
+        tickets: Tickets = {}
+        for action in actions:
+            accounts, kind = self._gate.accounts_of(action.table_id), action.kind
+            if accounts is not None:
+                indexes = () if kind == data_pb2.CHECK else accounts.index_writes
+                units = write_units(0, _put_size(action), transactional=True)
+                tickets[action.id] = Ticket(
+                    accounts.table, accounts.writes, indexes, action.partition, action.key, units
+                )
+            table = self._copy.tables.by_id.get(action.table_id)
+            if accounts is not None or kind != data_pb2.PUT or (table is not None and table.indexes):
+                action.flags |= data_pb2.MEASURE
+        if tickets:
+            _claim_all(tickets, partial(self._write_decided, actions, token, tickets, ended))
+        else:
+            self._write(actions, token, partial(self._written, actions, tickets, ended))
+
+    def read(self, actions: Actions, ended: Ended) -> None:
+        tickets: Tickets = {}
+        for action in actions:
+            if (accounts := self._gate.accounts_of(action.table_id)) is not None:
+                account, units = accounts.reads.get(action.table_id), read_units(0, True, transactional=True)
+                tickets[action.id] = Ticket(accounts.table, account, (), action.partition, action.key, units)
+        _claim_all(tickets, partial(self._read_decided, actions, tickets, ended))
+
+    def _read_decided(self, actions: Actions, tickets: Tickets, ended: Ended) -> None:
+        if all(ticket.is_admitted for ticket in tickets.values()):
+            self._read(actions, partial(self._was_read, actions, tickets, ended))
+        else:
+            ended(self._refused("TransactGetItems", actions, tickets))
+
+    def _write_decided(
+        self, actions: Actions, token: data_pb2.TokenClaim | None, tickets: Tickets, ended: Ended
+    ) -> None:
+        if all(ticket.is_admitted for ticket in tickets.values()):
+            for place, ticket in tickets.items():
+                actions[place].exhausted_indexes.extend(ticket.exhausted_indexes())
+            self._write(actions, token, partial(self._written, actions, tickets, ended))
+            return
+        _release(tickets)
+        if token is None:
+            ended(self._refused("TransactWriteItems", actions, tickets))
+            return
+
+        def token_checked(outcome: Outcome) -> None:
+            is_new = outcome.ending is Ending.CANCELLED
+            ended(self._refused("TransactWriteItems", actions, tickets) if is_new else outcome)
+
+        # The partition of the smallest key keeps the token. A check that cannot pass finds out whether it was used.
+        first = min(actions, key=lambda action: action.key)
+        check = data_pb2.Operation(
+            partition=first.partition, kind=data_pb2.CHECK, table_id=first.table_id, key=first.key, expressions=_NEVER
+        )
+        self._write([check], token, token_checked)
+
+    def _refused(self, operation: str, actions: Actions, tickets: Tickets) -> Outcome:
+        _release(tickets)
+        if not any(ticket.refusals for ticket in tickets.values()):
+            return Outcome(Ending.FAILED, {}, Failure.NOT_DONE)
+        for place, ticket in tickets.items():
+            self._gate.count_throttled(ticket, _access(actions[place]))
+        return self._cancelled(operation, tickets, {})
+
+    def _cancelled(self, operation: str, tickets: Tickets, others: dict[int, data_pb2.Result]) -> Outcome:
+        self._gate.count_throttled_request(operation, list(tickets.values()))
+        for place, ticket in tickets.items():
+            if ticket.refusals:
+                reason = orjson.dumps(cancellation_reason(ticket.reasons[0]))
+                others[place] = data_pb2.Result(id=place, status=data_pb2.THROTTLED, item=reason)
+        return Outcome(Ending.CANCELLED, others)
+
+    def _was_read(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: Outcome) -> None:
+        if outcome.failure is not None:
+            _release(tickets)
+        else:
+            for action in actions:
+                record = outcome.results.get(action.id, _NO_RESULT).item
+                units = read_units(record_size(record) if record else 0, True, transactional=True)
+                self._gate.count(_access(action), units, tickets.get(action.id), is_write=False)
+        ended(outcome)
+
+    def _written(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: Outcome) -> None:
+        throttled = [result for result in outcome.results.values() if result.status == data_pb2.THROTTLED]
+        if throttled:
+            for result in throttled:
+                self._gate.count_back_pressure(tickets[result.id], result)
+            _release(tickets)
+            outcome = self._cancelled("TransactWriteItems", tickets, dict(outcome.results))
+        elif outcome.ending is Ending.COMMITTED or outcome.ending is Ending.CANCELLED:
+            for action in actions:
+                self._count_write(action, outcome, tickets.get(action.id))
+        elif outcome.failure is not Failure.UNKNOWN:
+            _release(tickets)
+        if outcome.ending is Ending.REPEATED:
+            for action in actions:
+                units = read_units(_put_size(action), True, transactional=True)
+                self._gate.count(_access(action), units, None, is_write=False)
+        ended(outcome)
+
+    def _count_write(self, action: data_pb2.Operation, outcome: Outcome, ticket: Ticket | None) -> None:
+        if (table := self._copy.tables.by_id.get(action.table_id)) is None:
+            return
+        result = outcome.results.get(action.id, _NO_RESULT)
+        units = write_units(result.old_size, max(result.new_size, _put_size(action)), transactional=True)
+        consumed = result.index_units[:] if table.indexes and outcome.ending is Ending.COMMITTED else []
+        self._gate.count_indexed_write(table, _access(action), units, consumed, ticket)
+
+
+def _release(tickets: Tickets) -> None:
+    for ticket in tickets.values():
+        ticket.release()
+
+
+def _claim_all(tickets: Tickets, decided: Callable[[], None]) -> None:
+    undecided = len(tickets) + 1
+
+    def one_decided() -> None:
+        nonlocal undecided
+        undecided -= 1
+        if not undecided:
+            decided()
+
+    for ticket in tickets.values():
+        ticket.claim(one_decided)
+    one_decided()

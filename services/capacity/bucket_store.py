@@ -1,0 +1,116 @@
+"""Keeps the token buckets that all routers share as items of the hidden table.
+
+Invariant: a draw is computed from one revision of an item and stored on the condition that it is still the latest, so
+no unit is handed out twice, whichever router or leader fails.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import orjson
+
+from dynamo.errors import DynamoError, service_unavailable
+from router.capacity.buckets import Buckets, Draw, Grant, Terms, draw
+from runtime.logs import get_logger
+from runtime.tasks import TaskOwner
+from services.capacity.table import TABLE, ensure_table
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+
+log = get_logger()
+
+# Each failed attempt means that another router has drawn.
+ATTEMPTS_MAX: Final = 50
+REMEMBERED_MAX: Final = 4096
+
+
+class _Stored(NamedTuple):
+    # 0: there is no item.
+    revision: int
+    buckets: Buckets | None
+
+
+def _parsed(item: Json | None) -> _Stored:
+    if item is None:
+        return _Stored(0, None)
+    buckets = Buckets(**orjson.loads(item["buckets"]["S"]))
+    buckets.ranges = {int(key): level for key, level in buckets.ranges.items()}
+    return _Stored(int(item["revision"]["N"]), buckets)
+
+
+class BucketStore:
+    _cluster: Cluster
+
+    def __init__(self, tasks: TaskOwner) -> None:
+        self._tasks = tasks
+        # What this process saw last, which saves a read unless another router has drawn since.
+        self._remembered: dict[tuple[int, bool], _Stored] = {}
+
+    def attach(self, cluster: Cluster) -> None:
+        """Call this before the first draw. The cluster is built from operations that use this store."""
+        self._cluster = cluster
+
+    def draw(self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]) -> None:
+        """As router.capacity.account.DrawShared."""
+        self._tasks.start("draw-units", self._answer(resource_id, terms, asked, answered))
+
+    async def _answer(
+        self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]
+    ) -> None:
+        try:
+            grant = await self._draw(resource_id, terms, asked)
+        except DynamoError:
+            grant = None
+        try:
+            answered(grant)
+        except Exception as error:
+            # It runs the requests that were waiting, and a defect in one of them must not end the router.
+            log.error("operation_failed", target="throttling", exc_info=error)
+
+    async def _draw(self, resource_id: int, terms: Terms, asked: Draw) -> Grant:
+        await ensure_table(self._cluster)
+        place = resource_id, terms.capacity.is_write
+        key = {"id": {"N": str(resource_id)}, "name": {"S": "buckets-writes" if place[1] else "buckets-reads"}}
+        stored, is_current = self._remembered.pop(place, _parsed(None)), False
+        for _ in range(ATTEMPTS_MAX):
+            if stored.buckets is not None and stored.buckets.number > terms.catalog_version:
+                raise service_unavailable("The table has a newer throttling switch than this router knows")
+            grant = draw(stored.buckets, terms, asked, self._cluster.clock.wall_ms())
+            if grant.is_change:
+                is_done, stored = await self._replace(key, stored, grant.buckets)
+            elif not (is_done := is_current):
+                found = await self._cluster.client.call("GetItem", TableName=TABLE, Key=key, ConsistentRead=True)
+                stored = _parsed(found.get("Item"))
+            if is_done:
+                self._remember(place, stored)
+                return grant
+            is_current = True
+        raise service_unavailable()
+
+    async def _replace(self, key: Json, stored: _Stored, buckets: Buckets) -> tuple[bool, _Stored]:
+        """Whether it was stored, and what is stored now."""
+        encoded = orjson.dumps(buckets, option=orjson.OPT_NON_STR_KEYS).decode()
+        condition: Json = {"ConditionExpression": "attribute_not_exists(revision)"}
+        if stored.revision:
+            seen = {":seen": {"N": str(stored.revision)}}
+            condition = {"ConditionExpression": "revision = :seen", "ExpressionAttributeValues": seen}
+        try:
+            await self._cluster.client.call(
+                "PutItem",
+                TableName=TABLE,
+                Item=key | {"revision": {"N": str(stored.revision + 1)}, "buckets": {"S": encoded}},
+                ReturnValuesOnConditionCheckFailure="ALL_OLD",
+                **condition,
+            )
+        except DynamoError as error:
+            if error.code != "ConditionalCheckFailedException":
+                raise
+            return False, _parsed(orjson.loads(error.members.get("Item", b"null")))
+        return True, _Stored(stored.revision + 1, buckets)
+
+    def _remember(self, place: tuple[int, bool], stored: _Stored) -> None:
+        self._remembered[place] = stored
+        if len(self._remembered) > REMEMBERED_MAX:
+            del self._remembered[next(iter(self._remembered))]
