@@ -13,6 +13,7 @@ from dynamo.errors import DynamoError
 from router.http.authorization import scope_of
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
+from services.capacity.history import save_now
 from services.capacity.keys_api import describe_keys
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
@@ -44,6 +45,7 @@ class KeysBridge(LoopBridge):
             self._free.release()
 
     async def _save(self) -> Json:
+        await save_now(self._cluster)
         return {}
 
     async def _report(self, caller: Caller, body: Json, region: str) -> Json:
