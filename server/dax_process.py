@@ -25,6 +25,7 @@ from dax.peer_service import PeerService
 from dax.serving.listener import DaxListener
 from router import limits
 from router.access.files import AccessFiles
+from router.capacity.metrics import CapacityCollector
 from router.operations.large import LargeCalls
 from router.regions.elsewhere import for_clients
 from router.routing.discovery import NodeSources
@@ -124,6 +125,9 @@ async def _start(
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
     registry.register(DaxCollector(listener.server, service.status))
+    capacity = CapacityCollector(lambda: core.copy.tables)
+    core.recorder.listeners.append(capacity.add)
+    registry.register(capacity)
     stack.push_async_callback(asyncio.to_thread, serve_metrics(registry, own.bind_host, own.metrics_port, certificates))
 
     core.dispatcher.start()

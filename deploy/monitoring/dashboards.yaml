@@ -34,7 +34,11 @@ dashboards:
       - title: Failed requests
         kind: stat
         unit: reqps
-        queries: {failed: 'sum(rate(trizone_router_requests_total{error!=""}[$__rate_interval])) or vector(0)'}
+        about: Throttled requests are not included.
+        queries:
+          failed: >-
+            sum(rate(trizone_router_requests_total{error!~"|ProvisionedThroughputExceededException|RequestLimitExceeded|ThrottlingException"}[$__rate_interval]))
+            or vector(0)
       - title: Latency, p99
         kind: stat
         unit: s
@@ -204,6 +208,27 @@ dashboards:
             / (rate(trizone_router_frame_operations_count[$__rate_interval]) > 0)
       - {title: Catalog version, queries: {"{{process}}": trizone_router_catalog_version}}
       - {title: Operations in flight to nodes, queries: {"{{process}} to {{node}}": trizone_router_outstanding_operations}}
+
+  capacity:
+    title: capacity
+    about: Consumption and throttling by table and global index. To find hot keys, run `trizone keys TABLE`.
+    panels:
+      - title: Read capacity
+        about: Capacity units per second. An on-demand table has a capacity only if it has a maximum throughput.
+        queries:
+          "{{table}} {{index}} consumed": sum by (region, table, index) (rate(trizone_table_consumed_units_total{kind="read"}[$__rate_interval]))
+          "{{table}} {{index}} capacity": max by (region, table, index) (trizone_table_capacity_units{kind="read"})
+      - title: Write capacity
+        about: Capacity units per second. An on-demand table has a capacity only if it has a maximum throughput.
+        queries:
+          "{{table}} {{index}} consumed": sum by (region, table, index) (rate(trizone_table_consumed_units_total{kind="write"}[$__rate_interval]))
+          "{{table}} {{index}} capacity": max by (region, table, index) (trizone_table_capacity_units{kind="write"})
+      - title: Throttled events
+        about: KeyRangeThroughput points to a hot key. The other limits point to the capacity of the table or index.
+        unit: ops
+        queries:
+          "{{table}} {{index}} {{kind}} {{limit}}": >-
+            sum by (region, table, index, kind, limit) (rate(trizone_table_throttled_events_total[$__rate_interval]))
 
   dax:
     title: DAX

@@ -130,6 +130,7 @@ class RouterConsole:
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
         self.capacity = CapacityCollector(lambda: core.copy.tables)
+        core.recorder.listeners.append(self.capacity.add)
         self.region_bridge = RegionBridge(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
 
     def _router_headers(self) -> dict[str, str]:

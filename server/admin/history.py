@@ -88,7 +88,7 @@ class History:
         followers = [replica for partition in now.partitions for replica in partition["replicas"] if replica["lag"]]
         behind_ms = max((replica["behind_ms"] for replica in followers), default=0)
         rates = (now.traffic[name] for name in ("per_s", "errors_per_s", "p50_ms", "p99_ms"))
-        self._samples.append((now.at_ms, *rates, behind_ms, elections))
+        self._samples.append((now.at_ms, *rates, behind_ms, elections, now.traffic["throttled_per_s"]))
         while self._samples[0][0] < now.at_ms - limits.CHART_MS:
             self._samples.popleft()
 
@@ -96,7 +96,7 @@ class History:
         """Everything, for the page."""
         return {
             "events": list(self._events),
-            # Each: time, requests/s, errors/s, median and 99th percentile of latency, staleness, elections.
+            # Each: time, requests/s, errors/s, median and 99th percentile latency, staleness, elections, throttled/s.
             "samples": list(self._samples),
             "chart_ms": limits.CHART_MS,
             # Each election starts a term, and the first term is 1.

@@ -39,7 +39,17 @@ class Rights:
 
     def require_route(self, caller: Caller, name: str) -> None:
         """Raises Refusal unless the caller may use the route."""
-        route = routes.ROUTES[name]
+        self._require_route(caller, routes.ROUTES[name])
+
+    def sees_table_metrics(self, caller: Caller) -> bool:
+        """Whether the caller may read the metrics that name tables."""
+        try:
+            self._require_route(caller, routes.TABLE_METRICS)
+        except Refusal:
+            return False
+        return True
+
+    def _require_route(self, caller: Caller, route: routes.Route) -> None:
         tables = (key for key in self.tables().by_name if key[0] != SYSTEM_REGION)
         self.require(caller, routes.own_needs(route), self._own_region)
         self.require(caller, routes.table_needs(route, tables, self._own_region))

@@ -6,7 +6,7 @@ while, makes no rate negative and none absurd: only what it counted between two 
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
@@ -17,18 +17,22 @@ from server.admin import limits
 # Operation -> answers by upper bound of their latency (the last: above all), then how many were errors.
 Counters = dict[str, list[int]]
 _BUCKETS = len(LATENCY_BOUNDS_S) + 1
+_THROTTLING_CODES = ("ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException")
+# Throttled requests are the errors of an entry of their own, because routers of older versions accept no other shape.
+_THROTTLED = " (throttled)"
 
 
 def read_counters(counts: Counts) -> Counters:
     """What this router has counted. Called in a thread: it only reads integers."""
-    errors: dict[int, int] = {}
-    for (metric, _code), number in list(counts.errors.items()):
-        errors[metric] = errors.get(metric, 0) + number
-    read = {}
+    errors: Counter[int] = Counter()
+    throttled: Counter[int] = Counter()
+    for (metric, code), number in list(counts.errors.items()):
+        (throttled if code in _THROTTLING_CODES else errors)[metric] += number
+    read = {counts.operations[metric] + _THROTTLED: [*[0] * _BUCKETS, number] for metric, number in throttled.items()}
     for metric, (name, histogram) in enumerate(zip(counts.operations, counts.latency, strict=True)):
         buckets = list(histogram.counts)
         if any(buckets):
-            read[name] = [*buckets, errors.get(metric, 0)]
+            read[name] = [*buckets, errors[metric]]
     return read
 
 
@@ -92,16 +96,23 @@ class Traffic:
                 for name, grown in _difference(now, before).items():
                     known = summed.setdefault(name, [0] * len(grown))
                     summed[name] = [one + other for one, other in zip(known, grown, strict=True)]
+        throttled = {
+            name.removesuffix(_THROTTLED): summed.pop(name)[-1] for name in list(summed) if name.endswith(_THROTTLED)
+        }
         total = [sum(numbers) for numbers in zip(*summed.values(), strict=True)] or [0] * (_BUCKETS + 1)
-        operations = [{"name": name, **_rates(numbers, seconds)} for name, numbers in sorted(summed.items())]
-        return {**_rates(total, seconds), "operations": operations}
+        operations = [
+            {"name": name, **_rates(numbers, throttled.get(name, 0), seconds)}
+            for name, numbers in sorted(summed.items())
+        ]
+        return {**_rates(total, sum(throttled.values()), seconds), "operations": operations}
 
 
-def _rates(numbers: Sequence[int], seconds: float) -> dict[str, float | None]:
+def _rates(numbers: Sequence[int], throttled: int, seconds: float) -> dict[str, float | None]:
     *buckets, errors = numbers
     return {
         "per_s": round(sum(buckets) / seconds, 1),
         "errors_per_s": round(errors / seconds, 1),
+        "throttled_per_s": round(throttled / seconds, 1),
         "p50_ms": quantile_ms(buckets, 0.5),
         "p99_ms": quantile_ms(buckets, 0.99),
     }

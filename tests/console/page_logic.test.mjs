@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { scaleOf } from "./page/capacity_chart.js";
 import { emptyTable } from "./page/emptying.js";
 import { collect, csvLines } from "./page/files.js";
+import { errorText } from "./page/format.js";
 import { pagesOf, retrying } from "./page/paging.js";
 import { StreamReader } from "./page/stream_reader.js";
 
@@ -48,6 +50,17 @@ test("text with another common separator is quoted, so that it stays one cell", 
 
 test("CSV is refused if attribute names are data", () => {
   assert.throws(() => csvLines(range(5000).map((index) => ({ [`a${index}`]: { N: "1" } })), []), /too many different attribute names/);
+});
+
+test("a throttling error names the limit and the index", () => {
+  const reasons = [{ reason: "IndexWriteKeyRangeThroughputExceeded", resource: "arn:aws:dynamodb:us-east-1:0:table/T/index/by-day" }];
+  assert.match(errorText({ code: "ThrottlingException", message: "Slow down.", reasons }), /\(IndexWriteKeyRangeThroughputExceeded on T\/index\/by-day\).* Slow down\.$/);
+});
+
+test("a chart includes the capacity unless that would flatten the consumption", () => {
+  for (const [consumed, capacity, top] of [[5, 10, 10], [50, 10, 50], [5, 4000, 5], [0, 4000, 4000], [0, 0, 1]]) {
+    assert.equal(scaleOf([{ consumed, capacity }]), top);
+  }
 });
 
 const TABLE = { TableName: "T", KeySchema: [{ AttributeName: "a.b" }] };

@@ -106,8 +106,36 @@ def fill_orders(cluster: LocalCluster) -> None:
         client.batch_write_item(RequestItems={"Orders": [{"PutRequest": {"Item": item}} for item in batch]})
 
 
+def create_votes(cluster: LocalCluster) -> None:
+    """The table of browser/capacity.mjs."""
+    cluster.dynamodb(retries=True).create_table(
+        TableName="Votes",
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("show", "voter")],
+        KeySchema=[{"AttributeName": "show", "KeyType": "HASH"}, {"AttributeName": "voter", "KeyType": "RANGE"}],
+        GlobalSecondaryIndexes=[
+            {
+                "IndexName": "by-voter",
+                "KeySchema": [{"AttributeName": "voter", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "KEYS_ONLY"},
+                "ProvisionedThroughput": {"ReadCapacityUnits": 100, "WriteCapacityUnits": 100},
+            }
+        ],
+        ProvisionedThroughput={"ReadCapacityUnits": 1, "WriteCapacityUnits": 1},
+    )
+
+
+def vote(cluster: LocalCluster, times: int) -> None:
+    """Each vote takes 300 units, which is all the burst capacity of the table."""
+    client = cluster.dynamodb()
+    for number in range(times):
+        show = "<img src=x>Finale" if number % 4 < 3 else "Pilot"
+        item = {"show": {"S": show}, "voter": {"S": str(number)}, "text": {"S": "x" * 300 * 1024}}
+        with suppress(client.exceptions.ProvisionedThroughputExceededException):
+            client.put_item(TableName="Votes", Item=item)
+
+
 def do_as_asked(cluster: LocalCluster, line: str) -> bool:
-    """Carry out a request of browser/tables.mjs. False if the line is not one."""
+    """Carry out a request of browser/tables.mjs or browser/capacity.mjs. False if the line is not one."""
     client = cluster.dynamodb(retries=True)
     match line.split():
         case ["please", "put", key]:
@@ -116,6 +144,13 @@ def do_as_asked(cluster: LocalCluster, line: str) -> bool:
             assert run_trizone("stream", "rollover", "Orders", "--data", cluster.data).code == 0
         case ["please", "unprotect"]:
             client.update_table(TableName="Orders", DeletionProtectionEnabled=False)
+        case ["please", "vote"]:
+            vote(cluster, 8)
+        case ["please", "exhaust"]:
+            assert run_trizone("throttle", "Votes", "--left", "0", "--frozen", "--data", cluster.data).code == 0
+            vote(cluster, 2)
+        case ["please", "delete"]:
+            client.delete_table(TableName="Votes")
         case _:
             return False
     return True
@@ -162,9 +197,11 @@ def test_a_session_at_the_console(
     cluster = make_cluster(routers=2, overrides={"fault_injection": {"enabled": True}})
     fill(cluster)
     fill_orders(cluster)
+    create_votes(cluster)
     cluster.wait_spread()
     pictures = Path(os.environ.get(PICTURES) or tmp_path)
     beside(packages, "tables.mjs")
+    beside(packages, "capacity.mjs")
     session = beside(packages, "session.mjs")
     url = f"http://localhost:{cluster.settings.routers[0].metrics_port}/"
     records = {node.id: cluster.record(node.id) for node in cluster.settings.nodes}

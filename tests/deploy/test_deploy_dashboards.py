@@ -163,6 +163,9 @@ def prometheus(
         wait_until(lambda: up(made) == 6, timeout_s=20, what="Prometheus has found every process")
         client = cluster.dynamodb()
         make_table(client, "things")
+        client.update_table(
+            TableName="things", OnDemandThroughput={"MaxReadRequestUnits": 1000, "MaxWriteRequestUnits": 1000}
+        )
         client.put_item(TableName="things", Item={"pk": {"S": "0"}})
         faults = FaultClient(cluster.settings.nodes[0].address, ClusterFolder(cluster.data).fault_token())
         faults.set([link_rule(id="slow", for_s=60, peer="n2", latency_ms=1)])
@@ -244,7 +247,8 @@ def test_a_panel_has_data(prometheus: Prometheus, query: str, legend: str) -> No
     series = seen(
         prometheus, query, lambda found: any(math.isfinite(float(value)) for one in found for _, value in one["values"])
     )
-    for label in re.findall(r"{{(\w+)}}", legend):
+    # The series of a table itself have no index.
+    for label in set(re.findall(r"{{(\w+)}}", legend)) - {"index"}:
         assert all(one["metric"].get(label) for one in series), f"{label} is not in every series"
 
 

@@ -251,7 +251,7 @@ def test_faults_reach_added_nodes_and_not_removed_ones() -> None:
 
 def events(*layouts: pb.Catalog) -> list[str]:
     history = History("r1")
-    traffic = dict.fromkeys(("per_s", "errors_per_s", "p50_ms", "p99_ms"), 0.0)
+    traffic = dict.fromkeys(("per_s", "errors_per_s", "throttled_per_s", "p50_ms", "p99_ms"), 0.0)
     for known in layouts:
         history.add(Observation(known.version, [], [], traffic, layout=known))
     return [event["text"] for event in history.to_json()["events"][1:]]

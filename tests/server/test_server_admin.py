@@ -78,7 +78,7 @@ def test_rates_are_of_the_last_snapshots_and_survive_a_router_that_starts_again(
     traffic = Traffic()
     traffic.add(0.0, {"r1": read_counters(counts)})
     for number in range(20):
-        counts.observe(1, "Throttled" if number < 4 else "", 0.001)
+        counts.observe(1, "InternalServerError" if number < 4 else "", 0.001)
     traffic.add(2.0, {"r1": read_counters(counts), "r2": read_counters(counts)})
     report = traffic.report()
     # What r2 counted before anybody watched is not of these seconds.
@@ -86,7 +86,24 @@ def test_rates_are_of_the_last_snapshots_and_survive_a_router_that_starts_again(
     assert [one["name"] for one in report["operations"]] == ["GetItem"]
     traffic.add(4.0, {"r1": {}, "r2": read_counters(counts)})
     traffic.add(6.0, {"r1": {}})
-    assert traffic.report() == {"per_s": 0.0, "errors_per_s": 0.0, "p50_ms": None, "p99_ms": None, "operations": []}
+    rates = dict.fromkeys(("per_s", "errors_per_s", "throttled_per_s"), 0.0)
+    assert traffic.report() == rates | {"p50_ms": None, "p99_ms": None, "operations": []}
+
+
+def test_throttled_requests_are_counted_apart_from_errors() -> None:
+    counts = Counts(("unknown", "GetItem", "PutItem"))
+    traffic = Traffic()
+    traffic.add(0.0, {"r2": {}})
+    counts.observe(1, "", 0.001)
+    for code in ("ProvisionedThroughputExceededException", "ThrottlingException", "InternalServerError", ""):
+        counts.observe(2, code, 0.001)
+    traffic.add(1.0, {"r2": checked_counters(read_counters(counts))})
+    report = traffic.report()
+    rates = [
+        (one.get("name"), one["per_s"], one["errors_per_s"], one["throttled_per_s"]) for one in report["operations"]
+    ]
+    assert rates == [("GetItem", 1, 0, 0), ("PutItem", 4, 1, 2)]
+    assert (report["per_s"], report["errors_per_s"], report["throttled_per_s"]) == (5, 1, 2)
 
 
 def test_a_router_that_answers_every_second_snapshot_is_counted() -> None:

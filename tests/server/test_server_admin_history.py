@@ -19,7 +19,7 @@ from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit
 
-TRAFFIC = {"per_s": 7.0, "errors_per_s": 0.0, "p50_ms": 1.0, "p99_ms": 2.0}
+TRAFFIC = {"per_s": 7.0, "errors_per_s": 0.0, "throttled_per_s": 3.0, "p50_ms": 1.0, "p99_ms": 2.0}
 
 
 def seen(
@@ -55,7 +55,7 @@ def test_a_kill_leaves_events_samples_and_the_start_of_the_outage() -> None:
     ]
     found = recorded(*kill)
     assert found["outages"] == {"n1": {"since_ms": 3000, "may_be_older": False}}
-    assert found["samples"][1:] == [(3000, 7.0, 0.0, 1.0, 2.0, 0, 0), (5000, 7.0, 0.0, 1.0, 2.0, 0, 2)]
+    assert found["samples"][1:] == [(3000, 7.0, 0.0, 1.0, 2.0, 0, 0, 3.0), (5000, 7.0, 0.0, 1.0, 2.0, 0, 2, 3.0)]
     assert found["elections"] == 4
     assert recorded(*kill, seen(7000))["outages"] == {}
 

@@ -6,12 +6,14 @@ const token = document.querySelector('meta[name="console-token"]').content;
 export const OWN_REGION = document.querySelector('meta[name="own-region"]').content;
 
 export class ApiError extends Error {
-  constructor(status, code, message) {
+  // `reasons` names the limits that a throttled request exceeded.
+  constructor(status, code, message, reasons = []) {
     super(message);
-    this.status = status;
-    this.code = code;
+    Object.assign(this, { status, code, reasons });
   }
 }
+
+const regionHeader = (region) => (region ? { "X-Trizone-Region": region } : {});
 
 async function post(path, body, headers) {
   try {
@@ -29,11 +31,12 @@ async function post(path, body, headers) {
 // One DynamoDB operation. An error has the service's own code and message.
 export async function dynamodb(operation, request, region) {
   const began = performance.now();
-  const { answer, text } = await post(`/api/dynamodb/${operation}`, request, region ? { "X-Trizone-Region": region } : {});
+  const { answer, text } = await post(`/api/dynamodb/${operation}`, request, regionHeader(region));
   const value = text ? JSON.parse(text) : {};
   if (!answer.ok) {
     const code = (value.__type ?? "Refused").split("#").at(-1);
-    throw new ApiError(answer.status, code, value.message ?? value.Message ?? value.error ?? "");
+    const reasons = value.ThrottlingReasons ?? value.throttlingReasons;
+    throw new ApiError(answer.status, code, value.message ?? value.Message ?? value.error ?? "", reasons);
   }
   return { value, tookMs: performance.now() - began, servedBy: answer.headers.get("X-Trizone-Served-By") };
 }
@@ -41,12 +44,26 @@ export async function dynamodb(operation, request, region) {
 // A function that runs operations in one region and resolves to their responses.
 export const callsIn = (region) => async (operation, request) => (await dynamodb(operation, request, region)).value;
 
+export async function tableNames(region) {
+  const names = [];
+  let start;
+  do {
+    const { value } = await dynamodb("ListTables", { ExclusiveStartTableName: start }, region);
+    names.push(...value.TableNames);
+    start = value.LastEvaluatedTableName;
+  } while (start);
+  return names;
+}
+
 // What `trizone backup`, `region`, `transactions` and `trigger` print with --json.
 export const backups = () => report("/api/backups");
 export const regions = () => report("/api/regions");
 export const transactions = () => report("/api/transactions");
 export const triggers = () => report("/api/triggers");
 
+export const hotKeys = (request, region) => report("/api/keys", request, region);
+export const throttling = () => report("/api/throttling");
+export const setThrottling = (request) => report("/api/throttle", request);
 export const dax = () => report("/api/dax");
 export const flushDax = () => report("/api/dax-flush");
 export const encryption = () => report("/api/encryption");
@@ -65,8 +82,8 @@ export async function session() {
 // What a view says when its report could not be refreshed.
 export const failureText = (error) => (error.status === 403 ? error.message : `Showing the last known state. ${error.message}`);
 
-async function report(path, request = {}) {
-  const { answer, text } = await post(path, request);
+async function report(path, request = {}, region = "") {
+  const { answer, text } = await post(path, request, regionHeader(region));
   const value = JSON.parse(text);
   if (!answer.ok) throw new ApiError(answer.status, "Refused", value.error);
   return value;

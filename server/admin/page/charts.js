@@ -9,8 +9,9 @@ const WIDTH = 240;
 const HEIGHT = 44;
 
 const CHARTS = [
-  { name: "Requests", lines: [["main", (one) => one.perS], ["bad", (one) => one.errorsPerS]],
-    now: (one) => `${count(one.perS)}/s`, more: (one) => `${count(one.errorsPerS)} errors/s`, axis: (top) => `${count(top)}/s` },
+  { name: "Requests", lines: [["main", (one) => one.perS], ["warn", (one) => one.throttledPerS], ["bad", (one) => one.errorsPerS]],
+    now: (one) => `${count(one.perS)}/s`, axis: (top) => `${count(top)}/s`,
+    more: (one) => `${count(one.errorsPerS)} errors/s${one.throttledPerS ? `, ${count(one.throttledPerS)} throttled/s` : ""}` },
   { name: "Latency", lines: [["main", (one) => one.p50], ["faint", (one) => one.p99]],
     now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `p99 ${milliseconds(one.p99)}`), axis: milliseconds },
   { name: "Staleness", lines: [["warn", (one) => one.behindMs]],
@@ -42,7 +43,8 @@ export class Charts {
     this.spanMs = minutes * MINUTE_MS;
     this.title = minutes === 1 ? "Last minute" : `Last ${minutes} minutes`;
     setText(byId("traffic-title"), this.title);
-    this.snapshots = samples.map(([atMs, perS, errorsPerS, p50, p99, behindMs, elections]) => ({ atMs, perS, errorsPerS, p50, p99, behindMs, elections }));
+    this.snapshots = samples.map(([atMs, perS, errorsPerS, p50, p99, behindMs, elections, throttledPerS]) =>
+      ({ atMs, perS, errorsPerS, p50, p99, behindMs, elections, throttledPerS }));
     Object.assign(this.snapshots.at(-1), { behindNode: last?.node, unknown: unknownStaleness(snapshot), terms });
     this.tiles.forEach((tile) => this.draw(tile));
   }

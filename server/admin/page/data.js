@@ -1,6 +1,6 @@
 // The Data view: the list of tables, and the chosen table with its actions and tabs. Its address is #data/TABLE/TAB.
 
-import { OWN_REGION, dynamodb } from "./api.js";
+import { dynamodb, tableNames } from "./api.js";
 import { alertOf, button, h, setText } from "./dom.js";
 import { createTable, editItem } from "./editor.js";
 import { keyNames } from "./expressions.js";
@@ -9,6 +9,7 @@ import { ItemsTab } from "./items.js";
 import { isTransient } from "./paging.js";
 import { PartiqlTab } from "./partiql.js";
 import { RecordsTab } from "./records.js";
+import { regionSelect } from "./region_select.js";
 import { SettingsTab } from "./settings.js";
 import { askToBackUp, askToDelete, askToEmpty } from "./table_dialogs.js";
 
@@ -28,7 +29,7 @@ const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.
 export class DataView {
   constructor(root) {
     this.root = root;
-    this.region = h("select", { "aria-label": "Region", hidden: true, onchange: () => this.go("") }, h("option", {}, OWN_REGION));
+    this.region = regionSelect(() => this.go(""));
     this.list = h("ul", { class: "tables" });
     this.notice = h("p", { class: "notice", role: "status" });
     this.content = h("div");
@@ -40,15 +41,6 @@ export class DataView {
         this.list),
       this.detail);
     document.addEventListener("visibilitychange", () => this.page?.tabs.stream?.show());
-  }
-
-  // Regions that have tables: a choice only when there is one. The chosen region stays after its last table is deleted.
-  setRegions(regions) {
-    const chosen = this.region.value;
-    const all = [...new Set([OWN_REGION, chosen, ...regions])].sort();
-    if (all.join() === [...this.region.options].map((option) => option.value).join()) return;
-    this.region.replaceChildren(...all.map((region) => h("option", { selected: region === chosen }, region)));
-    this.region.hidden = all.length < 2;
   }
 
   go(name) {
@@ -113,17 +105,6 @@ export class DataView {
     // The button that had the focus may be gone.
     if (document.activeElement === document.body) this.detail.focus({ preventScroll: true });
   }
-}
-
-async function tableNames(region) {
-  const names = [];
-  let start;
-  do {
-    const { value } = await dynamodb("ListTables", { ExclusiveStartTableName: start }, region);
-    names.push(...value.TableNames);
-    start = value.LastEvaluatedTableName;
-  } while (start);
-  return names;
 }
 
 class TablePage {

@@ -47,7 +47,12 @@ export function listed(names) {
 
 export const cut = (text, charactersMax) => (text.length > charactersMax ? `${text.slice(0, charactersMax)}…` : text);
 
-// An error of the service has a code.
-export const errorText = (error) => (error.code ? `${error.code}: ${error.message}` : error.message);
+// An error of the service has a code. A throttled request also has reasons, each with the ARN of a table or index.
+export function errorText({ code, message, reasons = [] }) {
+  const text = code ? `${code}: ${message}` : message;
+  if (!reasons.length) return text;
+  const limits = reasons.map(({ reason, resource }) => `${reason} on ${resource.slice(resource.indexOf("/") + 1)}`);
+  return `The request was throttled (${listed(limits)}). The Capacity view shows why. ${text}`;
+}
 
 export const partitionName = (id) => (id === 0 ? "catalog" : `partition ${id}`);

@@ -2,6 +2,7 @@
 
 import { watchCluster } from "./api.js";
 import { BackupsView } from "./backups.js";
+import { CapacityView } from "./capacity.js";
 import { Charts } from "./charts.js";
 import { DataView } from "./data.js";
 import { DaxView } from "./dax.js";
@@ -13,6 +14,7 @@ import { showHeader } from "./header.js";
 import { ClusterMap } from "./map.js";
 import { Moves } from "./moves.js";
 import { operationTable, replicaTable } from "./numbers.js";
+import { showRegions } from "./region_select.js";
 import { RegionsView } from "./regions.js";
 import { checkSession, startSession } from "./session.js";
 import { StreamsView } from "./streams.js";
@@ -25,13 +27,14 @@ const restarts = new Restarts(byId("map"));
 const moves = new Moves(byId("moves"), byId("advice"));
 const charts = new Charts(byId("charts"));
 const data = new DataView(byId("view-data"));
+const capacity = new CapacityView(byId("view-capacity"));
 const transactions = new TransactionsView(byId("view-transactions"));
 const streams = new StreamsView(byId("view-streams"));
 const backups = new BackupsView(byId("view-backups"));
 const regions = new RegionsView(byId("view-regions"));
 const encryption = new EncryptionView(byId("view-encryption"));
 const dax = new DaxView(byId("view-dax"));
-const VIEWS = ["cluster", "data", "transactions", "streams", "backups", "regions", "encryption", "dax"];
+const VIEWS = ["cluster", "data", "capacity", "transactions", "streams", "backups", "regions", "encryption", "dax"];
 
 function showSnapshot(snapshot) {
   showHeader(snapshot);
@@ -48,7 +51,7 @@ function showSnapshot(snapshot) {
   regions.ask();
   encryption.ask();
   dax.ask();
-  data.setRegions(snapshot.regions);
+  for (const view of [data, capacity]) showRegions(view.region, snapshot.regions);
 }
 
 function showView() {
@@ -61,6 +64,7 @@ function showView() {
     else link.removeAttribute("aria-current");
   }
   if (view === "data") data.open(...rest.map(decodeURIComponent));
+  if (view === "capacity") capacity.open(...rest.map(decodeURIComponent));
   transactions.ask();
   backups.ask();
   regions.ask();

@@ -30,11 +30,13 @@ function replicaCell(replica) {
 
 export function operationTable(traffic) {
   if (!traffic.operations.length) return h("p", { class: "more" }, "No requests in the last few seconds.");
-  const headings = [{ text: "Operation" }, ...["req/s", "errors/s", "p50", "p99"].map((text) => ({ text, number: true }))];
+  const throttled = traffic.throttled_per_s ? ["throttled/s"] : [];
+  const headings = [{ text: "Operation" }, ...["req/s", "errors/s", ...throttled, "p50", "p99"].map((text) => ({ text, number: true }))];
   return table(headings, traffic.operations.map((one) => h("tr", {},
     h("th", { scope: "row" }, one.name),
     number(count(one.per_s)),
     h("td", { class: one.errors_per_s ? "number bad" : "number" }, count(one.errors_per_s)),
+    throttled.map(() => h("td", { class: one.throttled_per_s ? "number warn-text" : "number" }, count(one.throttled_per_s))),
     number(milliseconds(one.p50_ms)),
     number(milliseconds(one.p99_ms)))));
 }

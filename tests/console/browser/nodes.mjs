@@ -27,4 +27,9 @@ async function checkTheLayout() {
   await audit(`${nodes} nodes`);
 }
 
-await session(seeTheNodes, checkTheLayout);
+async function findNoTables() {
+  await page.getByRole("link", { name: "Capacity" }).click();
+  await page.getByText("No tables yet. Create one under Data").waitFor();
+}
+
+await session(seeTheNodes, checkTheLayout, findNoTables);

@@ -3,6 +3,7 @@
 // Prints a line for each thing done; a line on standard input says that the test has done what was asked of it.
 
 import assert from "node:assert/strict";
+import { diagnoseATable } from "./capacity.mjs";
 import { ask, audit, page, say, session, shot, url } from "./person.mjs";
 import { workWithATable } from "./tables.mjs";
 
@@ -125,4 +126,4 @@ async function lookOnAPhoneInTheDark() {
   say("narrow and dark");
 }
 
-await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, ...workWithATable, lookAtTransactions, lookOnAPhoneInTheDark);
+await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, lookOnAPhoneInTheDark);

@@ -26,6 +26,11 @@ async function beDenied() {
   await page.getByText("Music", { exact: true }).click();
   await page.getByText("not authorized to perform: dynamodb:DescribeTable").waitFor();
   await shot("denied_table");
+  await page.getByRole("link", { name: "Capacity" }).click();
+  await page.getByText("not authorized to perform: trizone:DescribeHotKeys").waitFor();
+  await page.getByText("not authorized to perform: trizone:DescribeThrottling").waitFor();
+  assert.equal(await page.getByRole("button", { name: /^Turn o/ }).count(), 0);
+  await shot("denied_capacity");
   await page.getByRole("link", { name: "Backups" }).click();
   await page.getByText("not authorized to perform: trizone:DescribeBackups").waitFor();
   await audit("a denied view");

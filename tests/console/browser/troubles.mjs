@@ -29,6 +29,7 @@ async function readTheHeader() {
 const VIEWS = {
   cluster: async () => {},
   "data/Music": () => page.getByRole("region", { name: "Items" }).waitFor(),
+  "capacity/Locked": () => page.getByText(/^The keys cannot be shown\. .*DisabledException/).waitFor(),
   async transactions() {
     await row("Recently ended", /committed Music/);
     assert.equal(await page.getByRole("region", { name: "Recently ended" }).getByRole("row").count(), 2, "the heading and the user's one");
