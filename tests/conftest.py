@@ -37,6 +37,9 @@ settings.load_profile("trizone")
 settings.register_profile("explore", derandomize=False)
 
 LOG_LINES_SHOWN = 12
+# Saving the capacity history adds a table and log entries at arbitrary moments, which tests that count them would see.
+RARE_SAVES = {"save_interval_ms": 3_600_000}
+FREQUENT_SAVES = {"save_interval_ms": 500}
 _table_numbers = count(1)
 
 
@@ -92,7 +95,9 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[
     with ExitStack() as made:
 
         def make(**options: Any) -> LocalCluster:
-            cluster = LocalCluster(tmp_path_factory.mktemp("cluster"), **options)
+            overrides = dict(options.pop("overrides", None) or {})
+            overrides["capacity"] = RARE_SAVES | overrides.get("capacity", {})
+            cluster = LocalCluster(tmp_path_factory.mktemp("cluster"), overrides=overrides, **options)
             made.callback(cluster.close)
             cluster.start()
             return cluster
@@ -105,7 +110,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
     """One cluster with two routers (az-a, az-b) for every test that does no harm."""
     from local.harness.cluster import LocalCluster
 
-    cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2)
+    cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2, overrides={"capacity": FREQUENT_SAVES})
     try:
         cluster.start()
         cluster.wait_whole()

@@ -16,6 +16,7 @@ from topology.placement import CATALOG_PARTITION, PlacementNode, place, preferre
 from topology.region_links import with_link
 from topology.ring import HASH_BYTES, PartitionRing, initial_boundaries
 from topology.settings import ClusterSettings
+from topology.tables import JOBS_TABLE, SYSTEM_REGION
 from wire import catalog_pb2 as pb
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 
@@ -278,7 +279,7 @@ class CatalogState:
         return self._result(pb.CATALOG_OK)
 
     def _start_encryption(self, table: pb.Table) -> None:
-        encryption.start_existing(self._frame.encryption, table, self._count_by_region)
+        encryption.start_existing(self._frame.encryption, table, has_jobs=(SYSTEM_REGION, JOBS_TABLE) in self._by_name)
 
     def _end_plaintext_archive(self, command: pb.EndPlaintextArchive) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)

@@ -6,11 +6,11 @@ table reaches the state ENCRYPTED only when it has no global index whose keys co
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 from typing import Final
 
 from runtime.ciphers import derive_key
-from topology.tables import SYSTEM_REGION
+from topology.tables import CAPACITY_TABLE, JOBS_TABLE, SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
 _HASH_KEY_BYTES: Final = 16
@@ -30,7 +30,7 @@ def confirm(cluster: pb.ClusterEncryption, command: pb.ConfirmEncryption) -> boo
 
 
 def must_encrypt(cluster: pb.ClusterEncryption, table: pb.Table) -> bool:
-    """Whether a table that is not encrypted yet has to be. Jobs and journals hold data of any table."""
+    """Whether a table that is not encrypted yet has to be. Internal tables hold data of any table."""
     if table.encryption != pb.NOT_ENCRYPTED or not cluster.root_key_id:
         return False
     return table.HasField("key") or cluster.encrypts_all or table.region == SYSTEM_REGION
@@ -45,12 +45,11 @@ def start_new(cluster: pb.ClusterEncryption, table: pb.Table) -> None:
     give_hash_keys(cluster, table, table.table_id)
 
 
-def start_existing(cluster: pb.ClusterEncryption, table: pb.Table, tables_by_region: Mapping[str, int]) -> None:
+def start_existing(cluster: pb.ClusterEncryption, table: pb.Table, *, has_jobs: bool) -> None:
     """Encrypt a table of the catalog. A cluster without a table of jobs has never written to its archive."""
     table.encryption = pb.ENCRYPTION_STARTING
-    has_jobs = tables_by_region.get(SYSTEM_REGION, 0) > 0
     # Under `encrypts_all`, the table of jobs waits for the backups of deleted tables.
-    has_backups = table.region != SYSTEM_REGION or cluster.encrypts_all
+    has_backups = table.region != SYSTEM_REGION or (table.name == JOBS_TABLE and cluster.encrypts_all)
     table.has_plaintext_archive = has_jobs and has_backups and table.state != pb.TABLE_CREATING
 
 
@@ -83,6 +82,13 @@ def can_reindex(table: pb.Table) -> bool:
 def can_finish(table: pb.Table) -> bool:
     """Whether a table in the state PURGING becomes ENCRYPTED once the nodes have purged it."""
     return not table.has_plaintext_archive
+
+
+def awaits_hot_keys(table: pb.Table, tables: Iterable[pb.Table]) -> bool:
+    """Whether the capacity history may still have readable keys of this table, which cannot finish until then."""
+    return table.region != SYSTEM_REGION and any(
+        (one.region, one.name) == (SYSTEM_REGION, CAPACITY_TABLE) and one.encryption != pb.ENCRYPTED for one in tables
+    )
 
 
 def advance(cluster: pb.ClusterEncryption, table: pb.Table, next_id: int) -> None:

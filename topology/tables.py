@@ -21,7 +21,8 @@ ACTIVE: Final = pb.TABLE_ACTIVE
 DELETING: Final = pb.TABLE_DELETING
 # The region of the cluster's internal tables. Clients cannot address it, and no ARN of another region leads there.
 SYSTEM_REGION: Final = "*system"
-# The internal table with the history of consumption, which contains hot keys of all other tables.
+JOBS_TABLE: Final = "jobs"
+# The history of consumption, which contains hot keys of all other tables.
 CAPACITY_TABLE: Final = "capacity"
 
 

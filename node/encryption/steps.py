@@ -106,4 +106,5 @@ def _is_ready(
     if table.encryption == pb.ENCRYPTION_REINDEXING:
         return encryption.can_reindex(table)
     # Even a node that is down or holds no replica may still have plaintext in its files.
-    return encryption.can_finish(table) and all((table.table_id, node.id) in purged for node in catalog.nodes)
+    is_purged = all((table.table_id, node.id) in purged for node in catalog.nodes)
+    return is_purged and encryption.can_finish(table) and not encryption.awaits_hot_keys(table, catalog.tables)

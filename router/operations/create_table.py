@@ -8,7 +8,7 @@ copy shows the table ACTIVE (at most timeouts.table_activation_ms): boto3's wait
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 import orjson
 
@@ -25,8 +25,11 @@ from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, describe
 from router.operations.tables import locate_table
 from router.operations.tasks import run_as_task
-from topology.tables import TableInfo, TablesByName
+from topology.tables import SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
+
+# The setting `limits.tables_max` applies only to the tables of clients.
+_INTERNAL_TABLES_MAX: Final = 100
 
 
 def create_table(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -75,7 +78,7 @@ def create_command(services: Services, call: Call, wanted: CreateTableRequest, u
         created_at_ms=now_ms,
         uuid=uuid,
         settings_json=orjson.dumps(settings),
-        tables_max=services.tables_max,
+        tables_max=_INTERNAL_TABLES_MAX if call.region == SYSTEM_REGION else services.tables_max,
         indexes=index_messages(wanted.indexes),
         streams=streams,
     )

@@ -21,8 +21,9 @@ from router.operations.tables import SYSTEM_REGION
 from router.routing.catalog_copy import CatalogCopy
 from services.jobs.client import Json, LocalClient
 from services.jobs.hidden_tables import create_hidden_table
+from topology.tables import JOBS_TABLE
 
-TABLE: Final = "jobs"
+TABLE: Final = JOBS_TABLE
 # A lease that was not renewed for so long may be taken.
 LEASE_S: Final = 10.0
 # By then another worker should have taken it.

@@ -10,13 +10,20 @@ from archive.locations import stores_of
 from local.harness.cluster import LocalCluster
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
-from server.core import build_core
+from server.core import RouterCore, build_core
 from services.jobs.cluster import Cluster
 
 
 @asynccontextmanager
 async def inside(cluster: LocalCluster, **sections: object) -> AsyncIterator[Cluster]:
     """The cluster as a worker sees it. `sections` replace those of its settings."""
+    async with core_inside(cluster, **sections) as core:
+        yield core.cluster
+
+
+@asynccontextmanager
+async def core_inside(cluster: LocalCluster, **sections: object) -> AsyncIterator[RouterCore]:
+    """The same, with all parts of the core."""
     tasks, settings = TaskOwner(), cluster.settings.model_copy(update=sections)
     stores = stores_of(settings, cluster.data)
     core = build_core(
@@ -24,7 +31,7 @@ async def inside(cluster: LocalCluster, **sections: object) -> AsyncIterator[Clu
     )
     core.dispatcher.start()
     try:
-        yield core.cluster
+        yield core
     finally:
         core.dispatcher.close()
         await tasks.close()

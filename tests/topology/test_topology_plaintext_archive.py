@@ -5,27 +5,31 @@ from __future__ import annotations
 import pytest
 
 from topology import encryption, table_changes
-from topology.tables import SYSTEM_REGION
+from topology.tables import CAPACITY_TABLE, JOBS_TABLE, SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit
 
+ORDERS, JOBS, CAPACITY = ("eu", "orders"), (SYSTEM_REGION, JOBS_TABLE), (SYSTEM_REGION, CAPACITY_TABLE)
+
 
 @pytest.mark.parametrize(
-    ("region", "state", "encrypts_all", "system_tables", "waits"),
+    ("place", "state", "encrypts_all", "has_jobs", "waits"),
     [
-        ("eu", pb.TABLE_ACTIVE, False, 1, True),
-        ("eu", pb.TABLE_ACTIVE, True, 0, False),
-        ("eu", pb.TABLE_CREATING, True, 1, False),
-        (SYSTEM_REGION, pb.TABLE_ACTIVE, False, 1, False),
-        (SYSTEM_REGION, pb.TABLE_ACTIVE, True, 1, True),
+        (ORDERS, pb.TABLE_ACTIVE, False, True, True),
+        (ORDERS, pb.TABLE_ACTIVE, True, False, False),
+        (ORDERS, pb.TABLE_CREATING, True, True, False),
+        (JOBS, pb.TABLE_ACTIVE, False, True, False),
+        (JOBS, pb.TABLE_ACTIVE, True, True, True),
+        (CAPACITY, pb.TABLE_ACTIVE, True, True, False),
     ],
 )
 def test_a_table_waits_for_the_archive_only_if_it_can_have_objects(
-    region: str, state: pb.TableState, encrypts_all: bool, system_tables: int, waits: bool
+    place: tuple[str, str], state: pb.TableState, encrypts_all: bool, has_jobs: bool, waits: bool
 ) -> None:
-    cluster, table = pb.ClusterEncryption(encrypts_all=encrypts_all), pb.Table(region=region, state=state)
-    encryption.start_existing(cluster, table, {SYSTEM_REGION: system_tables})
+    cluster = pb.ClusterEncryption(encrypts_all=encrypts_all)
+    table = pb.Table(region=place[0], name=place[1], state=state)
+    encryption.start_existing(cluster, table, has_jobs=has_jobs)
     assert (table.encryption, table.has_plaintext_archive) == (pb.ENCRYPTION_STARTING, waits)
 
 
