@@ -10,12 +10,13 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from load.drivers.base import CallFailed, Driver
+from load.drivers.base import ON_RETRIED, CallFailed, Driver
 from load.generator import CONDITION_FAILED, Generator, Operation, Request, Table, acknowledged_inserts
 from load.ledger import ABSENT, UNKNOWN, WRITTEN, Ledger
 from load.recorder import Recorder
 from load.result import NO_CLIENT, NOT_SENT
 from load.schedule import Schedule
+from load.throttling import unprocessed_items
 from runtime.pacing import Pacer
 
 # An open loop's due operations are sent at this step when the next is near: far below a millisecond.
@@ -134,6 +135,11 @@ class Clients:
             self._recorder.failed(NOT_SENT, now_s, now_s, NO_CLIENT)
 
     async def _client(self, number: int, dispatcher: Dispatcher) -> None:
+        def retried(reason: str) -> None:
+            assert due_s is not None, "only operations are retried"
+            self._recorder.retried(operation.kind, due_s, self._now(), reason)
+
+        ON_RETRIED.set(retried)
         while (due_s := await dispatcher.next()) is not None:
             operation = self._generator.next()
             if not await self._perform(number, operation, due_s):
@@ -150,8 +156,8 @@ class Clients:
             self._generator.answered(request, answer)
             if self._ledger is not None:
                 self._note(self._ledger, request, acknowledged_inserts(request, answer, self._table))
-            if answer.get("UnprocessedItems") or answer.get("UnprocessedKeys"):
-                self._recorder.failed(operation.kind, due_s, self._now(), "batch done in part")
+            if items := unprocessed_items(answer):
+                self._recorder.done_in_part(operation.kind, due_s, self._now(), items)
                 return True
         self._recorder.done(operation.kind, due_s, self._now())
         return True
@@ -164,9 +170,11 @@ class Clients:
             if failed.is_unknown:
                 for number in request.updates:
                     self._ledger.update(number, is_known=False)
-        self._recorder.failed(kind, due_s, self._now(), failed.code)
+        self._recorder.failed(kind, due_s, self._now(), failed.code, failed.throttling_reason)
         if failed.message and failed.code != CONDITION_FAILED:
             self.first_messages.setdefault(failed.code, failed.message)
+            if failed.throttling_reason:
+                self.first_messages.setdefault(failed.throttling_reason, failed.message)
 
     @staticmethod
     def _note(ledger: Ledger, request: Request, inserted: Sequence[int]) -> None:

@@ -86,6 +86,7 @@ class Table:
         self.name = name
         # What every item is put with, beside its key and revision.
         self.fields = [f"field{number}" for number in range(workload.fields.count)]
+        self._capacity = workload.table
         self._has_sort_key = workload.items_per_partition > 1
         self._partitions = -(-workload.records // workload.items_per_partition)
 
@@ -107,7 +108,7 @@ class Table:
             "TableName": self.name,
             "KeySchema": [{"AttributeName": name, "KeyType": role} for name, _, role in keys],
             "AttributeDefinitions": [{"AttributeName": name, "AttributeType": kind} for name, kind, _ in keys],
-            "BillingMode": "PAY_PER_REQUEST",
+            **self._capacity.create_members(),
         }
 
 
@@ -295,4 +296,7 @@ def _chooser(workload: Workload, random: Random) -> Chooser:
     keys = workload.keys
     if keys.distribution == "hotspot":
         return Hotspot(random, items=keys.hot_items, operations=keys.hot_operations)
+    if keys.distribution == "hotkey":
+        # A hotspot always has at least one item.
+        return Hotspot(random, items=0.0, operations=keys.hot_operations)
     return CHOOSERS[keys.distribution](random)

@@ -1,4 +1,4 @@
-"""Which item the next operation is about: uniform, zipfian, latest and hotspot choices among positions. Pure.
+"""Which item the next operation is about: uniform, zipfian, latest, hotspot and hotkey choices. Pure.
 
 Used by load.generator. A position is a rank among the items that exist, 0 the oldest. Invariants: randomness is an
 argument; every choice is one of 0 to count - 1, also while `count` grows.

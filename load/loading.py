@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterator
 
 from load.drivers.base import CallFailed, Driver
 from load.generator import CONDITION_FAILED, Generator, Request, Table
+from load.throttling import PATIENCE_S, unprocessed_items
 
 WRITERS = 16
-# An election, a restart or a throttled table are waited for; a wrong request is not.
+# An election or a restart is waited for; a wrong request is not.
 RETRY_S = 30.0
 PAUSE_S = 0.1
 
@@ -30,6 +31,8 @@ class Loading:
         self._table = table
         self._now = now
         self.written = 0
+        self.was_throttled = False
+        self._progressed_s = now()
 
     async def run(self, generator: Generator, numbers: Iterator[int], *, once: bool) -> None:
         """Write all. Raises LoadingFailed."""
@@ -48,29 +51,45 @@ class Loading:
     async def _writer(self, writer: int, requests: Iterator[Request]) -> None:
         for request in requests:
             await self._write(writer, request)
-            self.written += len(request.inserts)
+
+    def _count(self, items: int) -> None:
+        if items:
+            self.written += items
+            self._progressed_s = self._now()
 
     async def _write(self, writer: int, request: Request) -> None:
         """Until it is done: what a batch left out is sent again, and so is what failed for a reason that may pass."""
         until_s = self._now() + RETRY_S
-        body, maybe_written = request.body, False
+        body, left, maybe_written = request.body, len(request.inserts), False
         while True:
             try:
                 answer = await self._driver.call(writer, request.action, body)
             except CallFailed as failed:
                 if failed.code == CONDITION_FAILED and maybe_written:
+                    self._count(left)
                     return
                 if failed.code == CONDITION_FAILED:
                     reason = f"table {self._table.name} has items from an earlier run; use an empty table with --verify"
                     raise LoadingFailed(reason) from failed
-                may_pass = failed.is_unknown or failed.code.startswith("not sent") or "Th" in failed.code
-                if not may_pass or self._now() > until_s:
+                may_pass = failed.is_unknown or failed.code.startswith("not sent")
+                if failed.throttling_reason:
+                    self.was_throttled = True
+                    self._require_progress(f"it is throttled ({failed.throttling_reason})")
+                    until_s = self._now() + RETRY_S
+                elif not may_pass or self._now() > until_s:
                     raise LoadingFailed(f"{request.action}: {failed}") from failed
                 maybe_written = maybe_written or failed.is_unknown
             else:
-                if not answer.get("UnprocessedItems"):
+                unprocessed = unprocessed_items(answer)
+                self._count(left - unprocessed)
+                if not unprocessed:
                     return
-                body = {"RequestItems": answer["UnprocessedItems"]}
-                if self._now() > until_s:
-                    raise LoadingFailed(f"{request.action}: items were still unprocessed after {RETRY_S:g} s")
+                body, left = {"RequestItems": answer["UnprocessedItems"]}, unprocessed
+                self._require_progress("it leaves them unprocessed")
+                until_s = self._now() + RETRY_S
             await asyncio.sleep(PAUSE_S)
+
+    def _require_progress(self, cause: str) -> None:
+        """One request may wait for capacity as long as others succeed."""
+        if self._now() > self._progressed_s + PATIENCE_S:
+            raise LoadingFailed(f"table {self._table.name} has accepted no items for {PATIENCE_S:g} s: {cause}")

@@ -53,7 +53,12 @@ def result_of(path: Path) -> LoadResult:
 
 
 def changed(
-    found: Workload, records: int | None, keys: str | None, hot_items: list[float] | None, consistent: bool
+    found: Workload,
+    records: int | None,
+    keys: str | None,
+    hot_items: list[float] | None,
+    consistent: bool,
+    hot_share: float | None = None,
 ) -> Workload:
     """The workload with what the command line says otherwise."""
     changes: dict[str, Any] = {}
@@ -73,6 +78,12 @@ def changed(
             reason = f"--hot-items requires the hotspot key distribution, not {of_keys.distribution}"
             raise CommandError(reason, hint="add --keys hotspot", exit_code=EXIT_USAGE)
         changes["keys"] = of_keys.model_copy(update={"hot_items": hot_items[0], "hot_items_steps": tuple(hot_items)})
+    if hot_share is not None:
+        of_keys = changes.get("keys", found.keys)
+        if of_keys.distribution not in ("hotkey", "hotspot"):
+            reason = f"--hot-share requires the hotkey or hotspot key distribution, not {of_keys.distribution}"
+            raise CommandError(reason, hint="add --keys hotkey", exit_code=EXIT_USAGE)
+        changes["keys"] = of_keys.model_copy(update={"hot_operations": hot_share})
     if found.has_accounts and changes.get("records", found.records) < 2:
         raise CommandError(
             "transfers require at least two items", hint="set --records to 2 or more", exit_code=EXIT_USAGE

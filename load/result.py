@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import csv
 import io
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from pathlib import Path
+from typing import NamedTuple
 
 from pydantic import TypeAdapter
 
@@ -39,8 +40,14 @@ class KindTotal:
     p99_ms: float
     p999_ms: float
     max_ms: float
-    # By DynamoDB's code, or by what the connection said.
+    # All unsuccessful operations, by DynamoDB's code or by what the connection said.
     errors: dict[str, int]
+    # The same operations in two groups: throttled ones by reason, and the others by code. Older results lack both.
+    throttled: dict[str, int] = field(default_factory=dict)
+    other_errors: dict[str, int] | None = None
+    # Throttled attempts that the SDK retried, by reason.
+    retried: dict[str, int] = field(default_factory=dict)
+    unprocessed_items: int = 0
     # The whole histogram: HDR format V2 in base64, in microseconds.
     histogram: str = ""
 
@@ -48,6 +55,29 @@ class KindTotal:
     def failed(self) -> int:
         """All errors."""
         return sum(self.errors.values())
+
+    @property
+    def unthrottled_errors(self) -> dict[str, int]:
+        """The unsuccessful operations that were not throttled."""
+        return self.errors if self.other_errors is None else self.other_errors
+
+    @property
+    def throttled_count(self) -> int:
+        return sum(self.throttled.values())
+
+    @property
+    def retried_count(self) -> int:
+        return sum(self.retried.values())
+
+    @property
+    def error_count(self) -> int:
+        """Operations that were sent and failed for a reason other than throttling."""
+        return self.failed - self.throttled_count - self.not_sent
+
+    @property
+    def throttling_reasons(self) -> list[str]:
+        """Those of throttled operations and of retried attempts."""
+        return list(self.throttled | self.retried)
 
     @property
     def not_sent(self) -> int:
@@ -66,6 +96,9 @@ class Second:
     p50_ms: float
     p99_ms: float
     max_ms: float
+    # Those of the failed operations that were throttled, and the throttled attempts that the SDK retried.
+    throttled: int = 0
+    retried: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,12 +138,22 @@ class Contention:
     failed: int  # for any other reason
     p50_ms: float
     p99_ms: float
+    throttled: int = 0  # included in `failed`
 
     @property
     def cancelled_share(self) -> float:
         """Of all that were answered."""
         answered = self.done + self.cancelled
         return self.cancelled / answered if answered else 0.0
+
+
+class Throttling(NamedTuple):
+    """How often one kind of operation was throttled for one reason."""
+
+    operations: int
+    retried_attempts: int
+    kind: str
+    reason: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -142,11 +185,24 @@ class LoadResult:
     contention: tuple[Contention, ...] = ()
     # Of the machine that ran the clients.
     machine_load: MachineLoad | None = None
+    table: str = ""
+    # Shows which limit the table reached. Empty if the table was deleted or is not in a cluster that the user runs.
+    keys_command: str = ""
 
     @property
     def all(self) -> KindTotal:
         """All kinds together."""
         return self.totals[-1]
+
+    @property
+    def throttling(self) -> list[Throttling]:
+        """One row for each kind of operation and reason, the most frequent first."""
+        rows = [
+            Throttling(one.throttled.get(reason, 0), one.retried.get(reason, 0), one.kind, reason)
+            for one in self.totals[:-1]
+            for reason in one.throttling_reasons
+        ]
+        return sorted(rows, reverse=True)
 
 
 _ADAPTER = TypeAdapter(LoadResult)
@@ -161,7 +217,7 @@ def to_csv(result: LoadResult) -> str:
     """A line for each second and kind of operation."""
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
-    names = [field.name for field in fields(Second)]
+    names = [column.name for column in fields(Second)]
     writer.writerow(names)
     writer.writerows([getattr(one, name) for name in names] for one in result.series)
     return text.getvalue()

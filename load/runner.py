@@ -1,7 +1,8 @@
 """One load from the empty table to the result.
 
 Called by cli.load.commands with a Plan. Invariants: whatever happens, no worker is left running and a table that was
-made for the run is removed; an interrupted run gives the result of what was measured until then.
+made for the run is removed, unless `trizone keys` needs it; an interrupted run gives the result of what was measured
+until then.
 """
 
 from __future__ import annotations
@@ -25,13 +26,17 @@ from load.ledger import Ledger
 from load.result import LoadResult, Verification
 from load.steps import Steps
 from load.tables import TableFailed
+from load.throttling import is_capacity_limit
 from load.totals import Totals
 from load.values import Values
 from load.verify import Reader
 from load.worker_config import WorkerConfig
 from load.worker_pool import PoolFailed, WorkerPool
-from load.workload import Workload
+from load.workload import TableOptions, Workload
+from local.errors import CommandError
+from local.folder import ClusterFolder
 from local.harness.machine_watch import MachineWatch
+from local.throttling import State, Throttler
 from reports.machine_load import MachineLoad
 from runtime.clock import SystemClock
 from runtime.plurals import counted
@@ -65,6 +70,8 @@ class Plan:
     verify: bool
     command: str
     access: Access = OPEN
+    # None if the user has named the endpoints.
+    cluster: ClusterFolder | None = None
 
 
 class Run:
@@ -76,6 +83,9 @@ class Run:
         shares = plan.workload.keys.hot_items_steps
         self.totals = Totals(Steps(shares, plan.seconds) if shares else None)
         self.began_s = 0.0
+        self.is_loading_throttled = False
+        self.keeps_table = plan.keep_table
+        self.table_region = ""
         self._say = say
         self._loaded = [0] * plan.workers
         self._messages: dict[str, str] = {}
@@ -110,10 +120,11 @@ class Run:
         creation = asyncio.create_task(tables.create(driver, table))
         try:
             # Shielded: also who is interrupted here has to know whether the table is ours.
-            await asyncio.shield(creation)
-            await tables.wait_until_active(driver, table, now)
+            is_own = await asyncio.shield(creation)
+            self.table_region = await tables.wait_until_active(driver, table, now)
+            switches = self._switches_throttling(is_own=is_own)
             with tempfile.TemporaryDirectory(prefix="trizone-load-") as folder:
-                return await self._measure(driver, table, Path(folder))
+                return await self._measure(driver, table, Path(folder), switches=switches)
         except (TableFailed, PoolFailed) as error:
             raise RunFailed(str(error)) from error
         finally:
@@ -127,15 +138,32 @@ class Run:
             made = await creation
         except TableFailed:
             return
-        if made and not self.plan.keep_table and (problem := await tables.remove(driver, table, now)):
+        if made and not self.keeps_table and (problem := await tables.remove(driver, table, now)):
             self._say(f"warning: table {table.name} may not have been deleted: {problem}")
 
-    async def _measure(self, driver: Driver, table: Table, folder: Path) -> LoadResult:
+    def _switches_throttling(self, *, is_own: bool) -> bool:
+        """Whether the run switches throttling on. Warns of table options that it cannot apply."""
+        plan, options = self.plan, self.plan.workload.table
+        if not is_own and options != TableOptions():
+            self._say(f"warning: table {plan.table} already exists, so its capacity and throttling stay as they are")
+        elif options.throttling and plan.cluster is None:
+            self._say("warning: throttling is not switched on with --endpoint; the endpoint's own limits apply")
+        return is_own and options.throttling and plan.cluster is not None
+
+    async def _set_throttling(self, state: State) -> None:
+        """Raises CommandError."""
+        assert self.plan.cluster is not None, "only the user's own cluster has a switch"
+        throttler = Throttler(self.plan.cluster)
+        await asyncio.to_thread(throttler.set, state, table=self.plan.table, region=self.table_region)
+
+    async def _measure(self, driver: Driver, table: Table, folder: Path, *, switches: bool) -> LoadResult:
         plan = self.plan
         files = [folder / f"{number}.ledger" if plan.verify else None for number in range(plan.workers)]
         await self._pool.start([self._config(number, file) for number, file in enumerate(files)])
         self.phase = "loading"
         await self._pool.load()
+        if switches:
+            await self._set_throttling("on")
         began_at = datetime.now(UTC).isoformat(timespec="seconds")
         self.began_s = now() + HEAD_START_S
         self.phase = "running"
@@ -147,9 +175,18 @@ class Run:
         verification = None
         if plan.verify:
             self.phase = "verifying"
+            if switches:
+                try:
+                    await self._set_throttling("off")
+                except CommandError as error:
+                    self._say(f"warning: verification may be throttled: {error}")
             verification = await self._verify(driver, table, [file for file in files if file])
         self.phase = "done"
-        return self._result(began_at, verification, machine_load)
+        result = self._result(began_at, verification, machine_load)
+        # The history of a table's consumption is deleted with it. Elsewhere, a table that is kept may cost money.
+        if plan.cluster is not None and any(map(is_capacity_limit, result.all.throttling_reasons)):
+            self.keeps_table = True
+        return result
 
     def _config(self, number: int, ledger: Path | None) -> WorkerConfig:
         plan = self.plan
@@ -177,6 +214,7 @@ class Run:
         match event["event"]:
             case "loading":
                 self._loaded[worker] = event["items"]
+                self.is_loading_throttled |= event["throttled"]
             case "second":
                 self.totals.add(event)
             case "done":
@@ -217,4 +255,5 @@ class Run:
             verification=verification,
             contention=self.totals.contention(),
             machine_load=machine_load,
+            table=plan.table,
         )

@@ -43,8 +43,11 @@ async def create(driver: Driver, table: Table) -> bool:
     return True
 
 
-async def wait_until_active(driver: Driver, table: Table, now: Callable[[], float]) -> None:
-    """Wait until the table can be used. Raises TableFailed, also when its keys are not those of the workload."""
+async def wait_until_active(driver: Driver, table: Table, now: Callable[[], float]) -> str:
+    """Wait until the table can be used, and return its region, or "" if the endpoint names none.
+
+    Raises TableFailed, also when its keys are not those of the workload.
+    """
     until_s = now() + ACTIVE_TIMEOUT_S
     while True:
         try:
@@ -62,6 +65,8 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
     wanted = _keys(table.create_request())
     if _keys(found) != wanted:
         raise TableFailed(f"table {table.name} has the key schema {_keys(found)}; this workload requires {wanted}")
+    arn = str(found.get("TableArn", "")).split(":")
+    return arn[3] if len(arn) > 3 else ""
 
 
 def _keys(description: dict[str, object]) -> str:

@@ -100,8 +100,9 @@ def _contention(kind: str, hot_items: float, seconds: int, one: Slice) -> Conten
         hot_items=hot_items,
         seconds=seconds,
         done=one.latencies.count,
-        cancelled=one.errors[CANCELLED],
-        failed=one.errors.total() - one.errors[CANCELLED],
+        cancelled=one.other_errors[CANCELLED],
+        failed=one.errors.total() - one.other_errors[CANCELLED],
+        throttled=one.throttled.total(),
         p50_ms=p50,
         p99_ms=p99,
     )
@@ -122,6 +123,8 @@ def _joined(first: Second, second: Second) -> Second:
         larger,
         done=first.done + second.done,
         failed=first.failed + second.failed,
+        throttled=first.throttled + second.throttled,
+        retried=first.retried + second.retried,
         max_ms=max(first.max_ms, second.max_ms),
     )
 
@@ -142,6 +145,10 @@ def kind_total(kind: str, one: Slice, elapsed_s: float, in_time: int | None = No
         p999_ms=p999,
         max_ms=latencies.max_ms,
         errors=dict(one.errors.most_common()),
+        throttled=dict(one.throttled.most_common()),
+        other_errors=dict(one.other_errors.most_common()),
+        retried=dict(one.retried.most_common()),
+        unprocessed_items=one.unprocessed_items,
         histogram=latencies.encode() if latencies.count else "",
     )
 
@@ -156,4 +163,6 @@ def _second(number: int, kind: str, one: Slice) -> Second:
         p50_ms=p50,
         p99_ms=p99,
         max_ms=one.latencies.max_ms,
+        throttled=one.throttled.total(),
+        retried=one.retried.total(),
     )

@@ -15,6 +15,7 @@ from load.drivers.base import CallFailed, Driver
 from load.generator import REVISION, Table
 from load.ledger import UNKNOWN, WRITTEN, Ledger
 from load.result import Verification
+from load.throttling import PATIENCE_S
 from load.transfers import BALANCE, wrong_total
 from load.values import Values
 from runtime.plurals import counted
@@ -178,8 +179,9 @@ class Reader:
         while asked:
             try:
                 answer = await self._driver.call(reader, "BatchGetItem", {"RequestItems": asked})
-            except CallFailed:
-                if self._now() > self._heard_s + RETRY_S:
+            except CallFailed as failed:
+                patience_s = PATIENCE_S if failed.throttling_reason else RETRY_S
+                if self._is_stopped or self._now() > self._heard_s + patience_s:
                     raise
                 await asyncio.sleep(PAUSE_S)
                 continue

@@ -60,7 +60,7 @@ class Worker:
         task = asyncio.create_task(loading.run(self._generator, numbers, once=bool(config.ledger_file)))
         while not task.done():
             await asyncio.wait((task,), timeout=REPORT_S)
-            tell("loading", items=loading.written)
+            tell("loading", items=loading.written, throttled=loading.was_throttled)
         try:
             task.result()
         except LoadingFailed as error:

@@ -7,7 +7,7 @@ cannot work is refused here.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, ValidationError
 
@@ -23,13 +23,15 @@ BATCH_GET_MAX, BATCH_WRITE_MAX = 100, 25
 Weight = Annotated[float, Field(ge=0, le=1_000_000)]
 Share = Annotated[float, Field(ge=0, le=1)]
 HotItems = Annotated[float, Field(gt=0, le=1)]
+Units = Annotated[int, Field(ge=1, le=1_000_000_000)]
 
 
 class Keys(Section):
     """How operations choose their items."""
 
-    distribution: Literal["uniform", "zipfian", "latest", "hotspot"] = "zipfian"
+    distribution: Literal["uniform", "zipfian", "latest", "hotspot", "hotkey"] = "zipfian"
     # With hotspot, the fraction hot_items of the items receives the fraction hot_operations of the operations.
+    # With hotkey, a single item receives them.
     hot_items: HotItems = 0.2
     hot_operations: Share = 0.8
     # Values of hot_items to step through, each for an equal part of the run. The report shows the effect of contention.
@@ -59,6 +61,26 @@ class Operations(Section):
     transact_get: Weight = 0
 
 
+class TableOptions(Section):
+    """The capacity of the table that a run creates."""
+
+    billing: Literal["on_demand", "provisioned"] = "on_demand"
+    # Provisioned throughput, or the maximum throughput of an on-demand table.
+    read_units: Units | None = None
+    write_units: Units | None = None
+    # Switch throttling on for the table once its initial items are written.
+    throttling: bool = False
+
+    def create_members(self) -> dict[str, Any]:
+        """The members of CreateTable that set this capacity."""
+        if self.billing == "provisioned":
+            units = {"ReadCapacityUnits": self.read_units, "WriteCapacityUnits": self.write_units}
+            return {"BillingMode": "PROVISIONED", "ProvisionedThroughput": units}
+        limits = {"MaxReadRequestUnits": self.read_units, "MaxWriteRequestUnits": self.write_units}
+        given = {name: units for name, units in limits.items() if units}
+        return {"BillingMode": "PAY_PER_REQUEST"} | ({"OnDemandThroughput": given} if given else {})
+
+
 class Workload(Section):
     name: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,39}$")]
     about: Annotated[str, Field(max_length=400)] = ""
@@ -70,6 +92,7 @@ class Workload(Section):
     consistent: Share = 0
     keys: Keys = Keys()
     fields: Fields = Fields()
+    table: TableOptions = TableOptions()
     operations: Operations
     # The limit of each query is a random number from 1 to this value.
     query_items: Annotated[int, Field(ge=1, le=1000)] = 100
@@ -99,7 +122,8 @@ def load(text: str | bytes, source: str) -> Workload:
         problems = problems or [Problem(1, (), "expected a mapping of name, records, keys, operations")]
         raise WorkloadError(source, problems)
     # `keys:` with nothing below means its defaults.
-    given = {key: {} if part is None and key in ("keys", "fields") else part for key, part in document.value.items()}
+    optional = ("keys", "fields", "table")
+    given = {key: {} if part is None and key in optional else part for key, part in document.value.items()}
     workload = None
     try:
         workload = Workload.model_validate(given)
@@ -116,7 +140,12 @@ def load(text: str | bytes, source: str) -> Workload:
 
 
 def _known(path: tuple[str | int, ...]) -> str:
-    sections: dict[str, type[BaseModel]] = {"keys": Keys, "fields": Fields, "operations": Operations}
+    sections: dict[str, type[BaseModel]] = {
+        "keys": Keys,
+        "fields": Fields,
+        "table": TableOptions,
+        "operations": Operations,
+    }
     section = Workload if len(path) == 1 else sections.get(str(path[0]))
     return f"; expected one of: {', '.join(section.model_fields)}" if section else ""
 
@@ -131,6 +160,9 @@ def _relations(document: Document, workload: Workload) -> list[Problem]:
         found.append(("records", "must be at least 2, because each transaction uses two items"))
     if workload.keys.hot_items_steps and workload.keys.distribution != "hotspot":
         found.append(("keys", "hot_items_steps requires the hotspot distribution"))
+    table = workload.table
+    if table.billing == "provisioned" and not (table.read_units and table.write_units):
+        found.append(("table", "provisioned billing requires read_units and write_units"))
     return [Problem(document.line_of((key,)), (key,), reason) for key, reason in found]
 
 

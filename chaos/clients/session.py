@@ -16,6 +16,7 @@ from typing import Any
 from access.signing import Credentials
 from chaos.clients.log import ClientLog, Operation, Told
 from chaos.clients.registers import keys_for_partitions, partition_of_key
+from dynamo.throttling import THROTTLING_CODES
 from histories import stream_writer
 from histories.records import Outcome
 from local.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
@@ -41,14 +42,7 @@ STREAM_OPERATIONS = frozenset(("DescribeStream", "GetShardIterator", "GetRecords
 # Kinds of requests that change something.
 WRITES = frozenset(("write", "transfer"))
 # Errors with which a request is refused before anything happened.
-REFUSED = frozenset(
-    {
-        (503, "ServiceUnavailable"),
-        (400, "ThrottlingException"),
-        (400, "ProvisionedThroughputExceededException"),
-        (400, "RequestLimitExceeded"),
-    }
-)
+REFUSED = frozenset({(503, "ServiceUnavailable"), *((400, code) for code in THROTTLING_CODES)})
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ import random
 import shlex
 import signal
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -29,6 +29,7 @@ from cli.load.options import (
     EndpointOption,
     FirstArgument,
     HotItemsOption,
+    HotShareOption,
     KeepOption,
     KeysOption,
     PageOption,
@@ -50,6 +51,7 @@ from cli.load.options import (
 )
 from cli.load.progress import Progress
 from cli.options import DataOption, JsonOption
+from cli.region_option import region_in
 from load import result as results
 from load import saved, workload
 from load.compare import compare
@@ -113,6 +115,7 @@ def run(
     records: RecordsOption = None,
     keys: KeysOption = None,
     hot_items: HotItemsOption = None,
+    hot_share: HotShareOption = None,
     consistent: ConsistentOption = False,
     verify: VerifyOption = False,
     via: ViaOption = "http",
@@ -132,9 +135,10 @@ def run(
     Example: trizone load run ycsb-b --rate 2000 --seconds 60   open loop
     Example: trizone load run mixed --verify   check for lost writes
     Example: trizone load run transfer --hot-items 0.01
+    Example: trizone load run hot-key --hot-share 0.5
     Example: trizone load run mine.yaml --endpoint http://127.0.0.1:8001
     """
-    asked = changed(workload_of(what), records, keys, hot_items, consistent)
+    asked = changed(workload_of(what), records, keys, hot_items, consistent, hot_share)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
     # Runs that begin in the same second have tables and folders of their own.
     name = f"{asked.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
@@ -150,6 +154,7 @@ def run(
         region=region,
         sign=sign or any(".amazonaws.com" in url for url in endpoint or ()),
         access=access_of(endpoint, data, sign=sign),
+        cluster=None if endpoint else ClusterFolder(data),
         seed=chosen,
         workers=min(workers or max(1, usable_cores() // 2), clients),
         clients=clients,
@@ -239,11 +244,21 @@ async def _run(plan: Plan, *, quiet: bool) -> LoadResult:
             loop.add_signal_handler(number, end)
     display = None if quiet else asyncio.create_task(Progress(out, one).show())
     try:
-        return await task
+        found = await task
     finally:
         if display is not None:
             display.cancel()
             await asyncio.gather(display, return_exceptions=True)
+    return replace(found, keys_command=_keys_command(one)) if found.throttling else found
+
+
+def _keys_command(run: Run) -> str:
+    """The command that explains a table's throttling. Empty if it cannot reach the table."""
+    folder = run.plan.cluster
+    if folder is None or not run.keeps_table:
+        return ""
+    region = "" if run.table_region == region_in(folder, "") else f" --region {run.table_region}"
+    return f"{TRIZONE} keys {run.plan.table}{region}{folder.option}"
 
 
 def _warn(text: str) -> None:

@@ -26,6 +26,8 @@ def show_result(found: LoadResult, folder: Path) -> None:
     show(out, total_table(found))
     for line in error_lines(found.totals, found.messages):
         say(line)
+    for line in throttling_lines(found):
+        say(line)
     if found.contention:
         show(out, contention_table(found))
     checked = found.verification
@@ -63,15 +65,41 @@ def total_table(result: LoadResult) -> FittedTable:
         "p99.9",
         "max",
         "errors",
+        *throttling_cells(result.all, result.all),
         *(["not sent"] if result.all.not_sent else []),
     )
-    table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "done"), lines=False)
+    table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "done", "p99.9"), lines=False)
     for one in (total for total in result.totals if total.kind != NOT_SENT):
         times = (one.mean_ms, one.p50_ms, one.p90_ms, one.p99_ms, one.p999_ms, one.max_ms)
-        errors = [f"[red]{one.failed - one.not_sent:,}[/]" if one.failed > one.not_sent else "0"]
+        errors = [f"[red]{one.error_count:,}[/]" if one.error_count else "0"]
+        errors += throttling_cells(one, result.all).values()
         errors += [f"{one.not_sent:,}"] if result.all.not_sent else []
         table.add_row(one.kind, f"{one.done:,}", f"{one.per_s:,.0f}", *(f"{value:.2f}" for value in times), *errors)
     return table
+
+
+def throttling_cells(row: KindTotal, total: KindTotal) -> dict[str, str]:
+    """The cells of a row by heading, without the columns in which `total` has nothing to show."""
+    columns = (("throttled", row.throttled_count, total.throttled), ("retried", row.retried_count, total.retried))
+    return {heading: f"[yellow]{count:,}[/]" if count else "0" for heading, count, shown in columns if shown}
+
+
+def throttling_lines(result: LoadResult) -> list[str]:
+    """How often each reason occurred, and how to find out more."""
+    lines = []
+    for row in result.throttling:
+        if row.operations:
+            lines.append(f"{row.operations:8,} {row.kind} throttled: {row.reason}")
+        if row.retried_attempts:
+            lines.append(f"{row.retried_attempts:8,} {row.kind} attempts throttled and retried: {row.reason}")
+    if items := result.all.unprocessed_items:
+        lines.append(f"         batches left {counted(items, 'item')} unprocessed")
+    if result.keys_command:
+        lines.append(f"table     {result.table} was kept. To see its hot keys and the limit that it reached, run:")
+        lines.append(f"          {result.keys_command}")
+    elif lines:
+        lines.append("hint      on a Trizone cluster, run with --keep and then `trizone keys TABLE` to find the cause")
+    return lines
 
 
 def contention_table(result: LoadResult) -> FittedTable:
@@ -87,7 +115,12 @@ def contention_table(result: LoadResult) -> FittedTable:
 def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list[str]:
     """How often each error came, the frequent ones first, with the message of the first."""
     rows = sorted(
-        ((count, one.kind, code) for one in totals if one.kind != ALL for code, count in one.errors.items()),
+        (
+            (count, one.kind, code)
+            for one in totals
+            if one.kind != ALL
+            for code, count in one.unthrottled_errors.items()
+        ),
         reverse=True,
     )
     lines = [

@@ -48,7 +48,7 @@ RecordsOption = Annotated[
 KeysOption = Annotated[
     str | None,
     typer.Option(
-        "--keys", help="Key distribution: uniform, zipfian, latest or hotspot (default: set by the workload)."
+        "--keys", help="Key distribution: uniform, zipfian, latest, hotspot or hotkey (default: set by the workload)."
     ),
 ]
 HotItemsOption = Annotated[
@@ -59,6 +59,10 @@ HotItemsOption = Annotated[
         max=1,
         help="Fraction of items that are hot. Repeat the option to step through several values in one run.",
     ),
+]
+HotShareOption = Annotated[
+    float | None,
+    typer.Option("--hot-share", min=0, max=1, help="Fraction of operations that go to the hot key or the hot items."),
 ]
 ConsistentOption = Annotated[bool, typer.Option("--consistent", help="Make all reads strongly consistent.")]
 VerifyOption = Annotated[
@@ -82,7 +86,7 @@ SignOption = Annotated[
 TableOption = Annotated[
     str | None, typer.Option("--table", help="Table to use. It is kept after the run (default: a temporary table).")
 ]
-KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the temporary table after the run.")]
+KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the temporary table, even if it was not throttled.")]
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, help="Seed for keys and operations (default: random).")
 ]

@@ -13,6 +13,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from cli.console import show
+from cli.load.display import throttling_cells
 from load.recorder import Slice
 from load.result import ALL
 from load.runner import Run, now
@@ -48,7 +49,9 @@ class Progress:
     def _head(self) -> str:
         run, plan = self._run, self._run.plan
         if run.phase == "loading":
-            return f"loading: {run.loaded:,} of {plan.workload.records:,} items"
+            return f"loading: {run.loaded:,} of {plan.workload.records:,} items" + (
+                " (throttled)" if run.is_loading_throttled else ""
+            )
         if run.phase != "running":
             return run.phase
         at_s = now() - run.began_s - plan.warmup_s
@@ -60,21 +63,30 @@ class Progress:
         return self._run.totals.last(LOOK_BACK_SECONDS)
 
     def _line(self) -> str:
-        if self._run.phase != "running" or not (recent := self._recent())[ALL].latencies.count:
+        if self._run.phase != "running":
             return self._head()
-        one = kind_total(ALL, recent[ALL], LOOK_BACK_SECONDS)
-        return (
-            f"{self._head()}; {one.per_s:.0f}/s, p50 {one.p50_ms:.1f} ms, p99 {one.p99_ms:.1f} ms, {one.failed} errors"
-        )
+        one = kind_total(ALL, self._recent()[ALL], LOOK_BACK_SECONDS)
+        if not (one.done or one.throttling_reasons):
+            return self._head()
+        parts = [f"{one.per_s:.0f}/s", f"p50 {one.p50_ms:.1f} ms", f"p99 {one.p99_ms:.1f} ms"]
+        parts.append(f"{one.failed - one.throttled_count} errors")
+        if one.throttled:
+            parts.append(f"{one.throttled_count} throttled")
+        if one.retried:
+            parts.append(f"{one.retried_count} throttled attempts retried")
+        return f"{self._head()}; {', '.join(parts)}"
 
     def _render(self) -> RenderableType:
         head = Text(self._head(), style="bold")
         if self._run.phase != "running":
             return head
-        figures = ("per s", "p50 ms", "p99 ms", "errors")
+        rows = [kind_total(kind, one, LOOK_BACK_SECONDS) for kind, one in self._recent().items()]
+        total = rows[-1]
+        figures = ("per s", "p50 ms", "p99 ms", "errors", *throttling_cells(total, total))
         table = FittedTable("", *figures, numbers=figures, lines=False)
-        for kind, one in self._recent().items():
-            row = kind_total(kind, one, LOOK_BACK_SECONDS)
-            errors = f"[red]{row.failed}[/]" if row.failed else "0"
-            table.add_row(kind, f"{row.per_s:.0f}", f"{row.p50_ms:.1f}", f"{row.p99_ms:.1f}", errors)
-        return Group(head, table, Text("Press Ctrl-C to stop and show the results so far", style="dim"))
+        for row in rows:
+            errors = row.failed - row.throttled_count
+            counts = (f"[red]{errors}[/]" if errors else "0", *throttling_cells(row, total).values())
+            table.add_row(row.kind, f"{row.per_s:.0f}", f"{row.p50_ms:.1f}", f"{row.p99_ms:.1f}", *counts)
+        reasons = [Text(f"throttled: {reason}", style="yellow") for reason in total.throttling_reasons]
+        return Group(head, table, *reasons, Text("Press Ctrl-C to stop and show the results so far", style="dim"))

@@ -237,7 +237,7 @@ class Caller:
 
         Of one that may be with a router yet a cancellation says nothing: its conditions may hold when that goes on. So
         it is asked for again until that router has given up. A cancellation for throttling never settles an earlier
-        attempt, because a router can throttle a transaction without looking up its token.
+        attempt, because it comes from a router and not from the partitions that hold the items.
         """
         attempt = 0
         avoid: Session | None = None

@@ -6,11 +6,13 @@ when the call certainly had no effect.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from access.signing import Credentials
+from load.throttling import throttling_reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +24,8 @@ class Access:
 
 
 OPEN: Final = Access()
+# A task sets this to receive the reason of each throttled attempt that a driver retries during the task's calls.
+ON_RETRIED: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on_retried", default=None)
 
 
 class CallFailed(Exception):
@@ -35,6 +39,8 @@ class CallFailed(Exception):
         self.code = code
         self.is_unknown = is_unknown
         self.answer = answer or {}
+        # Empty unless the request was throttled.
+        self.throttling_reason = throttling_reason(code, self.answer)
 
 
 class DriverUnavailable(Exception):

@@ -10,11 +10,17 @@ import importlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from load.drivers.base import Access, CallFailed, DriverUnavailable
+from load.drivers.base import ON_RETRIED, Access, CallFailed, DriverUnavailable
+from load.throttling import throttling_reason
 
 MODULE = "trizone"
 # The errors with which a router promises that nothing happened, although their status is one of the server's.
 REFUSED = frozenset({"ServiceUnavailable"})
+
+
+def _report_retry(error: Any) -> None:
+    if (on_retried := ON_RETRIED.get()) is not None:
+        on_retried(throttling_reason(error.code, error.members))
 
 
 class SdkDriver:
@@ -36,6 +42,8 @@ class SdkDriver:
         options: dict[str, object] = {"ca_file": access.ca_file} if access.ca_file else {}
         if (key := access.credentials) is not None:
             options["credentials"] = module.Credentials(key.access_key, key.secret, key.token)
+        if hasattr(module.errors, "ThrottlingError"):
+            options["on_throttled"] = _report_retry
         client = module.AsyncClient(list(endpoints), region=region, **options)
         return cls(await client.__aenter__(), module.errors)
 

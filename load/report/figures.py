@@ -6,7 +6,7 @@ operation has the same one in every chart of every run.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from html import escape
 
 from load.histogram import Latencies
@@ -25,6 +25,12 @@ OTHER_COLOR = "#8A8F98"
 RUN_COLOR, FIRST_STYLE = "#0072B2", {"dash": "dash"}
 WARMUP_FILL = "rgba(138, 143, 152, 0.16)"
 _RATE_PX, _LATENCY_PX, _ERRORS_PX = 190, 220, 90
+# The rows of bars in the timeline.
+_COUNTS: dict[str, Callable[[Second], int]] = {
+    "errors": lambda one: one.failed - one.throttled,
+    "throttled operations": lambda one: one.throttled,
+    "throttled and retried attempts": lambda one: one.retried,
+}
 # Each halves the share of operations that are slower, and so lies as far from the one before.
 CURVE_SHARES = tuple(1 - 0.5**halvings for halvings in range(1, 18))
 TICKS = {"50 %": 2, "90 %": 10, "99 %": 100, "99.9 %": 1000, "99.99 %": 10_000, "99.999 %": 100_000}
@@ -36,16 +42,20 @@ def kind_color(kind: str) -> str:
 
 
 def timeline(result: LoadResult) -> Figure:
-    """Rate, latency and errors of each operation over one axis of time."""
+    """Rate, latency, errors and throttling of each operation over one axis of time."""
     traces: list[Trace] = []
     kinds = sorted({one.kind for one in result.series} - {ALL, NOT_SENT})
     # A second that the end cut off would look like a drop.
     series = [one for one in result.series if one.second + 1 <= result.seconds]
-    for kind in kinds:
-        traces += _of_kind(kind, [one for one in series if one.kind == kind])
+    by_kind = {kind: [one for one in series if one.kind == kind] for kind in kinds}
+    for kind, own in by_kind.items():
+        traces += _of_kind(kind, own)
     rows = {"operations per second": _RATE_PX, "latency, ms (p99 solid, p50 dotted)": _LATENCY_PX}
-    if any(trace["yaxis"] == "y3" for trace in traces):
-        rows["errors per second"] = _ERRORS_PX
+    for what, count in _COUNTS.items():
+        axis = f"y{len(rows) + 1}"
+        if bars := [_bars(kind, own, what, axis) for kind, own in by_kind.items() if any(map(count, own))]:
+            traces += bars
+            rows[f"{what} per second"] = _ERRORS_PX
     first = min((one.second for one in series), default=0)
     layout = stacked(rows, (first, max(result.seconds, 1.0)))
     layout["yaxis2"] |= logarithmic(traces, "y2")
@@ -79,19 +89,19 @@ def _of_kind(kind: str, own: Sequence[Second]) -> list[Trace]:
         y = [getattr(one, f"{figure}_ms") or None for one in own]
         hover = f"{name} {figure}: %{{y}} ms at %{{x}} s<extra></extra>"
         traces.append(line(f"{kind} {figure}", x, y, color, **style) | {"yaxis": "y2", "hovertemplate": hover})
-    if any(one.failed for one in own):
-        traces.append(
-            {
-                "type": "bar",
-                "name": name,
-                "x": x,
-                "y": [one.failed for one in own],
-                "yaxis": "y3",
-                "marker": {"color": color, "line": {"width": 0}},
-                "hovertemplate": f"{name}: %{{y}} errors at %{{x}} s<extra></extra>",
-            }
-        )
     return traces
+
+
+def _bars(kind: str, own: Sequence[Second], what: str, axis: str) -> Trace:
+    return {
+        "type": "bar",
+        "name": escape(kind),
+        "x": [one.second + 0.5 for one in own],
+        "y": [_COUNTS[what](one) for one in own],
+        "yaxis": axis,
+        "marker": {"color": kind_color(kind), "line": {"width": 0}},
+        "hovertemplate": f"{escape(kind)}: %{{y}} {what} at %{{x}} s<extra></extra>",
+    }
 
 
 def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Figure:

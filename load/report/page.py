@@ -18,7 +18,12 @@ def render(result: LoadResult) -> str:
         charts["contention"] = figures.contention(result)
     kinds = [one.kind for one in result.totals if one.kind not in (ALL, NOT_SENT)]
     errors = sorted(
-        ((count, one.kind, code) for one in result.totals if one.kind != ALL for code, count in one.errors.items()),
+        (
+            (count, one.kind, code)
+            for one in result.totals
+            if one.kind != ALL
+            for code, count in one.unthrottled_errors.items()
+        ),
         reverse=True,
     )
     return draw(

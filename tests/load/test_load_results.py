@@ -74,7 +74,7 @@ def test_a_result_is_read_as_it_was_saved_and_anything_else_is_refused(tmp_path:
     assert load(tmp_path / saved.RESULT) == result
     assert (tmp_path / saved.REPORT).exists()
     lines = to_csv(result).splitlines()
-    assert lines[0] == "second,kind,done,failed,p50_ms,p99_ms,max_ms"
+    assert lines[0] == "second,kind,done,failed,p50_ms,p99_ms,max_ms,throttled,retried"
     assert len(lines) == 1 + 5 * 3
     document = json.loads((tmp_path / saved.RESULT).read_text())
     for change, reason in (({"format": 2}, "expected format 1"), ({"seed": "x"}, "seed: "), ({"totals": []}, "format")):
