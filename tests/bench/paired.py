@@ -1,7 +1,7 @@
 """This tree beside another commit, under the same load in alternation: `make bench-paired BASE=469a5f8`.
 
 With --encrypted, both clusters run this tree, and the second one encrypts every table. With --security, the second
-one checks signatures and policies, or runs with `--secure`.
+one checks signatures and policies, or runs with `--secure`. With --throttled, this tree enforces capacity limits.
 
 A shared machine changes its speed within seconds, so only runs that follow each other can be compared. Invariant: every
 figure is a median over such pairs, and which cluster is visited first changes with each pair.
@@ -15,7 +15,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -35,6 +35,8 @@ from runtime import compiled
 
 CHOICES = ("put", "strong", "eventual", "query", "update", "batch", "transact", "transact-get")
 WARM_UP_S = 1
+# DynamoDB's default quota for one table.
+THROTTLED_UNITS = 40_000
 
 
 @contextmanager
@@ -58,11 +60,28 @@ def checkout(base: str) -> Iterator[Path]:
 @contextmanager
 def encrypted_config(config: Path) -> Iterator[Path]:
     """A temporary copy of the settings with `security.encryption: all`."""
+    with (
+        tempfile.TemporaryDirectory(prefix="trizone-bench-") as keys,
+        changed_config(config, "security", encrypting_all(Path(keys)).model_dump()) as copy,
+    ):
+        yield copy
+
+
+@contextmanager
+def changed_config(config: Path, section: str, changes: Mapping[str, object]) -> Iterator[Path]:
+    """A temporary copy of the settings with changes in one section."""
     with tempfile.TemporaryDirectory(prefix="trizone-bench-") as folder:
-        document = yaml.safe_load(config.read_bytes()) | {"security": encrypting_all(Path(folder)).model_dump()}
+        document = yaml.safe_load(config.read_bytes())
+        document[section] = {**(document.get(section) or {}), **changes}
         copy = Path(folder, config.name)
         copy.write_text(yaml.safe_dump(document), encoding="utf-8")
         yield copy
+
+
+def throttled_at(units: int) -> dict[str, object]:
+    """The `capacity` settings that limit each table to `units` read units and `units` write units per second."""
+    limits = ("on_demand_read_units", "on_demand_write_units", "table_quota_units")
+    return {"throttling": True, **dict.fromkeys(limits, units)}
 
 
 def cpu_us(run: Measured) -> dict[str, float]:
@@ -105,8 +124,11 @@ def start_clusters(options: argparse.Namespace, running: ExitStack, stops: StopR
         name, programs = "this tree without encryption", [(THIS_PROGRAM, options.config), (THIS_PROGRAM, encrypted)]
     else:
         base = running.enter_context(checkout(options.base))
-        name = options.base
-        programs = [([str(base / ".venv/bin/trizone")], base / CONFIG.name), (THIS_PROGRAM, options.config)]
+        name, config = options.base, options.config
+        if options.throttled:
+            name += " without throttling"
+            config = running.enter_context(changed_config(config, "capacity", throttled_at(options.throttled)))
+        programs = [([str(base / ".venv/bin/trizone")], base / CONFIG.name), (THIS_PROGRAM, config)]
     return name, [running.enter_context(served(*program, options.folder, stops)) for program in programs]
 
 
@@ -156,6 +178,14 @@ def main(arguments: list[str]) -> int:
     costs = parser.add_mutually_exclusive_group()
     costs.add_argument("--encrypted", action="store_true", help="measure the cost of encryption; ignores the base")
     costs.add_argument("--security", choices=LEVELS, help="measure the cost of access control; ignores the base")
+    costs.add_argument(
+        "--throttled",
+        nargs="?",
+        type=int,
+        const=THROTTLED_UNITS,
+        metavar="UNITS",
+        help="throttle this tree's tables at UNITS per second (default %(const)s); the base may be `.`",
+    )
     parser.add_argument("--operations", nargs="+", choices=CHOICES)
     parser.add_argument("--connections", nargs="+", type=int, default=[64, 1])
     parser.add_argument("--pairs", type=int, default=8)
@@ -167,6 +197,8 @@ def main(arguments: list[str]) -> int:
     options.operations = options.operations or CHOICES[: 4 if options.encrypted else 3]
     if options.pairs < 2 or min(options.seconds, options.items, *options.connections) < 1:
         parser.error("--pairs must be at least 2; --seconds, --items and --connections at least 1")
+    if options.throttled is not None and options.throttled < 1:
+        parser.error("--throttled must be at least 1")
     return run_program(lambda stops: compare(options, stops))
 
 

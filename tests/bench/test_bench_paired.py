@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from bench_cluster import CONFIG
 from bench_generators import Measured
 from bench_requests import DIALECTS, OPERATIONS, signed, signed_wire_requests
-from paired import main, summary
+from paired import changed_config, main, summary, throttled_at
 
 from access.signing import Credentials, sign
+from local.folder import read_settings
 
 pytestmark = pytest.mark.integration
 
@@ -32,6 +34,14 @@ def test_each_prepared_request_has_the_signature_of_its_own_body() -> None:
         covered = {name: sent[name] for name in ("Host", "Content-Type", "X-Amz-Target")}
         expected = sign(key, "POST", "/", covered, body, region="us-east-1", service="dynamodb", now_ms=now_ms)
         assert expected.items() <= sent.items()
+
+
+def test_the_throttled_cluster_differs_only_in_its_capacity_settings() -> None:
+    plain = read_settings(CONFIG)
+    with changed_config(CONFIG, "capacity", throttled_at(50_000)) as config:
+        throttled = read_settings(config)
+    assert (throttled.capacity.throttling, throttled.capacity.on_demand_write_units) == (True, 50_000)
+    assert throttled.model_copy(update={"capacity": plain.capacity}) == plain
 
 
 def test_a_base_that_is_no_commit_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
