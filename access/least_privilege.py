@@ -23,7 +23,9 @@ Json = dict[str, Any]
 # With more distinct partition keys or prefixes than this, a list of them is unlikely to be complete.
 LEADING_KEYS_MAX: Final = 20
 # The ids that the service generates, which differ in every deployment.
-_GENERATED_ID: Final = re.compile(r"(table/[^/]+/(?!index/)[^/]+/|key/|event-source-mapping:).+", re.DOTALL)
+_GENERATED_ID: Final = re.compile(
+    r"(table/[^/]+/(?!index/)[^/]+/|key/|event-source-mapping:|scalable-target/|insight-rule/.+-).+", re.DOTALL
+)
 _ARN: Final = re.compile(r"(arn:[^:]*:[^:]*):([^:]*):([^:]*):(.*)", re.DOTALL)
 
 

@@ -42,6 +42,7 @@ from runtime.root_key import RootKey, open_root_key
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking, Threads
 from server import features
+from services.auto_scaling.scaler import Scaler
 from services.capacity.bucket_store import BucketStore
 from services.capacity.recorder import Recorder
 from services.global_tables.strong.port import StrongPort
@@ -71,6 +72,7 @@ class RouterCore:
     meter: Meter
     # It saves nothing until it is started.
     recorder: Recorder
+    scaler: Scaler
 
     @property
     def authorizer(self) -> Authorizer:
@@ -200,4 +202,4 @@ def build_core(
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
     recorder = Recorder(cluster, meter, lambda: dispatcher.reaches_majority)
     parts = copy, reader, counts, dispatcher, operations, memory, write_check, transactions
-    return RouterCore(*parts, cluster, meter, recorder)
+    return RouterCore(*parts, cluster, meter, recorder, Scaler(cluster, recorder, tasks))

@@ -175,6 +175,7 @@ async def run(
     worker = TaskOwner(stop.fail)
     stop_admin: Callable[[], None] | None = None
     parts.core.recorder.start()
+    parts.core.scaler.follow_catalog()
     try:
         stop_admin = await _begin(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)

@@ -102,7 +102,7 @@ TOLD_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
 PATTERN_IN_PYTHON: Final[dict[str, str]] = {
     # Of Lambda. Beyond ASCII its letters, spaces and digits are not told from other characters.
     **dict.fromkeys(("TagKey", "TagValue"), r"[\w .:/=+\-@\u00A0-\U0010FFFF]*"),
-    "AutoScalingPolicyName": r"[\x20-\x7E]+",
+    **dict.fromkeys(("AutoScalingPolicyName", "PolicyName"), r"[\x20-\x7E]+"),
     "AutoScalingRoleArn": r"[\u0020-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF\r\n\t]*",
 }
 

@@ -29,8 +29,8 @@ from dynamo.requests.differences import (
 
 _MODEL_PATH = "data/{service}/{version}/service-2.json.gz"
 
-# As botocore names them: the service itself, that of its streams, that of event source mappings, KMS and DAX.
-Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms", "dax"]
+# As botocore names them.
+Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms", "dax", "cloudwatch", "application-autoscaling"]
 
 Kind = Literal[
     "String",
@@ -129,6 +129,16 @@ def dax_input_shape(operation: str) -> Shape:
     return _other_input_shape("dax", "2017-04-19", operation)
 
 
+def auto_scaling_input_shape(operation: str) -> Shape:
+    """The request shape of an operation of Application Auto Scaling."""
+    return _other_input_shape("application-autoscaling", "2016-02-06", operation)
+
+
+def cloudwatch_input_shape(operation: str) -> Shape:
+    """The request shape of an operation of CloudWatch."""
+    return _other_input_shape("cloudwatch", "2010-08-01", operation)
+
+
 def _other_input_shape(service: Service, version: str, operation: str) -> Shape:
     # These models are large and seldom needed, so they are not kept.
     model = _read_model(service, version)
@@ -158,7 +168,7 @@ class _Builder:
             key=self._key(shape),
             minimum=shape.get("min") if length_min is None else length_min,
             maximum=length_max or shape.get("max"),
-            pattern=re.compile(PATTERN_IN_PYTHON.get(name, pattern), re.ASCII) if pattern else None,
+            pattern=_compiled(name, pattern) if pattern else None,
             pattern_text=pattern,
             enum=_ordered_enum(name, shape),
             # A blob may be a secret.
@@ -208,6 +218,12 @@ class _Builder:
             is_table_reference=name == "TableArn",
             echoes_value=self._echoes_values,
         )
+
+
+def _compiled(name: str, pattern: str) -> re.Pattern[str]:
+    # Java writes the characters above U+FFFF as surrogate pairs.
+    unpaired = pattern.replace(r"\uD800\uDC00-\uDBFF\uDFFF", r"\U00010000-\U0010FFFF")
+    return re.compile(PATTERN_IN_PYTHON.get(name, unpaired), re.ASCII)
 
 
 def _ordered_enum(name: str, shape: dict[str, Any]) -> tuple[str, ...]:

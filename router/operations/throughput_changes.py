@@ -16,6 +16,11 @@ from dynamo.requests.throughput import UNITS, raised_warm
 
 # The member of a table's or an index's settings that holds LastIncreaseMs, LastDecreaseMs, Day and Decreases.
 HISTORY: Final = "ThroughputHistory"
+# The members that hold the scalable targets and their activities (services.auto_scaling), for reads and for writes.
+SCALING: Final = {"Read": "ReadAutoScaling", "Write": "WriteAutoScaling"}
+SCALING_ACTIVITIES: Final = {"Read": "ReadScalingActivities", "Write": "WriteScalingActivities"}
+# The member that says when an existing table was switched to provisioned capacity, or got a provisioned index.
+PROVISIONED_SINCE_MS: Final = "ProvisionedSinceMs"
 _DAY_MS: Final = 86_400_000
 
 Settings = dict[str, Any]
@@ -72,12 +77,17 @@ def _unchanged(current: Mapping[str, int], index_name: str) -> DynamoError:
     )
 
 
+def next_decrease_ms(history: Mapping[str, Any]) -> int:
+    """The time from which another decrease is allowed."""
+    if history.get("Decreases", 0) < THROUGHPUT_DECREASES_MAX:
+        return 0
+    return int(min(history["LastDecreaseMs"] + THROUGHPUT_DECREASE_INTERVAL_S * 1000, (history["Day"] + 1) * _DAY_MS))
+
+
 def _check_decrease(history: Mapping[str, Any], count: int, now_ms: int) -> None:
-    if count < THROUGHPUT_DECREASES_MAX:
-        return
-    last_ms = history["LastDecreaseMs"]
-    next_ms = min(last_ms + THROUGHPUT_DECREASE_INTERVAL_S * 1000, (now_ms // _DAY_MS + 1) * _DAY_MS)
-    if now_ms < next_ms:
+    next_ms = next_decrease_ms(history)
+    if count >= THROUGHPUT_DECREASES_MAX and now_ms < next_ms:
+        last_ms = history["LastDecreaseMs"]
         raise limit_exceeded(
             "Subscriber limit exceeded: Provisioned throughput decreases are limited within a given UTC day. "
             f"After the first {THROUGHPUT_DECREASES_MAX} decreases, each subsequent decrease in the same UTC day can "

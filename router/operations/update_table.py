@@ -31,7 +31,7 @@ from router.operations.table_description import (
 )
 from router.operations.tables import denied
 from router.operations.tasks import run_as_task
-from router.operations.throughput_changes import with_throughput, with_warm
+from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_throughput, with_warm
 from topology.tables import TableInfo
 from wire.levels import REGIONS_LEVEL, needs_finished_upgrade
 
@@ -61,7 +61,7 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
     clock = services.clock
 
     def plan(table: TableInfo) -> TableChange:
-        change = _plan(table, request, clock.wall_ms())
+        change = plan_update(table, request, clock.wall_ms())
         if "StreamSpecification" in request:
             plan_stream(services, call, table, request["StreamSpecification"], change)
         return change
@@ -77,7 +77,8 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
     )
 
 
-def _plan(table: TableInfo, request: dict[str, Any], now_ms: int) -> TableChange:
+def plan_update(table: TableInfo, request: dict[str, Any], now_ms: int) -> TableChange:
+    """The change for a valid request, apart from its stream, replicas and encryption. Raises DynamoError."""
     was_on_demand = billing_mode(table.settings) == throughput.PAY_PER_REQUEST
     mode = request.get("BillingMode", billing_mode(table.settings))
     settings = dict(table.settings)
@@ -123,6 +124,7 @@ def _with_billing(
         return with_throughput(settings, wanted, now_ms) | {"BillingMode": mode}
     warm = warm_throughput(settings, throughput.PAY_PER_REQUEST)
     kept = {name: value for name, value in settings.items() if name != "OnDemandThroughput"}
+    kept[PROVISIONED_SINCE_MS] = now_ms
     return {**kept, "BillingMode": mode, "ProvisionedThroughput": wanted, "WarmThroughput": warm}
 
 

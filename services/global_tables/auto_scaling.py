@@ -9,6 +9,7 @@ from router.operations.call import Call
 from router.operations.change_table import TableChange
 from router.operations.tables import find_any
 from services.global_tables.capacity import describe_capacity, set_capacity
+from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
 from services.jobs.client import Json
@@ -28,7 +29,7 @@ async def update_auto_scaling(cluster: Cluster, call: Call, request: Json) -> Js
     def plan(table: TableInfo) -> TableChange:
         group = group_of(_global(table))
         set_capacity(group, table.name, request, cluster.clock.wall_ms())
-        return TableChange(global_table=group)
+        return plan_sharing(table, group)
 
     return _description(cluster, await change_same_table(cluster, _find(cluster, call, request["TableName"]), plan))
 

@@ -1,6 +1,6 @@
 """Capacity and auto scaling of replicas, as the two operations that set them for all regions say it. Pure.
 
-Auto scaling is kept and described: capacity throttles nothing, so there is nothing to scale.
+The auto scaling settings are the scalable targets of services.auto_scaling, which acts on them.
 """
 
 from __future__ import annotations
@@ -15,14 +15,17 @@ from router.operations.replicas.rules import quoted
 from router.operations.replicas.shared_settings import Key, settings_for, share
 from router.operations.replicas.table_settings import following
 from router.operations.table_description import LAST_ON_DEMAND_MS, billing_mode, describe
+from router.operations.throughput_changes import SCALING
 from services.global_tables.membership import group_of
 from services.jobs.client import Json
 from topology.members import replicas_of
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb
 
-_READ_SCALING: Final = "ReadAutoScaling"
-_WRITE_SCALING: Final = "WriteAutoScaling"
+_READ_SCALING: Final = SCALING["Read"]
+_WRITE_SCALING: Final = SCALING["Write"]
+# The members of a target that only Application Auto Scaling sets and shows.
+_UNSHOWN: Final = ("CreatedMs", "SuspendedState", "Tags")
 # The shared setting for each member of a request, which may have GlobalTable or Replica before its name.
 _SETTINGS: Final = {
     "BillingMode": "BillingMode",
@@ -83,7 +86,22 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
         raise invalid_parameter(
             "GlobalTableProvisionedWriteCapacityUnits must be specified when BillingMode is PROVISIONED"
         )
+    targets = {key: value for key, value in values.items() if key.name in SCALING.values() and value is not None}
+    for key, target in targets.items():
+        before = settings_for(group, key.member_id)[key.index_name]
+        values |= _registering(key, target, before, values, now_ms)
     share(group, values, now_ms)
+
+
+def _registering(key: Key, target: Json, before: Json, values: dict[Key, Any], now_ms: int) -> dict[Key, Any]:
+    """Like RegisterScalableTarget: the target keeps its identity, and the capacity moves into its range."""
+    kept = {name: value for name, value in before.get(key.name, {"CreatedMs": now_ms}).items() if name in _UNSHOWN}
+    policies = [policy | {"CreatedMs": now_ms} for policy in target["ScalingPolicies"]]
+    registered: dict[Key, Any] = {key: target | kept | {"ScalingPolicies": policies}}
+    units_key = key._replace(name="ReadCapacityUnits" if key.name == _READ_SCALING else "WriteCapacityUnits")
+    units = values.get(units_key, before.get(units_key.name, 1))
+    within = min(max(units, target["MinimumUnits"]), target["MaximumUnits"])
+    return registered if within == units else registered | {units_key: within}
 
 
 def _not_found(group: pb.GlobalTable, what: str, message: str) -> DynamoError:
@@ -113,6 +131,7 @@ def _checked(asked: _Asked, mode: str, table_name: str, failed: str) -> Any:
         )
     if update["MaximumUnits"] < update["MinimumUnits"]:
         raise validation(f"{failed}: Maximum capacity cannot be less than minimum capacity.")
+    throughput.check_bounds({f"{asked.name.removesuffix('AutoScaling')}CapacityUnits": update["MaximumUnits"]})
     policy = update.pop("ScalingPolicyUpdate")
     target = policy["TargetTrackingScalingPolicyConfiguration"]["TargetValue"]
     if not TARGET_PERCENT_MIN <= target <= TARGET_PERCENT_MAX:
@@ -130,15 +149,20 @@ def describe_capacity(table: TableInfo, now_ms: int) -> list[Json]:
     return [_replica(group, member, statuses) for member in replicas_of(group).values()]
 
 
+def _shown(stored: Json) -> Json:
+    return {name: value for name, value in stored.items() if name not in _UNSHOWN}
+
+
 def _replica(group: pb.GlobalTable, member: pb.Member, statuses: dict[str, str]) -> Json:
     shared = settings_for(group, member.id)
 
     def capacity(index_name: str) -> Json:
         units = following({}, shared, index_name).get("ProvisionedThroughput", {})
         shown: Json = {}
-        for way, name in (("Read", _READ_SCALING), ("Write", _WRITE_SCALING)):
+        for way, name in SCALING.items():
             scaling = shared[index_name].get(name, {"AutoScalingDisabled": True, "ScalingPolicies": []})
-            shown[f"Provisioned{way}CapacityAutoScalingSettings"] = scaling
+            policies = {"ScalingPolicies": [_shown(policy) for policy in scaling["ScalingPolicies"]]}
+            shown[f"Provisioned{way}CapacityAutoScalingSettings"] = _shown(scaling) | policies
             if group.is_legacy:
                 shown[f"Provisioned{way}CapacityUnits"] = units.get(f"{way}CapacityUnits", 0)
         return shown

@@ -13,7 +13,7 @@ from router import limits
 from router.operations.change_table import Plan, TableChange, info_of, still_in_use
 from router.operations.replicas.encryption import founding_values
 from router.operations.replicas.shared_settings import share
-from router.operations.replicas.table_settings import values_of
+from router.operations.replicas.table_settings import scaling_values, values_of
 from router.operations.stream_specification import plan_stream
 from services.global_tables.membership import Edit, hear, next_membership, note_contact
 from services.jobs.cluster import Cluster, confirmed_call
@@ -59,8 +59,8 @@ def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.S
 
 def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> TableChange:
     """What makes an ordinary table the own member of `group`; the first member puts its settings into that."""
-    if not own_member(group).source_id:
-        share(group, values_of(table) | founding_values(table, group), cluster.clock.wall_ms())
+    founding = {} if own_member(group).source_id else values_of(table) | founding_values(table, group)
+    share(group, founding | scaling_values(table, group), cluster.clock.wall_ms())
     change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])
     if "StreamSpecification" not in table.settings and not group.is_strong:
         wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}

@@ -15,7 +15,8 @@ from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS
 from router.operations.index_messages import index_message
 from router.operations.replicas.shared_settings import DEFINITION, Key, share
 from router.operations.table_description import LAST_ON_DEMAND_MS, LAST_TABLE_CLASS_MS, billing_mode, index_settings
-from router.operations.throughput_changes import Settings
+from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES, Settings
+from topology.members import own_member
 from topology.tables import TableInfo, definition_of
 from wire import catalog_pb2 as pb
 
@@ -26,6 +27,8 @@ _STRUCTURES: Final = {
     "OnDemandThroughput": ("MaxReadRequestUnits", "MaxWriteRequestUnits"),
     "WarmThroughput": ("ReadUnitsPerSecond", "WriteUnitsPerSecond"),
 }
+# Replicas follow these like `_WHOLE`, but whoever changes them shares them, under a `scaling_key`.
+_SCALING: Final = (*SCALING.values(), *SCALING_ACTIVITIES.values())
 
 
 def index_definition(index: IndexDefinition) -> Settings:
@@ -78,6 +81,24 @@ def values_of(table: TableInfo) -> dict[Key, Any]:
     return values
 
 
+def scaling_key(index_name: str, name: str, member_id: int) -> Key:
+    """Where auto scaling shares a setting: each replica scales its own reads, and all scale their writes together."""
+    return Key(index_name, name, member_id if name.startswith("Read") else 0)
+
+
+def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
+    """The auto scaling that a table brings into a group. Only the first member decides on that of writes."""
+    own = own_member(group)
+    resources = {"": table.settings} | {index.name: index_settings(index) for index in table.global_indexes}
+    values = {
+        scaling_key(index_name, name, own.id): settings[name]
+        for index_name, settings in resources.items()
+        for name in _SCALING
+        if name in settings
+    }
+    return {key: value for key, value in values.items() if key.member_id or not own.source_id}
+
+
 def sharing(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
     """The group with what a client's change makes different. Raises LimitExceededException."""
     before = values_of(table)
@@ -102,8 +123,9 @@ def following(settings: Settings, shared: Mapping[str, Settings], index_name: st
     else:
         # An index has none when it was added in one region while another left on-demand billing.
         unused, values = "OnDemandThroughput", dict.fromkeys(UNITS, 1) | values
-    result = {name: value for name, value in settings.items() if name not in _WHOLE and name not in _STRUCTURES}
-    result |= {name: values[name] for name in _WHOLE if name in values}
+    whole = (*_WHOLE, *_SCALING)
+    result = {name: value for name, value in settings.items() if name not in whole and name not in _STRUCTURES}
+    result |= {name: values[name] for name in whole if name in values}
     for structure, names in _STRUCTURES.items():
         if structure != unused and (members := {name: values[name] for name in names if name in values}):
             result[structure] = members

@@ -1,0 +1,96 @@
+"""The Describe operations, with their filters and pages.
+
+A token names the last entry of its page, so entries that are added or deleted meanwhile do not shift the next page.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from dynamo.errors import DynamoError, validation
+from services.auto_scaling.calls import Handler, ScalingCall
+from services.auto_scaling.descriptions import describe_activity, describe_policy, describe_target
+from services.auto_scaling.targets import Target
+from services.jobs.client import Json
+
+PAGE_ENTRIES_MAX: Final = 50
+_TOKEN_PREFIX: Final = "after:"
+# Times are subtracted from this, so that the newest activity sorts first.
+_END_OF_TIME_MS: Final = 10**15
+
+
+async def describe_scalable_targets(call: ScalingCall) -> Json:
+    targets = _matching(call, call.request.get("ResourceIds", []), "resource IDs")
+    entries = {_position(one): partial(describe_target, one) for one in targets if one.stored}
+    return _page(call.request, "ScalableTargets", entries)
+
+
+async def describe_scaling_policies(call: ScalingCall) -> Json:
+    names = call.request.get("PolicyNames")
+    entries = {
+        _position(target): partial(describe_policy, target, target.policy)
+        for target in _of_resource(call)
+        if target.policy is not None and (not names or target.policy["PolicyName"] in names)
+    }
+    return _page(call.request, "ScalingPolicies", entries)
+
+
+async def describe_scaling_activities(call: ScalingCall) -> Json:
+    entries = {
+        f"{_END_OF_TIME_MS - one.at_ms:016} {one.after} {_position(target)}": partial(describe_activity, target, one)
+        for target in _of_resource(call)
+        for one in target.activities
+    }
+    return _page(call.request, "ScalingActivities", entries)
+
+
+async def describe_scheduled_actions(call: ScalingCall) -> Json:
+    _of_resource(call)
+    return _page(call.request, "ScheduledActions", {})
+
+
+def _of_resource(call: ScalingCall) -> list[Target]:
+    resource_id = call.request.get("ResourceId")
+    return _matching(call, [resource_id] if resource_id else [], "a resource ID")
+
+
+def _matching(call: ScalingCall, resource_ids: list[str], filter_name: str) -> list[Target]:
+    """Authorizes the call, and applies the filters that all these operations have."""
+    call.require("*")
+    dimension = call.request.get("ScalableDimension")
+    if dimension and not resource_ids:
+        raise validation(f"Scalable dimension cannot be provided without {filter_name}.")
+    return [
+        target
+        for target in call.targets()
+        if (not resource_ids or target.address.resource_id in resource_ids)
+        and dimension in (None, target.address.dimension)
+    ]
+
+
+def _position(target: Target) -> str:
+    return f"{target.address.resource_id} {target.address.kind}"
+
+
+def _page(request: Json, member: str, entries: Mapping[str, Callable[[], Json]]) -> Json:
+    """`entries` maps positions to functions that describe the entries, so that only one page is described."""
+    size, token = request.get("MaxResults", PAGE_ENTRIES_MAX), request.get("NextToken") or _TOKEN_PREFIX
+    if size < 1:
+        raise validation("MaxResults cannot be less than 1")
+    if not token.startswith(_TOKEN_PREFIX):
+        raise DynamoError("InvalidNextTokenException", "The NextToken value is not valid")
+    after = token.removeprefix(_TOKEN_PREFIX)
+    remaining = sorted(position for position in entries if position > after)
+    page = remaining[: min(size, PAGE_ENTRIES_MAX)]
+    response: Json = {member: [entries[position]() for position in page]}
+    return response | {"NextToken": _TOKEN_PREFIX + page[-1]} if len(page) < len(remaining) else response
+
+
+HANDLERS: Final[dict[str, Handler]] = {
+    "DescribeScalableTargets": describe_scalable_targets,
+    "DescribeScalingPolicies": describe_scaling_policies,
+    "DescribeScalingActivities": describe_scaling_activities,
+    "DescribeScheduledActions": describe_scheduled_actions,
+}

@@ -1,0 +1,54 @@
+"""Parses and dispatches the Application Auto Scaling requests on the router's HTTP endpoint."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import cache, partial
+from typing import Final
+
+from access.callers import Caller
+from dynamo.errors import DynamoError, validation
+from dynamo.requests.model import auto_scaling_input_shape
+from services.auto_scaling import describe_api, policy_api, target_api
+from services.auto_scaling.calls import Handler, ScalingCall
+from services.auto_scaling.targets import NAMESPACE
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.json_endpoint import JsonService, parse_body
+
+HANDLERS: Final[dict[str, Handler]] = target_api.HANDLERS | policy_api.HANDLERS | describe_api.HANDLERS
+_INTERNAL_ERROR: Final = "InternalServiceException"
+_shape_of: Final = cache(auto_scaling_input_shape)
+
+
+def auto_scaling_service(cluster: Cluster) -> JsonService:
+    return JsonService(
+        name="ApplicationAutoScaling",
+        target_prefix=b"AnyScaleFrontendService.",
+        internal_error_code=_INTERNAL_ERROR,
+        run=partial(_run, cluster),
+    )
+
+
+def _parse_request(operation: str, body: bytes) -> Json:
+    request = parse_body(_shape_of(operation), body)
+    if request.get("ServiceNamespace", NAMESPACE) != NAMESPACE:
+        raise validation(f"Trizone supports only the service namespace {NAMESPACE}, not {request['ServiceNamespace']}")
+    if None in (*request.get("Tags", {}).values(), *request.get("TagKeys", ())):
+        raise validation("Tag keys and values cannot be null")
+    return request
+
+
+async def _run(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
+    if operation not in HANDLERS:
+        message = f"The Application Auto Scaling operation {operation} is not supported by this version of Trizone"
+        raise DynamoError("UnknownOperationException", message)
+    # The first call reads the service model from the disk.
+    request = await asyncio.to_thread(_parse_request, operation, body)
+    try:
+        await cluster.confirm()
+        return await HANDLERS[operation](ScalingCall(cluster, caller, region, operation, request))
+    except DynamoError as error:
+        if error.status < 500:
+            raise
+        raise DynamoError(_INTERNAL_ERROR, error.message, status=500) from error

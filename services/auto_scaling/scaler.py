@@ -1,0 +1,124 @@
+"""Evaluates scaling policies in every process that counts consumption, and changes capacity.
+
+There is no leader and no lease: a change is conditional on the table's revision, and is decided again after a conflict.
+Invariant: there is a task only while a target has had recent requests in this process, or may still scale in.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from dynamo.errors import DynamoError
+from router.capacity.usage import Usage
+from router.operations.change_table import TableChange
+from runtime.logs import get_logger
+from runtime.tasks import TaskOwner
+from services.auto_scaling.changes import plan_target
+from services.auto_scaling.demand import read_demand
+from services.auto_scaling.targets import Target, target_of, targets_of
+from services.auto_scaling.tracking import Window, can_scale_out, decide, scale_in_from_ms, window_until
+from services.capacity.recorder import Recorder
+from services.global_tables.groups import change_same_table
+from services.jobs.cluster import Cluster
+from services.jobs.waiting import take_signal
+from topology.tables import TableInfo
+from wire.levels import CAPACITY_LEVEL
+
+log = get_logger()
+
+EVALUATIONS_IN_FLIGHT_MAX: Final = 8
+# Beyond `capacity.save_interval_ms`: the time for another process to count a second and to save it.
+_SAVE_DELAY_MS: Final = 1500
+
+
+class Scaler:
+    def __init__(self, cluster: Cluster, recorder: Recorder, tasks: TaskOwner) -> None:
+        self._cluster = cluster
+        self._tasks = tasks
+        self._settings = cluster.settings.capacity
+        self._period_ms = self._settings.scaling_period_s * 1000
+        self._lag_ms = self._settings.save_interval_ms + _SAVE_DELAY_MS
+        self._scales_idle_targets = False
+        self._catalog_version = 0
+        # The targets with a policy, by the id of their table or index and by whether they are for writes.
+        self._targets: dict[tuple[int, bool], Target] = {}
+        self._last_used_ms: dict[tuple[int, bool], int] = {}
+        self._evaluated_until_ms = 0
+        self._woken = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        recorder.listeners.append(self._note_usage)
+
+    def follow_catalog(self) -> None:
+        """Also watch the targets that this process does not use, in order to scale them in. Routers do."""
+        self._scales_idle_targets = True
+        self._cluster.copy.listeners.append(self._wake)
+        self._wake()
+
+    def _note_usage(self, usages: Sequence[Usage]) -> None:
+        """Called with what this process has counted, about once a second while there are requests."""
+        targets = self._current_targets()
+        if used := [key for usage in usages if (key := (usage.resource_id, usage.is_write)) in targets]:
+            self._last_used_ms |= dict.fromkeys(used, self._cluster.clock.wall_ms())
+            self._wake()
+
+    def _current_targets(self) -> dict[tuple[int, bool], Target]:
+        copy = self._cluster.copy
+        if self._catalog_version != copy.version and copy.level >= CAPACITY_LEVEL:
+            self._catalog_version = copy.version
+            found = (target for table in copy.tables.by_id.values() if table.is_active for target in targets_of(table))
+            self._targets = {(one.resource_number, one.is_write): one for one in found if one.policy is not None}
+            self._last_used_ms = {key: at_ms for key, at_ms in self._last_used_ms.items() if key in self._targets}
+        return self._targets
+
+    def _wake(self) -> None:
+        if self._task is not None and not self._task.done():
+            self._woken.set()
+        elif self._schedule():
+            self._task = self._tasks.start("auto-scaling", self._run())
+
+    def _schedule(self) -> list[tuple[int, Target]]:
+        """The targets that can change, each with the end of the next window to evaluate for it."""
+        next_end_ms = self._evaluated_until_ms + self._period_ms
+        schedule = []
+        for key, target in self._current_targets().items():
+            if can_scale_out(target) and self._last_used_ms.get(key, 0) > self._evaluated_until_ms:
+                schedule.append((next_end_ms, target))
+            elif self._scales_idle_targets and (from_ms := scale_in_from_ms(target, self._settings)) is not None:
+                schedule.append((max(next_end_ms, from_ms + -from_ms % self._period_ms), target))
+        return schedule
+
+    async def _run(self) -> None:
+        while schedule := self._schedule():
+            known_until_ms = self._cluster.clock.wall_ms() - self._lag_ms
+            window = window_until(known_until_ms, self._settings)
+            due = [target for end_ms, target in schedule if end_ms <= window.end_ms]
+            if not due:
+                await take_signal(self._woken, (min(end_ms for end_ms, _ in schedule) - known_until_ms) / 1000)
+                continue
+            self._evaluated_until_ms = window.end_ms
+            for first in range(0, len(due), EVALUATIONS_IN_FLIGHT_MAX):
+                batch = due[first : first + EVALUATIONS_IN_FLIGHT_MAX]
+                await asyncio.gather(*(self._evaluate(target, window) for target in batch))
+
+    async def _evaluate(self, target: Target, window: Window) -> None:
+        def plan(table: TableInfo) -> TableChange | None:
+            current = target_of(table, target.address)
+            if current is None or current.resource_number != target.resource_number:
+                return None
+            decision = decide(current, window, demand, self._settings)
+            # A region that did not respond may need the capacity.
+            if decision is None or (decision.capacity < current.capacity and not is_complete):
+                return None
+            return plan_target(current, current.stored, self._cluster.clock.wall_ms(), decision)
+
+        try:
+            demand, is_complete = await read_demand(self._cluster, target, window)
+            await change_same_table(self._cluster, target.table, plan)
+        except DynamoError as error:
+            # The next period tries again.
+            log.info("scaling_postponed", resource=target.address.resource_id, reason=error.message)
+        except Exception as error:
+            # Every router evaluates the same targets, so stopping the process would stop them all.
+            log.error("scaling_failed", resource=target.address.resource_id, exc_info=error)
