@@ -27,6 +27,8 @@ SAVE_TIMEOUT_S = 3.0
 REPORT_TIMEOUT_S = 60.0
 SINCE_S_MAX = 24 * 3600
 TOP_MAX = 100
+# Most items are used once or twice, and the order of such small shares is only sampling noise.
+ITEM_SHARE_MIN = 0.01
 _UNITS_S = {"s": 1, "m": 60, "h": 3600}
 _KINDS = ("reads", "writes")
 
@@ -120,7 +122,8 @@ def _show(report: Json) -> None:
     show(out, consumption)
     for name, kind, flow in flows:
         _show_keys(f"Hottest partition keys of {name}, by {kind}", flow["keys"], "units")
-        _show_keys(f"Hottest items of {name}, by {kind}", flow["items"], "units")
+        items = [one for one in flow["items"] if one["share"] >= ITEM_SHARE_MIN]
+        _show_keys(f"Hottest items of {name}, by {kind}", items, "units")
     for one in report["resources"]:
         _show_keys(f"Most throttled partition keys of {_name(report, one)}", one["throttled_keys"], "events")
 

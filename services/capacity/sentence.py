@@ -60,6 +60,10 @@ def _units(units: float) -> str:
     return f"{units:,.10g} {'unit' if units == 1 else 'units'}"
 
 
+def _frozen(units: float) -> str:
+    return f"the {_units(units)} that `trizone throttle --frozen` left it"
+
+
 def _limit(finding: Finding) -> str:
     assert finding.limit is not None, "only an idle table has no limit"
     if finding.rate is None:
@@ -72,7 +76,7 @@ def _limit(finding: Finding) -> str:
 def _closest(finding: Finding, table: str) -> str:
     requests = _requests(finding, table)
     if finding.frozen_units is not None:
-        return f"No limit was reached: {requests} stayed within the {_units(finding.frozen_units)} it is frozen at"
+        return f"No limit was reached: {requests} have not exceeded {_frozen(finding.frozen_units)}"
     burst = ", which burst capacity covered" if finding.utilization > 1 else ""
     return f"No limit was reached: {requests} peaked at {percent(finding.utilization)} of {_limit(finding)}{burst}"
 
@@ -84,7 +88,7 @@ def _throttled(finding: Finding, table: str) -> str:
     elif finding.frozen_units is None:
         limit = "the units that `trizone throttle --left` had set"
     else:
-        limit = f"the {_units(finding.frozen_units)} that `trizone throttle --frozen` left it"
+        limit = _frozen(finding.frozen_units)
     action = "used up" if finding.cause == "frozen" else "exceeded"
     if finding.index is not None and finding.is_write:
         return f"Writes to table {table} {verb} by back-pressure from index {finding.index}, which {action} {limit}"

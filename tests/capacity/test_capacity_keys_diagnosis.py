@@ -145,7 +145,7 @@ def estimate(recorded: History) -> Counter[Limit]:
 def test_the_replay_agrees_with_a_model_that_decides_each_request(seed: int) -> None:
     rng = random.Random(seed)
     capacity = [provisioned(40), provisioned(120), ON_DEMAND, Capacity(True, maximum=150)][seed % 4]
-    requests, start_s = list[Request](), 0
+    requests, start_s = steady(300, 2, units=2, keys=["hot", ""]), 2
     while start_s < 55:
         rate, seconds, hot_share = rng.choice((10, 60, 150, 300)), rng.randint(2, 8), rng.choice((0, 0.2, 0.9))
         for _ in range(rate * seconds):
@@ -261,6 +261,8 @@ def test_a_frozen_table_is_not_blamed_on_its_capacity_even_after_it_thaws() -> N
     frozen = report(recorded, switch=Switch(1, CREATED_S * 1000, left=10, is_frozen=True))
     assert "because they used up the 10 units that `trizone throttle --frozen` left it" in frozen["sentence"]
     assert frozen["finding"]["cause"] == report(recorded)["finding"]["cause"] == "frozen"
+    unspent = report(history(steady(3, 1), ON_DEMAND, is_on=True), switch=Switch(1, 0, left=10, is_frozen=True))
+    assert unspent["sentence"].startswith("No limit was reached: writes to table Orders have not exceeded the 10 units")
 
 
 def test_throttling_before_a_change_of_capacity_is_not_blamed_on_the_new_capacity() -> None:

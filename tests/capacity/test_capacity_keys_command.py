@@ -1,0 +1,208 @@
+"""`trizone keys` on real clusters: known shares, several routers, failures, policies and encryption."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+import yaml
+from in_process_cli import Ended, run_trizone
+
+from local.console_api import ConsoleApi, Refused
+from local.folder import ClusterFolder
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.throttling import Throttler
+
+pytestmark = pytest.mark.cluster
+
+TIMEOUT_S = 30.0
+TABLE_ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/Orders"
+
+
+def keys(cluster: LocalCluster, *arguments: str) -> Ended:
+    return run_trizone("keys", *arguments, "--data", cluster.data)
+
+
+def report(cluster: LocalCluster, *arguments: str) -> Any:
+    ended = keys(cluster, *arguments, "--json")
+    assert ended.code == 0, ended
+    return json.loads(ended.out)
+
+
+def create_indexed(client: Any, name: str, **more: Any) -> None:
+    """The table has ample capacity, and its index has one unit."""
+    client.create_table(
+        TableName=name,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": one, "AttributeType": "S"} for one in ("pk", "status")],
+        ProvisionedThroughput={"ReadCapacityUnits": 5000, "WriteCapacityUnits": 5000},
+        GlobalSecondaryIndexes=[
+            {
+                "IndexName": "ByStatus",
+                "KeySchema": [{"AttributeName": "status", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "ALL"},
+                "ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1},
+            }
+        ],
+        **more,
+    )
+    client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1, "MaxAttempts": 20})
+
+
+@pytest.mark.fast
+def test_a_known_share_is_reported_right_after_a_load_through_two_routers(
+    shared_cluster: LocalCluster, new_table: Callable[..., str]
+) -> None:
+    table, clients = new_table("S", "N"), [shared_cluster.dynamodb(router=router) for router in (0, 1)]
+    names = ["hot"] * 1200 + ["warm"] * 450 + [f"key-{number}" for number in range(1350)]
+    random.Random(1).shuffle(names)
+    for start in range(0, len(names), 25):
+        items = [{"pk": {"S": names[at]}, "sk": {"N": str(at)}} for at in range(start, start + 25)]
+        clients[start % 2].batch_write_item(RequestItems={table: [{"PutRequest": {"Item": one}} for one in items]})
+    clients[1].get_item(TableName=table, Key={"pk": {"S": "read"}, "sk": {"N": "1"}})
+    found = report(shared_cluster, table, "--top", "2")
+    reads, writes = (found["resources"][0][kind] for kind in ("reads", "writes"))
+    assert (reads["units"], writes["units"]) == (0.5, 3000)
+    assert [one["text"] for one in reads["items"]] == ['pk="read" sk=1']
+    assert [one["key"] for one in writes["keys"]] == [{"pk": {"S": "hot"}}, {"pk": {"S": "warm"}}]
+    assert [one["share"] for one in writes["keys"]] == pytest.approx([0.4, 0.15], abs=0.08)
+
+
+def test_back_pressure_is_named_with_throttling_off_and_when_frozen(
+    shared_cluster: LocalCluster, dynamodb: Any
+) -> None:
+    create_indexed(dynamodb, "keys-indexed")
+    for number in range(3):
+        item = {"pk": {"S": str(number)}, "status": {"S": "open"}, "text": {"S": "x" * 200_000}}
+        dynamodb.put_item(TableName="keys-indexed", Item=item)
+    assert keys(shared_cluster, "keys-indexed").out.startswith(
+        "Writes to table keys-indexed would have been throttled by back-pressure from index ByStatus, which exceeded "
+        'its provisioned capacity of 1 unit per second; the index\'s hottest key, status="open", took 100%'
+    )
+    assert [one["index"] for one in report(shared_cluster, "keys-indexed", "--index", "ByStatus")["resources"]] == [
+        "ByStatus"
+    ]
+    Throttler(ClusterFolder(shared_cluster.data)).set("on", table="keys-indexed", left=0, frozen=True, index="ByStatus")
+    with pytest.raises(dynamodb.exceptions.ProvisionedThroughputExceededException):
+        dynamodb.put_item(TableName="keys-indexed", Item={"pk": {"S": "late"}, "status": {"S": "open"}})
+    finding = report(shared_cluster, "keys-indexed")["finding"]
+    assert (finding["state"], finding["cause"], finding["index"]) == ("throttled", "frozen", "ByStatus")
+    dynamodb.delete_table(TableName="keys-indexed")
+
+
+def test_keys_reach_the_terminal_as_plain_text(
+    shared_cluster: LocalCluster, dynamodb: Any, new_table: Callable[..., str]
+) -> None:
+    table = new_table()
+    assert keys(shared_cluster, table).out == f"Table {table} had no reads or writes in the last 15 minutes.\n"
+    dynamodb.put_item(TableName=table, Item={"pk": {"S": "\x1b[2J\x9b[red]user:id:1\\"}})
+    shown = keys(shared_cluster, table).out
+    assert shown.count(r'pk="\u001b[2J\x9b[red]user:id:1\\"') == 2
+    assert all(line.isprintable() for line in (shown + keys(shared_cluster, table, "--json").out).split("\n"))
+
+
+def test_wrong_arguments_are_named(shared_cluster: LocalCluster, new_table: Callable[..., str]) -> None:
+    table = new_table()
+    for arguments, code, text in (
+        (("absent",), 1, "table 'absent' not found in us-east-1"),
+        ((table, "--index", "absent"), 1, "has no global index 'absent'"),
+        ((table, "--since", "15"), 2, "invalid --since"),
+        ((table, "--since", "25h"), 2, "from 1s to 24h"),
+    ):
+        ended = keys(shared_cluster, *arguments)
+        assert (ended.code, ended.out, text in ended.err) == (code, "", True), ended
+    settings = shared_cluster.settings
+    api = ConsoleApi(settings, settings.routers[0], shared_cluster.cluster_id, TIMEOUT_S)
+    with pytest.raises(Refused, match="invalid parameter 'since_s'"):
+        api.post("keys", {"table": table, "since_s": True})
+    with pytest.raises(Refused, match="not found in us-east-1"):
+        api.post("keys", {"table": "capacity"}, "*system")
+
+
+def statement(effect: str, action: str, resource: str = "*", **condition: Any) -> dict[str, Any]:
+    return {"Effect": effect, "Action": action, "Resource": resource} | ({"Condition": condition} if condition else {})
+
+
+def only(key: str, *values: str) -> dict[str, Any]:
+    return statement("Allow", "dynamodb:*", **{"ForAllValues:StringEquals": {f"dynamodb:{key}": list(values)}})
+
+
+BASICS = [statement("Allow", "trizone:DescribeHotKeys"), statement("Allow", "dynamodb:DescribeTable")]
+DECRYPT, SCAN = statement("Allow", "kms:Decrypt"), statement("Allow", "dynamodb:Scan")
+# Each user's further statements, and whether it sees the keys of the table and of the index.
+USERS = {
+    "reader": ([SCAN, DECRYPT], [True, True]),
+    "monitor": ([DECRYPT], [False, False]),
+    "nokms": ([SCAN], [False, False]),
+    "tenant": ([only("LeadingKeys", "mine"), DECRYPT], [False, False]),
+    "columns": ([only("Attributes", "pk"), DECRYPT], [True, False]),
+    "noindex": ([SCAN, DECRYPT, statement("Deny", "dynamodb:Scan", f"{TABLE_ARN}/index/*")], [True, False]),
+    "banned": ([SCAN, DECRYPT], [False, True]),
+    "stranger": ([statement("Deny", "dynamodb:*", TABLE_ARN)], []),
+}
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    users = {
+        name: {
+            "access_keys": [{"id": name.upper(), "secret": f"the-secret-key-of-{name}"}],
+            "policies": [{"Version": "2012-10-17", "Statement": [*BASICS, *statements]}],
+        }
+        for name, (statements, _) in USERS.items()
+    }
+    access = json.loads(json.dumps({"users": users}))
+    cluster = LocalCluster(tmp_path_factory.mktemp("keys"), routers=2, secure=True, access=yaml.safe_dump(access))
+    try:
+        cluster.start()
+        cluster.wait_whole()
+        key = cluster.client("kms").create_key()["KeyMetadata"]["Arn"]
+        denial = statement("Deny", "dynamodb:Scan", TABLE_ARN)
+        denial["Principal"] = {"AWS": "arn:aws:iam::000000000000:user/banned"}
+        client = cluster.dynamodb()
+        create_indexed(
+            client,
+            "Orders",
+            SSESpecification={"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key},
+            ResourcePolicy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}),
+        )
+        client.put_item(TableName="Orders", Item={"pk": {"S": "secret-0"}, "status": {"S": "secret-1"}})
+        yield cluster
+    finally:
+        cluster.close()
+
+
+def test_a_caller_sees_only_keys_that_it_could_scan(secure: LocalCluster) -> None:
+    for user, (_, expected) in USERS.items():
+        settings = secure.settings
+        api = ConsoleApi(settings, settings.routers[0], secure.cluster_id, TIMEOUT_S, secure.credentials(user))
+        if not expected:
+            with pytest.raises(Refused, match="dynamodb:DescribeTable"):
+                api.post("keys", {"table": "Orders"})
+            continue
+        found = api.post("keys", {"table": "Orders"})
+        assert [f"secret-{number}" in json.dumps(found) for number in (0, 1)] == expected, user
+        assert [not one["keys_error"] for one in found["resources"]] == expected, user
+        assert found["resources"][0]["writes"]["units"] == 1
+
+
+def test_it_works_without_a_router_and_a_node_and_reports_an_unusable_key(secure: LocalCluster) -> None:
+    assert "secret-0" in keys(secure, "Orders").out
+    secure.kill("r1")
+    secure.kill("n1")
+    try:
+        ended = wait_until(lambda: (one := keys(secure, "Orders")).code == 0 and one, timeout_s=TIMEOUT_S, what="a report")
+        assert "secret-0" in ended.out
+        assert "requests through r1 may be missing" in ended.err
+        key = secure.dynamodb(router=1).describe_table(TableName="Orders")["Table"]["SSEDescription"]["KMSMasterKeyArn"]
+        secure.client("kms", router=1, retries=True).disable_key(KeyId=key)
+        ended = keys(secure, "Orders")
+        assert (ended.code, "DisabledException" in ended.err, "secret" in ended.out) == (1, True, False), ended
+        assert ended.out.startswith("No limit was reached")
+    finally:
+        secure.start_process("n1")
+        secure.start_process("r1")
