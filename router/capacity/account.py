@@ -26,6 +26,8 @@ PAUSE_S_MIN: Final = 0.05
 PATIENCE_S: Final = 0.25
 # Further requests are refused as overload.
 WAITING_MAX: Final = 20_000
+# The buckets count time in whole milliseconds.
+_ROUNDING_S: Final = 0.001
 
 # Gets the limits that refuse a request, which are empty if it is admitted, or None if it cannot be decided.
 Decided = Callable[[tuple[Limit, ...] | None], None]
@@ -115,7 +117,7 @@ class Account:
     def charge(self, key_range: int, range_units: float, whole_units: float) -> None:
         """Add what a request has cost beyond its admission. Negative units are a refund."""
         for key, units in ((key_range, range_units), (WHOLE, whole_units)):
-            _add(self._stock, key, units)
+            _add(self._stock, key, -units)
             _add(self._used, key, max(0.0, units))
         if self._is_unsettled:
             self._draw()
@@ -227,7 +229,7 @@ class Account:
             _add(self._stock, key, units / scale)
         self._paused = {key: pause for key, pause in self._paused.items() if key != WHOLE and pause[0] > now_s}
         for key, shortage in grant.shortages.items():
-            self._paused[key] = now_s + max(PAUSE_S_MIN, shortage.wait_s), shortage.limits
+            self._paused[key] = now_s + max(PAUSE_S_MIN, shortage.wait_s - _ROUNDING_S), shortage.limits
         verdicts = list(zip(claims, grant.refusals, strict=False))
         for claim, limits in verdicts:
             if not limits:

@@ -85,7 +85,7 @@ class Shortage(NamedTuple):
 
 class Grant(NamedTuple):
     buckets: Buckets
-    # Whether anything was taken or given back, so that `buckets` must be stored.
+    # Whether `buckets` must be stored. A refill alone need not be.
     is_change: bool
     # For each claim, the limits that refuse it. An admitted claim has none, and has been charged.
     refusals: list[tuple[Limit, ...]]
@@ -123,7 +123,8 @@ def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Gran
     keys = {WHOLE, *asked.spent, *asked.wanted, *(key_range for key_range, _ in asked.claims)}
     smallest = 1.0 if terms.capacity.is_write else 0.5
     shortages = {key: shortage for key in sorted(keys) if (shortage := levels.shortage(key, smallest))}
-    return Grant(buckets, levels.is_changed, refusals, stock, shortages, rules.slices)
+    is_clock_corrected = stored is not None and buckets.at_ms < stored.at_ms
+    return Grant(buckets, levels.is_changed or is_clock_corrected, refusals, stock, shortages, rules.slices)
 
 
 class _Levels:
