@@ -92,9 +92,11 @@ class RouterTables:
     ) -> None:
         """`operations` refuses the other clusters' `regions`. `confirm` reads the catalog strongly."""
         self._services = services
+        port = _DiscardingPort()
         self._dry_services = replace(
             services,
-            port=_DiscardingPort(),
+            port=port,
+            capacity=services.capacity.unthrottled(port),
             write_together=lambda _actions, _token, _ended: None,
             read_together=lambda _actions, _ended: None,
         )

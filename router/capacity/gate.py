@@ -61,6 +61,10 @@ class Gate:
         self._meter = meter
         self._throttle = throttle
 
+    def unthrottled(self, port: SubmitPort) -> Gate:
+        """A gate that admits everything to another port. Until an operation completes, it touches no shared state."""
+        return Gate(port, self._copy, self._meter)
+
     def accounts_of(self, table_id: int) -> TableAccounts | None:
         """None if the table is not throttled."""
         return None if self._throttle is None else self._throttle.accounts_of(table_id)
