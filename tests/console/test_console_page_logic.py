@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import json
 import shutil
 import subprocess
@@ -18,6 +16,7 @@ from server.admin.app import PAGE
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")]
 
 TEXTS = ("=1+1", "+1", "-1", "@a", "\t=a", "\r=a", "a\n=b", '=HYPERLINK("a","b")', "a,=b", " ", "", "Müller 😀", "\x00")
+TEXTS += ("a;=b", "a\t=b")
 ITEMS: list[Item] = [
     *({"pk": {"S": text}, f"{text}!": {"S": text}} for text in TEXTS),
     {"pk": {"S": "numbers"}, "n": {"N": f"-0.{'1234567890' * 3}12345678"}, "ns": {"NS": ["1", "9" * 38]}},
@@ -63,6 +62,5 @@ def test_a_download_has_the_cells_of_trizone_export(modules: Path, items: list[I
     as_csv, as_json = json.loads(run_node(modules, "--input-type=module", "-e", WRITE_FILES, given=json.dumps(items)))
     rows = CsvRows(["pk", *sorted({name for item in items for name in item} - {"pk"})], ",", escapes_formulas=True)
     exported = rows.header() + "".join(map(rows.row, items))
-    assert as_csv[0] == "\ufeff"
-    assert list(csv.reader(io.StringIO(as_csv[1:], newline=""))) == list(csv.reader(io.StringIO(exported, newline="")))
+    assert as_csv == f"\ufeff{exported}"
     assert as_json == "".join(map(json_line, items))

@@ -26,7 +26,7 @@ const hashOf = (table, index) => ["#capacity", ...[table, index].filter(Boolean)
 
 const keyRow = ({ text, units, events, share }) => h("tr", {},
   h("th", { scope: "row", class: "said" }, h("bdi", {}, text)),
-  h("td", { class: "number" }, h("progress", { value: share, "aria-hidden": "true" }), ` ${(100 * share).toFixed(1)}%`),
+  h("td", { class: "number" }, `${(100 * share).toFixed(1)}%`, h("progress", { value: share, "aria-hidden": "true" })),
   figure(count(units ?? events)));
 
 // The options are replaced only when they change, so that an open list stays open. `chosen` is always among them.
@@ -88,7 +88,7 @@ export class CapacityView {
       table && callsIn(region)("DescribeTable", { TableName: table }),
     ]);
     if (!isCurrent()) return;
-    const isGone = description.reason?.code === "ResourceNotFoundException";
+    const isGone = ["ResourceNotFoundException", "ValidationException"].includes(description.reason?.code);
     this.names = names.value ?? this.names;
     if (description.value) this.indexes = (description.value.Table.GlobalSecondaryIndexes ?? []).map((one) => one.IndexName);
     this.showChoice(isGone);

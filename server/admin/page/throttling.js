@@ -2,14 +2,14 @@
 
 import { setThrottling, throttling } from "./api.js";
 import { button, h, setText } from "./dom.js";
-import { count, listed, plural } from "./format.js";
+import { listed, plural } from "./format.js";
 
 const word = (isOn) => (isOn ? "on" : "off");
 
 function tableText(name, own, isOn) {
   if (!isOn) return `Off for ${name}: consumption is counted, but no request is refused.`;
   if (typeof own?.left !== "number") return `On for ${name}: requests beyond its limits are refused.`;
-  return `On for ${name}: ${own.index ? `the index ${own.index}` : "it"} was left ${plural(own.left, "unit")}${own.frozen ? ", which are not refilled" : ""}.`;
+  return `On for ${name}: ${own.index ? `the index ${own.index}` : "the table"} started with ${plural(own.left, "unit")}${own.frozen ? " and gets no more" : ""}.`;
 }
 
 export class ThrottlingPanel {
@@ -55,7 +55,7 @@ export class ThrottlingPanel {
     this.rows.table.hidden = !table;
     setText(this.texts.table, tableText(table, own, this.isOn));
     setText(this.buttons.table, `Turn ${word(!this.isOn)} for this table`);
-    setText(this.texts.cluster, `${report.on ? "On" : "Off"} for all tables${exceptions ? ` except ${count(exceptions)}` : ""}.`);
+    setText(this.texts.cluster, `${report.on ? "On" : "Off"} for the cluster${exceptions ? `, with ${plural(exceptions, "exception")}` : ""}.`);
     setText(this.buttons.cluster, `Turn ${word(!report.on)} for all tables`);
   }
 

@@ -30,7 +30,7 @@ async function beThrottled() {
   await see("On for Votes: requests beyond its limits are refused.");
   assert.equal(await page.locator(":focus").textContent(), "Turn off for this table");
   await ask("please exhaust");
-  await see("was left 0 units, which are not refilled");
+  await see("started with 0 units and gets no more");
   await firstKey("Most throttled keys");
   await page.setViewportSize({ width: 390, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
