@@ -195,7 +195,9 @@ def test_it_works_without_a_router_and_a_node_and_reports_an_unusable_key(secure
     secure.kill("r1")
     secure.kill("n1")
     try:
-        ended = wait_until(lambda: (one := keys(secure, "Orders")).code == 0 and one, timeout_s=TIMEOUT_S, what="a report")
+        ended = wait_until(
+            lambda: (one := keys(secure, "Orders")).code == 0 and one, timeout_s=TIMEOUT_S, what="a report"
+        )
         assert "secret-0" in ended.out
         assert "requests through r1 may be missing" in ended.err
         key = secure.dynamodb(router=1).describe_table(TableName="Orders")["Table"]["SSEDescription"]["KMSMasterKeyArn"]
