@@ -22,7 +22,7 @@ from node.indexing.changes import (
     effects_of_changes,
     put_of,
 )
-from wire import data_pb2, log_pb2
+from wire import log_pb2
 
 pytestmark = pytest.mark.unit
 
@@ -154,8 +154,8 @@ BIG = "x" * 1500
     ],
 )
 def test_write_units_of_an_index(index: IndexDefinition, old: Item | None, new: Item | None, units: int) -> None:
-    expected = [data_pb2.IndexUnits(index_id=index.index_id, units=units)] if units else []
-    assert effects([index], old, new).units == expected
+    expected = [(index.index_id, units)] if units else []
+    assert [(taken.index_id, taken.units) for taken in effects([index], old, new).units] == expected
 
 
 def size_rows(found: Effects) -> list[tuple[bytes, bool, int]]:

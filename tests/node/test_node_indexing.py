@@ -91,7 +91,7 @@ def test_an_answer_tells_sizes_units_and_the_collection(cluster: QuietCluster, a
         {},
         {LOCAL_ID: 1, BY_VALUE_ID: 1},
         {},
-        {},
+        {LOCAL_ID: 1, BY_VALUE_ID: 1},
     ]
     entry = item_size(item("k", v="a"))
     with_number = item_size(item("k", v="b", n=1))

@@ -87,9 +87,10 @@ class StoreBench:
         self._random = random.Random(1)
 
     def _services_of(self, operations: Operations) -> Services:
+        meter = Meter(self.copy, CapacitySettings(), random.Random(1).random)
         services = Services(
             port=self,
-            capacity=Gate(self, self.copy, Meter(self.copy, CapacitySettings(), random.Random(1).random)),
+            capacity=Gate(self._replaced.get("port", self), self.copy, meter),
             copy=self.copy,
             clock=self.clock,
             table_counts=TableCounts(self, self.copy, self.clock),

@@ -160,7 +160,7 @@ def test_an_operation_names_table_partition_and_key(bench: Bench, name: str) -> 
     assert operation.table_id == 7
     assert operation.key == table.key_schema.item_key_of_key(dict(KEY))
     assert operation.partition == bench.copy.partition_map.locate(operation.key[:16])
-    assert operation.flags == 0
+    assert operation.flags == (data_pb2.MEASURE if name == "DeleteItem" else 0)
     assert operation.expressions == b""
     assert len(operation.request_id) == (0 if name == "GetItem" else 16)
 
@@ -217,7 +217,7 @@ def test_expressions_go_to_the_leader_with_canonical_values(
     [
         ("PutItem", {"ReturnValues": "ALL_OLD"}, data_pb2.RETURN_OLD),
         ("PutItem", {"ReturnValues": "NONE"}, 0),
-        ("DeleteItem", {"ReturnValues": "ALL_OLD"}, data_pb2.RETURN_OLD),
+        ("DeleteItem", {"ReturnValues": "ALL_OLD"}, data_pb2.RETURN_OLD | data_pb2.MEASURE),
         ("UpdateItem", {"ReturnValues": "ALL_OLD"}, data_pb2.RETURN_OLD),
         ("UpdateItem", {"ReturnValues": "ALL_NEW"}, data_pb2.RETURN_ALL_NEW),
         ("UpdateItem", {"ReturnValues": "UPDATED_OLD"}, data_pb2.RETURN_UPDATED_OLD),

@@ -1,0 +1,298 @@
+"""The shared token buckets and the routers' accounts in virtual time, compared with a slow exact model."""
+
+from __future__ import annotations
+
+import heapq
+import random
+from collections import Counter
+from fractions import Fraction
+from itertools import count
+
+import pytest
+
+from dynamo.throttling import Limit
+from router.capacity.account import STOCK_TICKS, TICK_MS, WAITING_MAX, Account, Surroundings
+from router.capacity.buckets import NO_RANGE, Draw, Terms, draw
+from topology.capacity import Capacity
+from topology.capacity_settings import CapacitySettings
+from topology.throttling import Switch
+
+pytestmark = pytest.mark.unit
+
+START_MS = 1_700_000_040_000
+ADMITTED = ()
+STOCK_S = STOCK_TICKS * TICK_MS / 1000
+
+
+def terms_of(capacity, *, left=None, frozen=False, number=1, **settings):
+    return Terms(capacity, Switch(number, START_MS, left, frozen), CapacitySettings(**settings), 6, 9)
+
+
+class World:
+    """Routers that share one stored set of buckets. A draw takes `delay_ms` each way."""
+
+    def __init__(self, terms, routers, delay_ms=1):
+        self.now_ms, self.delay_ms = START_MS, delay_ms
+        self.stored, self.draws = None, 0
+        # While this is in the future, draws time out after three seconds.
+        self.down_until_ms = 0
+        self.timers, self._order = [], count()
+        surroundings = Surroundings(self._draw, self, self.call_later, routers)
+        self.accounts = [Account(7, terms, surroundings) for _ in range(routers)]
+        self.verdicts, self.admitted = [], 0.0
+
+    def monotonic(self):
+        return self.now_ms / 1000
+
+    def wall_ms(self):
+        return self.now_ms
+
+    def call_later(self, delay_ms, callback):
+        heapq.heappush(self.timers, (self.now_ms + delay_ms, next(self._order), callback))
+
+    def pass_ms(self, milliseconds):
+        end_ms = self.now_ms + milliseconds
+        while self.timers and self.timers[0][0] <= end_ms:
+            self.now_ms, _, callback = heapq.heappop(self.timers)
+            callback()
+        self.now_ms = end_ms
+
+    def _draw(self, _resource_id, terms, asked, answered):
+        self.draws += 1
+        if self.now_ms < self.down_until_ms:
+            self.call_later(3000, lambda: answered(None))
+            return
+
+        def arrive():
+            grant = draw(self.stored, terms, asked, self.now_ms)
+            self.stored = grant.buckets if grant.is_change else self.stored
+            self.call_later(self.delay_ms, lambda: answered(grant))
+
+        self.call_later(self.delay_ms, arrive)
+
+    def request(self, router, key_range=NO_RANGE, units=1.0, cost=None):
+        """`cost` is what turns out to be consumed, if that is more than was known at admission."""
+        account = self.accounts[router]
+
+        def decided(limits):
+            self.verdicts.append(limits)
+            if limits == ADMITTED:
+                self.admitted += cost or units
+                if cost:
+                    account.charge(key_range, cost - units, cost - units)
+
+        if account.take(key_range, units):
+            decided(ADMITTED)
+        else:
+            account.claim(key_range, units, decided)
+
+
+class ExactModel:
+    """One set of buckets that sees every request, in exact arithmetic. A bucket is [limit, rate, size, level]."""
+
+    def __init__(self, whole, range_rate):
+        self.whole, self.range_rate, self.ranges, self.admitted = whole, range_rate, {}, 0
+
+    def pass_ms(self, milliseconds):
+        for bucket in [*self.whole, *self.ranges.values()]:
+            bucket[3] = min(bucket[2], bucket[3] + Fraction(bucket[1] * milliseconds, 1000))
+
+    def request(self, key_range, units, cost=None):
+        own = self.ranges.setdefault(key_range, [Limit.KEY_RANGE, *[self.range_rate] * 3])
+        limits = tuple(dict.fromkeys(bucket[0] for bucket in [*self.whole, own] if bucket[3] < min(1, units)))
+        if not limits:
+            self.admitted += cost or units
+            for bucket in [*self.whole, own]:
+                bucket[3] -= Fraction(cost or units)
+        return limits
+
+
+CASES = {
+    "provisioned": (Capacity(True, provisioned=3), {"burst_s": 4}, lambda: [[Limit.PROVISIONED, 3, 12, 3]]),
+    "maximum": (Capacity(True, maximum=3), {}, lambda: [[Limit.MAX_ON_DEMAND, 3, 3, 3]]),
+    "on demand": (Capacity(True), {"on_demand_write_units": 3}, lambda: [[Limit.KEY_RANGE, 3, 3, 3]]),
+    "quota": (Capacity(True), {"table_quota_units": 3}, lambda: [[Limit.ACCOUNT, 3, 3, 3]]),
+}
+
+
+@pytest.mark.parametrize("routers", [1, 3])
+@pytest.mark.parametrize("case", CASES)
+def test_a_light_load_gets_the_exact_models_verdict_on_every_request(case, routers):
+    capacity, settings, whole = CASES[case]
+    rng, expected = random.Random(case), []
+    world = World(terms_of(capacity, key_range_write_units=2, **settings), routers, delay_ms=0)
+    model = ExactModel(whole(), 2)
+    for _ in range(600):
+        gap_ms = rng.choice([70, 70, 110, 250, 250, 6000 if rng.random() < 0.1 else 90])
+        world.pass_ms(gap_ms)
+        model.pass_ms(gap_ms)
+        key_range = rng.choice([1, 1, 1, 2, 3])
+        world.request(rng.randrange(routers), key_range)
+        expected.append(model.request(key_range, 1))
+    world.pass_ms(0)
+    # A router that knows one empty bucket does not ask about the others, so it may give fewer reasons.
+    assert [bool(limits) for limits in world.verdicts] == [bool(limits) for limits in expected]
+    assert all(set(found) <= set(limits) for found, limits in zip(world.verdicts, expected, strict=True))
+    assert 100 < expected.count(ADMITTED) < 500
+
+
+@pytest.mark.parametrize("routers", [1, 3])
+@pytest.mark.parametrize("hot_share", [0.0, 0.8])
+def test_a_heavy_load_is_admitted_at_the_exact_models_rate(routers, hot_share):
+    rng = random.Random(routers)
+    world = World(terms_of(Capacity(True, provisioned=300), burst_s=3, key_range_write_units=150), routers)
+    model = ExactModel([[Limit.PROVISIONED, 300, 900, 300]], 150)
+    # Overload, a pause that fills the burst capacity, a rate below the limits, and overload again.
+    for seconds, requests_per_s in [(3, 1000), (4, 0), (2, 40), (4, 1000)]:
+        before = world.admitted, model.admitted, len(world.verdicts)
+        for _ in range(seconds * 100):
+            world.pass_ms(10)
+            model.pass_ms(10)
+            for _ in range(requests_per_s // 100 or rng.random() < requests_per_s / 100):
+                key_range = 0 if rng.random() < hot_share else rng.randrange(6)
+                cost = 5 if rng.random() < 0.1 else None
+                world.request(rng.randrange(routers), key_range, cost=cost)
+                model.request(key_range, 1, cost)
+        assert world.admitted - before[0] == pytest.approx(model.admitted - before[1], rel=0.04, abs=10)
+        if requests_per_s == 40:
+            assert set(world.verdicts[before[2] :]) == {ADMITTED}
+    assert Limit.KEY_RANGE in {limit for limits in world.verdicts for limit in limits} or not hot_share
+
+
+def test_a_busy_router_admits_from_its_stock_and_is_silent_afterwards():
+    world = World(terms_of(Capacity(False, provisioned=10_000), initial_s=10), 1)
+    for number in range(20_000):
+        world.pass_ms(number % 4 == 0)
+        world.request(0, number % 6)
+    world.pass_ms(2000)
+    assert world.admitted == 20_000
+    assert world.draws < 60
+    assert not world.timers
+    # It has given back all that it did not use.
+    level = draw(world.stored, world.accounts[0].terms, Draw({}, [], {}), world.now_ms).buckets.whole
+    assert level[Limit.PROVISIONED.value] == pytest.approx(100_000 + 70_000 - 20_000)
+
+
+@pytest.mark.parametrize("routers", [1, 3])
+def test_a_frozen_bucket_admits_exactly_what_is_left_however_requests_overlap(routers):
+    rng = random.Random(routers)
+    world = World(terms_of(Capacity(True, provisioned=1000), left=10, frozen=True), routers)
+    for _ in range(60):
+        world.request(rng.randrange(routers), units=3)
+    world.pass_ms(3_600_000)
+    assert world.admitted == 9
+    world.request(0)
+    world.request(routers - 1)
+    world.pass_ms(1000)
+    assert (world.admitted, world.verdicts.count((Limit.PROVISIONED,))) == (10, 58)
+    assert not world.timers
+
+
+def test_a_refund_to_a_frozen_bucket_reaches_the_other_routers():
+    world = World(terms_of(Capacity(True), left=1, frozen=True), 2)
+    for router in (0, 1):
+        world.request(router)
+        world.pass_ms(5)
+    world.accounts[0].charge(NO_RANGE, -1, -1)
+    world.pass_ms(5)
+    world.request(1)
+    world.pass_ms(5)
+    assert world.verdicts == [ADMITTED, (Limit.MAX_ON_DEMAND,), ADMITTED]
+
+
+@pytest.mark.parametrize("routers", [1, 3])
+@pytest.mark.parametrize("capacity", [Capacity(True, provisioned=100), Capacity(True, maximum=100)])
+def test_the_limit_holds_while_the_stored_buckets_are_out_of_reach(capacity, routers):
+    world, rng, by_second = World(terms_of(capacity), routers), random.Random(2), []
+    for second in range(16):
+        world.down_until_ms = world.now_ms + 5000 if second == 3 else world.down_until_ms
+        before = world.admitted
+        for _ in range(500):
+            world.pass_ms(2)
+            world.request(rng.randrange(routers))
+        by_second.append(world.admitted - before)
+    world.pass_ms(10_000)
+    assert len(world.verdicts) == 8000
+    assert None not in world.verdicts
+    assert min(by_second) > 40
+    assert sum(by_second[:3]) == pytest.approx(400, abs=10)
+    assert sum(by_second[4:9]) == pytest.approx(500, abs=30)
+    # A bucket of one second has filled up meanwhile, and is not charged for the time of the outage.
+    assert 1650 < world.admitted <= (1700 if capacity.provisioned else 1800) + 100 * STOCK_S
+    assert not world.timers
+
+
+def test_a_frozen_bucket_that_is_out_of_reach_admits_nothing():
+    world = World(terms_of(Capacity(True, provisioned=5), left=10, frozen=True), 1)
+    world.down_until_ms = world.now_ms + 1
+    for _ in range(WAITING_MAX + 2):
+        world.request(0)
+    assert world.verdicts == [None]
+    world.pass_ms(4000)
+    assert Counter(world.verdicts) == {None: WAITING_MAX + 2}
+    assert not world.timers
+
+
+def admitted_at_once(stored, terms, now_ms, requests=100):
+    """How many requests of one unit pass, and the buckets afterwards."""
+    grant = draw(stored, terms, Draw({}, [(NO_RANGE, 1.0)] * requests, {}), now_ms)
+    return grant.refusals.count(ADMITTED), grant.buckets
+
+
+def test_unused_capacity_is_saved_for_five_minutes():
+    terms = terms_of(Capacity(True, provisioned=2))
+    assert [admitted_at_once(None, terms, START_MS + s * 1000, 999)[0] for s in (0, 10, 5000)] == [2, 22, 600]
+
+
+def test_a_large_item_overdraws_the_bucket_and_later_requests_pay_for_it():
+    terms = terms_of(Capacity(True, provisioned=1))
+    grant = draw(None, terms, Draw({}, [(NO_RANGE, 400.0)], {}), START_MS)
+    assert grant.refusals == [ADMITTED]
+    assert [admitted_at_once(grant.buckets, terms, START_MS + s * 1000)[0] for s in (399, 400)] == [0, 1]
+
+
+def test_new_capacity_applies_from_the_time_of_the_change():
+    _, stored = admitted_at_once(None, terms_of(Capacity(True, provisioned=1)), START_MS)
+    raised = terms_of(Capacity(True, provisioned=10, changed_at_ms=START_MS + 20_000))
+    assert admitted_at_once(stored, raised, START_MS + 23_000)[0] == 20 + 30
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+def test_buckets_follow_a_change_of_the_billing_mode(frozen):
+    provisioned = terms_of(Capacity(True, provisioned=7), left=30, frozen=frozen)
+    on_demand = terms_of(Capacity(True, maximum=20), left=30, frozen=frozen)
+    stored, counts = None, []
+    for terms in (provisioned, on_demand, provisioned):
+        admitted, stored = admitted_at_once(stored, terms, START_MS, 12)
+        counts.append(admitted)
+    assert counts == ([12, 12, 6] if frozen else [12, 12, 7])
+
+
+def test_a_new_switch_starts_the_buckets_anew():
+    _, stored = admitted_at_once(None, terms_of(Capacity(True, provisioned=5), left=10, frozen=True), START_MS)
+    again = terms_of(Capacity(True, provisioned=5), left=4, frozen=True, number=2)
+    assert admitted_at_once(stored, again, START_MS)[0] == 4
+
+
+def test_an_on_demand_table_serves_twice_its_previous_peak_half_an_hour_later():
+    terms, stored, by_minute = terms_of(Capacity(True), on_demand_write_units=10, table_quota_units=35), None, {}
+    for second in [*range(60), 29 * 60, *range(31 * 60, 32 * 60), 63 * 60]:
+        by_minute[second // 60], stored = admitted_at_once(stored, terms, START_MS + second * 1000)
+    assert by_minute == {0: 10, 29: 10, 31: 20, 63: 35}
+    assert draw(stored, terms, Draw({}, [(1, 1.0)], {}), stored.at_ms).refusals == [(Limit.ACCOUNT,)]
+
+
+def test_warm_throughput_is_available_at_once_but_not_to_one_key():
+    terms = terms_of(Capacity(True, warm=9000))
+    assert admitted_at_once(None, terms, START_MS, 10_000)[0] == 9000
+    grant = draw(None, terms, Draw({}, [(5, 1.0)] * 2000, {}), START_MS)
+    assert Counter(grant.refusals) == {ADMITTED: 1000, (Limit.KEY_RANGE,): 1000}
+    assert grant.slices * terms.partitions * 1000 >= 9000
+
+
+def test_a_clock_that_was_far_ahead_does_not_stop_the_refill():
+    terms = terms_of(Capacity(True, provisioned=1), burst_s=5)
+    _, stored = admitted_at_once(None, terms, START_MS + 86_400_000)
+    grant = draw(stored, terms, Draw({}, [(NO_RANGE, 1.0)], {}), START_MS)
+    assert grant.is_change
+    assert admitted_at_once(grant.buckets, terms, START_MS + 3000)[0] == 3

@@ -1,0 +1,316 @@
+"""Throttling and counting of every kind of request, through two routers of a real cluster."""
+
+from __future__ import annotations
+
+import uuid
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from botocore.exceptions import ClientError
+from dax_clients import dax_client
+
+from local.folder import ClusterFolder
+from local.harness.waiting import wait_until
+from local.throttling import Throttler
+
+pytestmark = pytest.mark.cluster
+
+PROVISIONED = "ProvisionedThroughputExceededException"
+TIMEOUT_S = 30.0
+
+
+class Table:
+    """A table with a global index `by_g` and a local one `by_l`, unless it is plain."""
+
+    def __init__(self, cluster, *, on_demand=False, plain=False, **members):
+        self.cluster, self.name = cluster, f"t{uuid.uuid4().hex}"
+        self.clients = [cluster.dynamodb(router=number) for number in range(len(cluster.router_names))]
+        self.client = self.clients[0]
+        units = {} if on_demand else {"ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}}
+        whole = {"Projection": {"ProjectionType": "ALL"}}
+        if not plain:
+            members["GlobalSecondaryIndexes"] = [{"IndexName": "by_g", "KeySchema": schema("g"), **whole, **units}]
+            members["LocalSecondaryIndexes"] = [{"IndexName": "by_l", "KeySchema": schema("pk", "l"), **whole}]
+        names = ["pk", "sk"] if plain else ["pk", "sk", "g", "l"]
+        self.arn = self.client.create_table(
+            TableName=self.name,
+            KeySchema=schema("pk", "sk"),
+            AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in names],
+            **(units or {"BillingMode": "PAY_PER_REQUEST"}),
+            **members,
+        )["TableDescription"]["TableArn"]
+
+    def throttle(self, state="on", **members):
+        Throttler(ClusterFolder(self.cluster.data)).set(state, table=self.name, **members)
+
+    def freeze(self, left, **members):
+        self.throttle(left=left, frozen=True, **members)
+
+    def put(self, name, router=0, **attributes):
+        self.clients[router].put_item(TableName=self.name, Item=item(name, **attributes))
+
+    def names(self):
+        self.throttle("off")
+        return {found["pk"]["S"] for found in self.client.scan(TableName=self.name, ConsistentRead=True)["Items"]}
+
+    def transact(self, *items, **members):
+        actions = [{"Put": {"TableName": self.name, "Item": one}} for one in items]
+        return self.client.transact_write_items(TransactItems=actions, **members)
+
+    def metric(self, name, index="", **dimensions):
+        dimensions |= {"TableName": self.name} | ({"GlobalSecondaryIndexName": index} if index else {})
+        now = datetime.now(UTC)
+        points = self.cluster.client("cloudwatch").get_metric_statistics(
+            Namespace="AWS/DynamoDB",
+            MetricName=name,
+            Dimensions=[{"Name": key, "Value": value} for key, value in dimensions.items()],
+            StartTime=now - timedelta(minutes=10),
+            EndTime=now + timedelta(minutes=2),
+            Period=60,
+            Statistics=["Sum"],
+        )["Datapoints"]
+        return sum(point["Sum"] for point in points)
+
+
+def schema(*names):
+    return [{"AttributeName": name, "KeyType": role} for name, role in zip(names, ("HASH", "RANGE"), strict=False)]
+
+
+def item(name, **attributes):
+    return {key: {"S": value} for key, value in {"pk": str(name), "sk": "s", **attributes}.items()}
+
+
+def refusal(call, *arguments, **members):
+    with pytest.raises(ClientError) as caught:
+        call(*arguments, **members)
+    return caught.value.response
+
+
+def outcome(call, *arguments, **members):
+    try:
+        call(*arguments, **members)
+    except ClientError as error:
+        return error.response["Error"]["Code"]
+    return "ok"
+
+
+def cancellations(response):
+    return [reason["Code"] for reason in response["CancellationReasons"]]
+
+
+@pytest.fixture
+def make_table(shared_cluster):
+    made = []
+
+    def make(cluster=shared_cluster, **options):
+        made.append(Table(cluster, **options))
+        return made[-1]
+
+    yield make
+    for table in made:
+        with suppress(ClientError):
+            table.client.delete_table(TableName=table.name)
+
+
+@pytest.mark.fast
+def test_ten_units_admit_ten_of_many_concurrent_writes_through_two_routers(make_table):
+    table = make_table(plain=True)
+    table.freeze(10)
+    with ThreadPoolExecutor(8) as pool:
+        outcomes = list(pool.map(lambda number: outcome(table.put, number, number % 2), range(40)))
+    assert Counter(outcomes) == {"ok": 10, PROVISIONED: 30}
+    reasons = refusal(table.put, "late")["ThrottlingReasons"]
+    assert reasons == [{"reason": "TableWriteProvisionedThroughputExceeded", "resource": table.arn}]
+    assert table.names() == {str(number) for number, ended in enumerate(outcomes) if ended == "ok"}
+
+
+def requests_of(name):
+    """One request of every kind that consumes capacity, by its operation."""
+    key, by_key = item("a"), {"KeyConditionExpression": "pk = :k", "ExpressionAttributeValues": {":k": {"S": "a"}}}
+    large = item("a", g="g", l="l", v="x" * 9000)
+    update = {"Key": key, "UpdateExpression": "SET g = :v", "ExpressionAttributeValues": {":v": {"S": "moved"}}}
+    single = [
+        ("put_item", {"Item": large}),
+        ("update_item", update),
+        ("get_item", {"Key": key}),
+        ("get_item", {"Key": item("missing"), "ConsistentRead": True}),
+        ("query", by_key),
+        ("query", by_key | {"IndexName": "by_l", "ConsistentRead": True}),
+        ("scan", {"ConsistentRead": True}),
+        ("delete_item", {"Key": key}),
+    ]
+    puts = [{"PutRequest": {"Item": item(number, g="g", v="x" * 1500)}} for number in range(8)]
+    return [
+        *((operation, {"TableName": name, **request}) for operation, request in single),
+        ("batch_write_item", {"RequestItems": {name: puts}}),
+        ("batch_get_item", {"RequestItems": {name: {"Keys": [item(1), item(2), item("missing")]}}}),
+        ("transact_write_items", {"TransactItems": [{"Put": {"TableName": name, "Item": large}}]}),
+        ("transact_get_items", {"TransactItems": [{"Get": {"TableName": name, "Key": key}}]}),
+        ("execute_statement", {"Statement": f"SELECT * FROM {name} WHERE pk = 'a'"}),
+        ("execute_statement", {"Statement": f"DELETE FROM {name} WHERE pk = 'a' AND sk = 's'"}),
+    ]
+
+
+@pytest.mark.parametrize("plain", [False, True])
+def test_what_is_counted_without_being_asked_is_what_consumed_capacity_reports(make_table, plain):
+    asked, silent, reported = make_table(plain=plain), make_table(plain=plain), Counter()
+    for (operation, request), (_, again) in zip(requests_of(asked.name), requests_of(silent.name), strict=True):
+        if plain and "IndexName" in request:
+            continue
+        getattr(silent.client, operation)(**again)
+        consumed = getattr(asked.client, operation)(**request, ReturnConsumedCapacity="INDEXES")["ConsumedCapacity"]
+        (consumed,) = consumed if isinstance(consumed, list) else [consumed]
+        is_read = any(word in operation + request.get("Statement", "") for word in ("get", "query", "scan", "SELECT"))
+        of_index = consumed.get("GlobalSecondaryIndexes", {}).get("by_g", {}).get("CapacityUnits", 0)
+        reported["Read" if is_read else "Write", ""] += consumed["CapacityUnits"] - of_index
+        reported["Write", "by_g"] += of_index
+    assert reported["Write", ""] > 50
+    for (kind, index), units in reported.items():
+        assert silent.metric(f"Consumed{kind}CapacityUnits", index) == units, (kind, index)
+
+
+@pytest.mark.parametrize("on_demand", [False, True])
+def test_every_kind_of_request_is_refused_by_an_empty_table(make_table, on_demand):
+    table = make_table(on_demand=on_demand)
+    table.freeze(0)
+    for operation, request in requests_of(table.name):
+        response = refusal(getattr(table.client, operation), **request)
+        if operation.startswith("transact"):
+            assert cancellations(response) == ["ThrottlingError" if on_demand else "ProvisionedThroughputExceeded"]
+        else:
+            assert response["Error"]["Code"] == ("ThrottlingException" if on_demand else PROVISIONED)
+            (reason,) = response["throttlingReasons" if on_demand else "ThrottlingReasons"]
+            assert reason["resource"] == table.arn
+    statements = [{"Statement": f"INSERT INTO {table.name} VALUE {{'pk': 'p', 'sk': 's'}}"}]
+    (response,) = table.client.batch_execute_statement(Statements=statements)["Responses"]
+    assert response["Error"]["Code"] == ("ThrottlingError" if on_demand else "ProvisionedThroughputExceeded")
+    assert table.metric("ThrottledRequests", Operation="BatchWriteItem") == 1
+    assert table.metric("WriteThrottleEvents") == 3 + 8 + 1 + 1 + 1
+    assert table.metric("ConsumedWriteCapacityUnits") == 0
+    assert table.names() == set()
+
+
+def test_batches_return_what_is_throttled_as_unprocessed(make_table):
+    table = make_table(plain=True)
+    table.freeze(3)
+    puts = [{"PutRequest": {"Item": item(number)}} for number in range(10)]
+    assert table.client.batch_write_item(RequestItems={table.name: puts})["UnprocessedItems"] == {table.name: puts[3:]}
+    keys = [item(number) for number in range(10)]
+    response = table.clients[1].batch_get_item(RequestItems={table.name: {"Keys": keys}})
+    assert response["UnprocessedKeys"] == {table.name: {"Keys": keys[6:]}}
+    assert table.names() == {"0", "1", "2"}
+
+
+def test_a_throttled_transaction_costs_nothing_and_a_committed_one_can_still_be_retried(make_table):
+    table = make_table(plain=True)
+    table.freeze(5)
+    refused = refusal(table.transact, item(1), item(2), item(3))
+    assert cancellations(refused) == ["None", "None", "ProvisionedThroughputExceeded"]
+    table.transact(item(4), item(5), ClientRequestToken=table.name)
+    table.put(6)
+    assert outcome(table.put, 7) == PROVISIONED
+    table.transact(item(4), item(5), ClientRequestToken=table.name)
+    assert table.names() == {"4", "5", "6"}
+
+
+def test_a_write_costs_the_larger_of_the_old_and_the_new_item_and_a_failed_condition_costs_too(make_table):
+    table = make_table(plain=True)
+    table.put("large", v="x" * 5000)
+    table.freeze(7)
+    table.put("large")
+    unmet = {"TableName": table.name, "Item": item("new"), "ConditionExpression": "attribute_exists(pk)"}
+    assert outcome(table.client.put_item, **unmet) == "ConditionalCheckFailedException"
+    assert [outcome(table.put, number) for number in range(2)] == ["ok", PROVISIONED]
+
+
+def test_an_exhausted_global_index_throttles_only_the_writes_that_change_it(make_table):
+    table = make_table()
+    table.freeze(2, index="by_g")
+    assert [outcome(table.put, number, g="g") for number in range(3)] == ["ok", "ok", PROVISIONED]
+    refused = refusal(table.client.delete_item, TableName=table.name, Key=item(0))
+    reason = {"reason": "IndexWriteProvisionedThroughputExceeded", "resource": f"{table.arn}/index/by_g"}
+    assert refused["ThrottlingReasons"] == [reason]
+    assert "global secondary indexes" in refused["Error"]["Message"]
+    table.put("outside", router=1)
+    table.put(1, g="g")
+    refused = refusal(table.transact, item("first"), item("second", g="g"))
+    assert cancellations(refused) == ["None", "ProvisionedThroughputExceeded"]
+    scans = [outcome(table.client.scan, TableName=table.name, IndexName="by_g") for _ in range(5)]
+    assert scans == ["ok"] * 4 + [PROVISIONED]
+    assert table.metric("WriteThrottleEvents", "by_g") == 3
+    assert table.names() == {"0", "1", "outside"}
+
+
+@pytest.mark.parametrize("resource", ["Table", "Index"])
+def test_one_hot_key_is_throttled_although_the_table_has_capacity(make_table, resource):
+    table = make_table(on_demand=True, WarmThroughput={"WriteUnitsPerSecond": 40_000})
+    table.throttle()
+    names, value = iter(range(10**9)), "x" * 390_000
+
+    def write(_number):
+        attributes = {"g": "hot"} if resource == "Index" else {}
+        try:
+            table.put(next(names) if attributes else "hot", v=value, **attributes)
+        except ClientError as error:
+            return [reason["reason"] for reason in error.response["throttlingReasons"]]
+        return []
+
+    with ThreadPoolExecutor(3) as pool:
+        reasons = wait_until(lambda: max(pool.map(write, range(3))), what="a throttled write", timeout_s=TIMEOUT_S)
+    assert reasons == [f"{resource}WriteKeyRangeThroughputExceeded"]
+
+
+def test_expiry_and_replication_are_not_throttled(make_table):
+    table = make_table(on_demand=True, plain=True)
+    name, west = table.name, table.cluster.dynamodb(region="us-west-2")
+    table.client.update_time_to_live(TableName=name, TimeToLiveSpecification={"Enabled": True, "AttributeName": "at"})
+    table.client.update_table(TableName=name, ReplicaUpdates=[{"Create": {"RegionName": "us-west-2"}}])
+    wait_until(
+        lambda: outcome(west.get_item, TableName=name, Key=item(0)) == "ok", what="the replica", timeout_s=TIMEOUT_S
+    )
+    # One large write leaves too little for any other, while the reads keep their units.
+    table.freeze(399)
+    table.put("large", v="x" * (398 * 1024))
+    assert outcome(table.put, "refused") == "ThrottlingException"
+
+    def stored(key):
+        return "Item" in table.client.get_item(TableName=name, Key=item(key), ProjectionExpression="pk")
+
+    expired = {"at": {"N": str(int(datetime.now(UTC).timestamp()) - 9)}}
+    west.put_item(TableName=name, Item=item("replicated") | expired)
+    wait_until(lambda: stored("replicated"), what="the replicated item", timeout_s=TIMEOUT_S)
+    assert table.cluster.command("ttl", "sweep").returncode == 0
+    wait_until(lambda: not stored("replicated"), what="its expiry", timeout_s=TIMEOUT_S)
+    west.delete_table(TableName=name)
+
+
+def test_dax_passes_throttling_on_and_serves_hits_without_capacity(make_table, dax_cluster):
+    table = make_table(dax_cluster, plain=True)
+    table.freeze(1)
+    with dax_client(dax_cluster, node=dax_cluster.dax_leader()) as dax:
+        dax.put_item(TableName=table.name, Item=item("cached"))
+        assert outcome(dax.put_item, TableName=table.name, Item=item("cached", v="new")) == PROVISIONED
+        puts = {table.name: [{"PutRequest": {"Item": item("batch")}}]}
+        assert outcome(dax.batch_write_item, RequestItems=puts) == PROVISIONED
+        assert [outcome(dax.get_item, TableName=table.name, Key=item(n)) for n in range(2)] == ["ok", PROVISIONED]
+        assert dax.get_item(TableName=table.name, Key=item("cached"))["Item"] == item("cached")
+
+
+def test_a_frozen_budget_survives_the_loss_of_its_leader_and_of_a_router(make_table, make_cluster):
+    cluster = make_cluster(routers=2, overrides={"partitions": {"count": 1}})
+    table = make_table(cluster, plain=True)
+    table.freeze(6)
+    for number in range(3):
+        table.put(number, router=1)
+    leader = cluster.leaders()[1]
+    cluster.kill(leader)
+    cluster.kill("r2")
+    wait_until(
+        lambda: outcome(table.client.get_item, TableName=table.name, Key=item(0)) == "ok",
+        what="a leader",
+        timeout_s=TIMEOUT_S,
+    )
+    assert [outcome(table.put, number) for number in range(3, 8)] == ["ok"] * 3 + [PROVISIONED] * 2
