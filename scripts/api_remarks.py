@@ -58,30 +58,26 @@ _VECTOR_INDEX: Final = {
     "Dimensions": 8,
     "DistanceFunction": "COSINE",
 }
+_THROTTLED: Final = "Capacity limits are enforced while [throttling](../guides/capacity.md) is on."
 _NOT_SCALED: Final = "Auto scaling settings are stored and returned, but do not change capacity."
 
 # Operations that are supported with limitations.
 REMARKS: Final[Mapping[str, Remark]] = {
     "CreateTable": Remark(
-        "Capacity settings are stored and returned, but do not throttle requests.",
+        _THROTTLED,
         {
             "VectorIndexes": [_VECTOR_INDEX],
             "GlobalTableSourceArn": "arn:aws:dynamodb:eu-west-1:000000000000:table/source",
             "GlobalTableSettingsReplicationMode": "ENABLED",
         },
     ),
-    "UpdateTable": Remark(
-        "Capacity settings are stored and returned, but do not throttle requests.",
-        {"VectorIndexUpdates": [{"Create": _VECTOR_INDEX}]},
-    ),
+    "UpdateTable": Remark(_THROTTLED, {"VectorIndexUpdates": [{"Create": _VECTOR_INDEX}]}),
     "PutResourcePolicy": Remark("The policy is enforced only on a cluster with an access file."),
     "EnableKinesisStreamingDestination": Remark("Requires `kinesis.endpoint`. Does not check that the stream exists."),
     "RestoreTableFromBackup": Remark("`VectorIndexOverride` is not supported."),
     "RestoreTableToPointInTime": Remark("`VectorIndexOverride` is not supported."),
     "ExportTableToPointInTime": Remark("A bucket that is a local directory is not encrypted and has no owner."),
     "StartBulkPutItems": Remark("Output to a local directory is not encrypted. Global tables are not supported."),
-    "DescribeContributorInsights": Remark("The status is always `DISABLED`."),
-    "ListContributorInsights": Remark("The list is always empty."),
     "UpdateTableReplicaAutoScaling": Remark(_NOT_SCALED),
     "UpdateGlobalTableSettings": Remark(_NOT_SCALED),
 }

@@ -14,6 +14,7 @@ from dax.control.endpoint import HANDLERS
 from dax.control.refusals import ADVICE
 from scripts.api_remarks import GROUPS, REMARKS, all_operations
 from server.features import OPERATIONS
+from services.cloudwatch.endpoint import HANDLERS as CLOUDWATCH_HANDLERS
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "api_support.md"
 State = Literal["yes", "partly", "not yet"]
@@ -31,6 +32,21 @@ This page lists the DynamoDB operations (API version 2012-08-10) that Trizone su
 | partly | The operation has the listed limitations. A rejected parameter causes a ValidationException that names it. |
 | not yet | The request fails with an UnknownOperationException that names the operation. |
 """
+_CLOUDWATCH_HEAD = """
+## CloudWatch
+
+The routers serve these operations of CloudWatch (API version 2010-08-01) for
+[metrics and contributor insights](../guides/cloudwatch.md). Its other operations fail with `InvalidAction`.
+
+| Operation | Supported | Limitations |
+|---|---|---|"""
+_CLOUDWATCH_REMARKS = {
+    "ListMetrics": "There are only the metrics of capacity and throttling.",
+    "GetMetricStatistics": "`ExtendedStatistics` is rejected.",
+    "GetMetricData": "`Expression` and extended statistics are rejected. Dynamic labels are not expanded.",
+    "DescribeInsightRules": "There are only the rules of tables and global indexes.",
+    "GetInsightRuleReport": "Values are estimated from a sample of the requests.",
+}
 _DAX_HEAD = """
 ## DAX management
 
@@ -71,6 +87,9 @@ def _tables() -> Iterator[str]:
         yield f"\n## {title}\n\n| Operation | Supported | Limitations |\n|---|---|---|"
         for name in names:
             yield f"| {name} | {state_of(name)} | {_missing(name)} |"
+    yield _CLOUDWATCH_HEAD
+    for name in CLOUDWATCH_HANDLERS:
+        yield f"| {name} | partly | {_CLOUDWATCH_REMARKS[name]} |"
     yield _DAX_HEAD
     for name in HANDLERS:
         if name in ADVICE:

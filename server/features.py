@@ -10,7 +10,9 @@ from dax.control.feature import DAX
 from router.operations.registry import CORE_OPERATIONS, OperationSet
 from router.operations.tasks import run_as_task
 from runtime.tasks import TaskOwner
+from services.auto_scaling.feature import AUTO_SCALING
 from services.backups.feature import BACKUPS
+from services.cloudwatch.feature import CLOUDWATCH
 from services.encryption.feature import ENCRYPTION
 from services.exports.feature import EXPORTS
 from services.global_tables.feature import GLOBAL_TABLES
@@ -30,6 +32,8 @@ FEATURES: Final = (
     ENCRYPTION,
     KMS,
     DAX,
+    CLOUDWATCH,
+    AUTO_SCALING,
 )
 
 

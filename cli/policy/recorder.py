@@ -22,8 +22,8 @@ from cli.console import note
 from local.credentials import RouterClient, client_environment
 from local.errors import CommandError
 from local.folder import ClusterFolder
-from local.seed.remembered import environment_region
 from local.signals import STOP_SIGNALS
+from local.temporary.environment import redirected
 from topology.settings import RouterSettings
 from wire.http_client import HttpError
 
@@ -34,10 +34,10 @@ _RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
 _EXIT_NOT_RUNNABLE: Final = 126
 _EXIT_NOT_FOUND: Final = 127
 _EXIT_SIGNAL: Final = 128
-# These would take the program's requests to another endpoint or sign them with another key.
+# These would take the program's requests to another endpoint.
 _OVERRIDING_VARIABLES: Final = frozenset(
-    {"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SECURITY_TOKEN", "AWS_CREDENTIAL_EXPIRATION"}
-    | {f"AWS_ENDPOINT_URL_{service}" for service in ("DAX", "DYNAMODB", "DYNAMODB_STREAMS", "KMS", "LAMBDA", "STS")}
+    f"AWS_ENDPOINT_URL_{service}"
+    for service in ("APPLICATION_AUTO_SCALING", "CLOUDWATCH", "DAX", "KMS", "LAMBDA", "STS")
 )
 
 
@@ -118,20 +118,15 @@ class Recorder:
         return body
 
     def _environment(self, inherited: Mapping[str, str], credentials: Mapping[str, str]) -> dict[str, str]:
-        ours = client_environment(self._settings)
-        if region := environment_region(inherited):
-            ours |= {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
-        if ca_file := ours.get("AWS_CA_BUNDLE"):
-            # The SDK for JavaScript does not read AWS_CA_BUNDLE.
-            ours["NODE_EXTRA_CA_CERTS"] = ca_file
-        ours |= {
-            "AWS_ENDPOINT_URL": self._settings.endpoint_of(self._started[0][0]),
-            "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "false",
+        router = self._started[0][0]
+        ours = client_environment(self._settings) | {
+            "AWS_ENDPOINT_URL": self._settings.endpoint_of(router),
             "AWS_ACCESS_KEY_ID": credentials["AccessKeyId"],
             "AWS_SECRET_ACCESS_KEY": credentials["SecretAccessKey"],
             "AWS_SESSION_TOKEN": credentials["SessionToken"],
         }
-        return {name: value for name, value in inherited.items() if name not in _OVERRIDING_VARIABLES} | ours
+        kept = {name: value for name, value in inherited.items() if name not in _OVERRIDING_VARIABLES}
+        return redirected(kept, ours, host=router.http_host, keeps_region=True)
 
 
 def run_program(command: Sequence[str], environment: Mapping[str, str], *, output_to_stderr: bool) -> int:

@@ -97,6 +97,11 @@ def _enable_kinesis(scope: Scope, request: Json) -> Iterator[Requirement]:
     yield Requirement("kinesis:PutRecords", stream)
 
 
+def _update_insights(scope: Scope, request: Json) -> Iterator[Requirement]:
+    arn = scope.target(request["TableName"]).arn_of(request.get("IndexName"))
+    yield Requirement(scope.action, arn, uses_items=True)
+
+
 def _restore_from_backup(scope: Scope, request: Json) -> Iterator[Requirement]:
     yield from _arn_in("BackupArn", scope, request)
     yield from requirements(ITEM_ACTIONS, table_arn(scope.call.region, request["TargetTableName"]))
@@ -160,6 +165,7 @@ RULES: Final[dict[str, Rule]] = {
     "RestoreTableFromBackup": _restore_from_backup,
     "RestoreTableToPointInTime": _restore_to_point_in_time,
     "StartBulkPutItems": _bulk_put,
+    "UpdateContributorInsights": _update_insights,
 }
 # These are decided on a fresh catalog. For the others, a changed policy applies once it has reached the router.
 CHANGING_OPERATIONS: Final = frozenset(

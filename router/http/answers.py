@@ -35,6 +35,7 @@ _REASONS: Final = {
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 JSON_TYPE: Final = b"application/x-amz-json-1.0"
 JSON_1_1_TYPE: Final = b"application/x-amz-json-1.1"
+CBOR_TYPE: Final = b"application/cbor"
 REST_TYPE: Final = b"application/json"
 TEXT_TYPE: Final = b"text/plain"
 XML_TYPE: Final = b"text/xml"
@@ -44,7 +45,7 @@ _BEGINNINGS: Final = {
     (status, content_type, keep_alive): b"HTTP/1.1 %d %b\r\nServer: trizone\r\nContent-Type: %b\r\nConnection: %b\r\n"
     % (status, reason, content_type, b"keep-alive" if keep_alive else b"close")
     for status, reason in _REASONS.items()
-    for content_type in (JSON_TYPE, JSON_1_1_TYPE, REST_TYPE, TEXT_TYPE, XML_TYPE)
+    for content_type in (JSON_TYPE, JSON_1_1_TYPE, CBOR_TYPE, REST_TYPE, TEXT_TYPE, XML_TYPE)
     for keep_alive in (True, False)
 }
 _ALPHABET: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"

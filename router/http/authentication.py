@@ -17,7 +17,7 @@ from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.access import sts
 from router.access.gate import Gate, Version
-from router.http import answers, refusals
+from router.http import answers, cloudwatch, refusals
 from router.http.exchange import Exchange
 from router.http.fast_path import FastRequest
 from router.http.headers import RawHeaders
@@ -40,10 +40,14 @@ def service_of(path: bytes, target: bytes, headers: RawHeaders) -> str:
     """The service that a request must be signed for."""
     if _is_lambda_path(path):
         return "lambda"
+    if cloudwatch.operation_of(path, target) is not None:
+        return cloudwatch.SIGNING_NAME
     if target.startswith(b"TrentService."):
         return "kms"
     if target.startswith(b"AmazonDAXV3."):
         return "dax"
+    if target.startswith(b"AnyScaleFrontendService."):
+        return "application-autoscaling"
     is_form = any(name.lower() == b"content-type" and b"urlencoded" in value for name, value in headers)
     return "sts" if not target and (is_form or path.startswith(b"/?")) else "dynamodb"
 
@@ -131,6 +135,9 @@ class Authenticator:
 
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:
         self._server.counts.fail_authentication(error.code)
+        if service == "sts":
+            # Forms must be signed for STS. Saying so would not help an old CloudWatch client.
+            error = cloudwatch.query_refusal(exchange.body) or error
         respond_with_error(exchange, service, error, head_only=head_only)
 
 
@@ -139,6 +146,8 @@ def respond_with_error(exchange: Exchange, service: str, error: DynamoError, *, 
     if service == "sts":
         status, body = sts.error_response(error, exchange.connection.server.answers.new_request_id())
         exchange.respond(status, body, content_type=answers.XML_TYPE, head_only=head_only)
+    elif service == cloudwatch.SIGNING_NAME:
+        cloudwatch.fail(exchange, error, head_only=head_only)
     elif service == "lambda":
         status = 429 if error.code == "ThrottlingException" else 403
         exchange.respond(status, answers.error_body(error), content_type=answers.REST_TYPE, head_only=head_only)

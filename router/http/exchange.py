@@ -93,12 +93,20 @@ class Exchange:
         self.respond(answers.error_status(error), answers.error_body(error))
 
     def respond(
-        self, status: int, body: bytes, *, content_type: bytes = answers.JSON_TYPE, head_only: bool = False
+        self,
+        status: int,
+        body: bytes,
+        *,
+        content_type: bytes = answers.JSON_TYPE,
+        head_only: bool = False,
+        headers: bytes = b"",
     ) -> None:
-        """Answer with any status and body."""
+        """Answer with any status and body. `headers` are further lines, each with its CRLF."""
         if self.encoded is not None or self.is_answered:
             return
         server = self.connection.server
-        encoded = server.answers.any(status, body, keep_alive=self.keep_alive, content_type=content_type)
+        encoded = server.answers.any(
+            status, body, keep_alive=self.keep_alive, content_type=content_type, headers=headers
+        )
         self.encoded = answers.without_body(encoded) if head_only else encoded
         server.answered(self)

@@ -23,6 +23,7 @@ from router.counts import Counts
 from router.http import refusals
 from router.http.answers import TEXT_TYPE, XML_TYPE, AnswerWriter
 from router.http.authentication import respond_with_error
+from router.http.cloudwatch import query_refusal
 from router.http.codings import decompress, request_codings
 from router.http.exchange import Exchange
 from router.http.protocol import HttpConnection
@@ -291,6 +292,9 @@ class HttpServer:
 
     def answer_query(self, exchange: Exchange, form: bytes) -> bool:
         """Answer a request in the AWS query protocol, which STS uses; False if `form` names no action."""
+        if refusal := query_refusal(form):
+            respond_with_error(exchange, "sts", refusal)
+            return True
         action = action_of(form)
         if action:
             request_id = self.answers.new_request_id()

@@ -66,14 +66,20 @@ class SpecialExchange(Exchange):
         self.respond(200, body)
 
     def respond(
-        self, status: int, body: bytes, *, content_type: bytes = answers.JSON_TYPE, head_only: bool = False
+        self,
+        status: int,
+        body: bytes,
+        *,
+        content_type: bytes = answers.JSON_TYPE,
+        head_only: bool = False,
+        headers: bytes = b"",
     ) -> None:
-        """Answer with any status and body."""
+        """Answer with any status and body. `headers` are further lines, each with its CRLF."""
         if self.is_answered:
             return
         self.is_answered = True
         server = self.connection.server
-        lines = self._lines
+        lines = self._lines + headers
         # Now, while the verdict is handled: later nobody knows whose it was.
         if self._is_traced and (served_by := server.served_by(self)):
             lines += b"x-trizone-served-by: %b\r\n" % served_by.encode("latin-1")

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from router.operations import absent_features
 from router.operations.account import describe_endpoints, describe_limits
 from router.operations.call import Call, Services
 from router.operations.resource_policy import delete_resource_policy, get_resource_policy, put_resource_policy
@@ -18,12 +17,10 @@ from router.operations.update_table import update_table
 
 CONTROL_OPERATIONS: Final[dict[str, Callable[[Services, Call, dict[str, Any]], None]]] = {
     "DeleteResourcePolicy": delete_resource_policy,
-    "DescribeContributorInsights": absent_features.describe_contributor_insights,
     "DescribeEndpoints": describe_endpoints,
     "DescribeLimits": describe_limits,
     "DescribeTimeToLive": describe_time_to_live,
     "GetResourcePolicy": get_resource_policy,
-    "ListContributorInsights": absent_features.list_contributor_insights,
     "ListTagsOfResource": list_tags_of_resource,
     "PutResourcePolicy": put_resource_policy,
     "TagResource": tag_resource,

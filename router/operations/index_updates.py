@@ -32,7 +32,7 @@ from dynamo.requests.update_table import action_of, online_actions, online_index
 from router.operations.change_table import TableChange
 from router.operations.index_messages import index_message
 from router.operations.table_description import index_settings, warm_throughput
-from router.operations.throughput_changes import with_throughput, with_warm
+from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_throughput, with_warm
 from topology.tables import TableInfo
 
 IN_USE = "Attempt to change a resource which is still in use: "
@@ -50,7 +50,7 @@ def plan_index_updates(
     for update in body.get("GlobalSecondaryIndexUpdates", ()):
         action, member = action_of(update)
         if action == "Create":
-            _create(table, member, body, mode, change)
+            _create(table, member, body, mode, now_ms, change)
         elif action == "Delete":
             _delete(table, member["IndexName"], change)
         else:
@@ -58,7 +58,7 @@ def plan_index_updates(
 
 
 def _create(
-    table: TableInfo, member: Mapping[str, Any], body: Mapping[str, Any], mode: str, change: TableChange
+    table: TableInfo, member: Mapping[str, Any], body: Mapping[str, Any], mode: str, now_ms: int, change: TableChange
 ) -> None:
     name = member["IndexName"]
     if any(index.state is not IndexState.ACTIVE for index in table.indexes):
@@ -75,7 +75,10 @@ def _create(
         )
     present = [index_settings(index).get("Projection", {}) for index in table.indexes]
     check_projected_sum([*present, member["Projection"]])
-    change.add_indexes.append(index_message(index_request(IndexKind.GLOBAL, member, definitions)))
+    wanted = index_request(IndexKind.GLOBAL, member, definitions)
+    if mode != throughput.PAY_PER_REQUEST:
+        wanted.settings[PROVISIONED_SINCE_MS] = now_ms
+    change.add_indexes.append(index_message(wanted))
 
 
 def _definitions(table: TableInfo, body: Mapping[str, Any], name: str) -> Definitions:

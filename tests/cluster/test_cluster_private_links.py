@@ -209,6 +209,8 @@ def test_both_the_endpoint_policy_and_the_callers_own_must_allow(world) -> None:
         assert "no VPC endpoint policy" in denial(world.client(user).get_item, TableName="salaries", Key=KEY)
     assert "no identity-based policy" in denial(world.client("guest").get_item, TableName="orders", Key=KEY)
     assert "kms:ListKeys" in denial(world.client(service="kms").list_keys)
+    with pytest.raises(ClientError, match="no VPC endpoint policy allows the cloudwatch:ListMetrics action"):
+        world.client(service="cloudwatch").list_metrics()
 
 
 def test_a_key_that_is_tied_to_a_link_is_useless_at_the_ordinary_port(world) -> None:

@@ -29,7 +29,7 @@ def _trizone_itself(request: pytest.FixtureRequest) -> None:
 
 # --- not yet ----------------------------------------------------------------------------------------------------------
 
-NOT_BUILT = ["UpdateContributorInsights", "SearchVectors"]
+NOT_BUILT = ["SearchVectors"]
 
 
 @pytest.mark.parametrize("operation", NOT_BUILT)

@@ -22,6 +22,7 @@ from router.operations.table_counts import TableCounts
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from runtime.clock import ManualClock
+from services.cloudwatch.feature import CLOUDWATCH
 from services.triggers.feature import TRIGGERS
 from topology.capacity_settings import CapacitySettings
 from topology.catalog import CatalogState, bootstrap_catalog
@@ -40,6 +41,7 @@ routers:
 RUN: dict[str, Callable[..., None]] = (
     CONTROL_OPERATIONS
     | dict(TRIGGERS.operations)
+    | dict(CLOUDWATCH.operations)
     | {
         "CreateTable": create_table,
         "DeleteTable": delete_table,

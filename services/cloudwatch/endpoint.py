@@ -1,0 +1,86 @@
+"""Parses, authorizes and dispatches the CloudWatch requests on the router's HTTP endpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from typing import Final
+
+from access.callers import Caller, Need
+from dynamo.arns import ACCOUNT_ID
+from dynamo.errors import DynamoError
+from dynamo.requests.model import cloudwatch_input_shape
+from router.http import cloudwatch
+from router.http.exchange import Exchange
+from runtime.tasks import TaskOwner
+from services.cloudwatch import metric_data_api, metrics_api, rules_api
+from services.cloudwatch.errors import missing_parameter
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+from services.jobs.json_endpoint import JsonEndpoint, JsonService, check_constraints, read_body
+
+HANDLERS: Final[dict[str, Callable[[Cluster, Caller, str, Json], Awaitable[Json]]]] = {
+    "ListMetrics": metrics_api.list_metrics,
+    "GetMetricStatistics": metrics_api.get_metric_statistics,
+    "GetMetricData": metric_data_api.get_metric_data,
+    "DescribeInsightRules": rules_api.describe_insight_rules,
+    "GetInsightRuleReport": rules_api.get_insight_rule_report,
+}
+# Enough for the 500 queries of GetMetricData with the longest names.
+BODY_BYTES_MAX: Final = 512 * 1024
+# A call can hold the whole history of one table or index.
+CALLS_MAX: Final = 32
+_shape_of: Final = cache(cloudwatch_input_shape)
+
+
+class CloudWatchEndpoint(JsonEndpoint):
+    """Serves JSON 1.0 and CBOR instead of JSON 1.1."""
+
+    def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
+        service = JsonService(
+            name="CloudWatch",
+            target_prefix=cloudwatch.TARGET_PREFIX,
+            internal_error_code="InternalServiceFault",
+            run=partial(_run, cluster),
+            body_bytes_max=BODY_BYTES_MAX,
+            calls_max=CALLS_MAX,
+        )
+        super().__init__(service, tasks)
+        self._offload = cluster.offload
+
+    def operation_of(self, path: bytes, target: bytes) -> bytes | None:
+        return cloudwatch.operation_of(path, target)
+
+    async def serve(self, exchange: Exchange, operation: str) -> None:
+        if operation not in HANDLERS:
+            supported = ", ".join(HANDLERS)
+            message = f"The CloudWatch operation {operation} is not supported by Trizone, which has only {supported}"
+            raise DynamoError("UnknownOperationException", message)
+        is_cbor = cloudwatch.is_cbor(exchange)
+        body = await self._offload(cloudwatch.json_of_cbor, exchange.body) if is_cbor else exchange.body
+        response = await self.service.run(exchange.caller, exchange.region, operation, body)
+        cloudwatch.respond(exchange, 200, await self._offload(partial(cloudwatch.encode, response, as_cbor=is_cbor)))
+
+    def fail(self, exchange: Exchange, error: DynamoError) -> None:
+        cloudwatch.fail(exchange, error)
+
+
+def parse_request(operation: str, body: bytes) -> Json:
+    """A request that satisfies the service model. The first call reads that from the disk. Raises DynamoError."""
+    shape = _shape_of(operation)
+    request = read_body(shape, body)
+    for member in shape.members:
+        if member.required and member.name not in request:
+            raise missing_parameter(member.name)
+    check_constraints(shape, request)
+    return request
+
+
+async def _run(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
+    request = await cluster.offload(parse_request, operation, body)
+    resource = "*"
+    if "RuleName" in request:
+        resource = f"arn:aws:cloudwatch:{region}:{ACCOUNT_ID}:insight-rule/{request['RuleName']}"
+    cluster.authorizer.require(caller, [Need(f"cloudwatch:{operation}", resource)], region)
+    await cluster.confirm()
+    return await HANDLERS[operation](cluster, caller, region, request)

@@ -1,0 +1,20 @@
+"""Registers contributor insights and the CloudWatch API."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from services.cloudwatch import insights_api
+from services.cloudwatch.endpoint import CloudWatchEndpoint
+from services.jobs.feature import Feature
+from wire.levels import CAPACITY_LEVEL
+
+CLOUDWATCH: Final = Feature(
+    operations={
+        "DescribeContributorInsights": insights_api.describe_contributor_insights,
+        "ListContributorInsights": insights_api.list_contributor_insights,
+        "UpdateContributorInsights": insights_api.update_contributor_insights,
+    },
+    levels={"UpdateContributorInsights": CAPACITY_LEVEL},
+    rest_api=lambda cluster, _folder, tasks: CloudWatchEndpoint(cluster, tasks).take,
+)

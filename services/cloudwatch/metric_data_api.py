@@ -1,0 +1,109 @@
+"""CloudWatch's GetMetricData, for queries with a MetricStat."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from access.callers import Caller
+from dynamo.arns import ACCOUNT_ID
+from dynamo.errors import DynamoError, validation
+from services.capacity.minutes import MINUTE_S
+from services.cloudwatch.errors import invalid_next_token
+from services.cloudwatch.metrics import STATISTICS
+from services.cloudwatch.metrics_api import NO_PERCENTILES
+from services.cloudwatch.pages import position_of, token_of
+from services.cloudwatch.periods import SHORT_PERIODS_S, time_ms_of, timestamp, window_of
+from services.cloudwatch.reader import MetricReader
+from services.jobs.client import Json
+from services.jobs.cluster import Cluster
+
+QUERIES_MAX: Final = 500
+DATAPOINTS_PER_PAGE_MAX: Final = 100_800
+_ID: Final = re.compile(r"^[a-z][a-zA-Z0-9_]*$")
+_EXTENDED_STATISTIC: Final = re.compile(r"IQM|(p|tm|wm|tc|ts)\d.*|(TM|WM|TC|TS|PR)\(.*", re.IGNORECASE)
+
+
+async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, request: Json) -> Json:
+    """A page takes datapoints from the queries in turn. The token names a query and its next datapoint."""
+    start_ms, end_ms = time_ms_of(request, "StartTime"), time_ms_of(request, "EndTime")
+    _check_request(request, start_ms, end_ms)
+    queries = [query for query in request["MetricDataQueries"] if query.get("ReturnData", True)]
+    first, next_ms = position_of(request.get("NextToken"), (-1, 0), invalid_next_token())
+    if first >= len(queries):
+        raise invalid_next_token()
+    now_ms, is_descending = cluster.clock.wall_ms(), request.get("ScanBy") != "TimestampAscending"
+    windows = [window_of(start_ms, end_ms, query["MetricStat"]["Period"], now_ms) for query in queries]
+    reader = MetricReader(cluster, region, min((one.start_ms for one in windows), default=end_ms), end_ms)
+    room = min(request.get("MaxDatapoints", DATAPOINTS_PER_PAGE_MAX), DATAPOINTS_PER_PAGE_MAX)
+    response: Json = {"MetricDataResults": [], "Messages": []}
+    for number, (query, window) in enumerate(zip(queries, windows, strict=True)):
+        stat, periods = query["MetricStat"], {}
+        if number >= first and "NextToken" not in response and query.get("AccountId", ACCOUNT_ID) == ACCOUNT_ID:
+            periods = await reader.periods(stat["Metric"], stat.get("Unit"), window)
+        times_ms = sorted(periods, reverse=is_descending)
+        if number == first:
+            times_ms = [one for one in times_ms if (one <= next_ms if is_descending else one >= next_ms)]
+        if len(times_ms) > room:
+            response["NextToken"] = token_of((number, times_ms[room]))
+            del times_ms[room:]
+        room -= len(times_ms)
+        result = {
+            "Id": query["Id"],
+            "Label": query.get("Label", stat["Metric"]["MetricName"]),
+            "Timestamps": [timestamp(time_ms) for time_ms in times_ms],
+            "Values": [periods[time_ms].statistic(stat["Stat"]) for time_ms in times_ms],
+            "StatusCode": "PartialData" if "NextToken" in response else "Complete",
+        }
+        response["MetricDataResults"].append(result)
+    return response
+
+
+def _invalid(message: str) -> DynamoError:
+    """This operation ends its messages with a line break."""
+    return validation(f"{message}\n")
+
+
+def _check_request(request: Json, start_ms: int, end_ms: int) -> None:
+    queries, datapoints = request["MetricDataQueries"], request.get("MaxDatapoints", 1)
+    if start_ms == end_ms:
+        raise _invalid("The parameter StartTime must not equal parameter EndTime.")
+    if start_ms > end_ms:
+        raise _invalid("The parameter EndTime must be greater than StartTime.")
+    if datapoints <= 0:
+        raise _invalid(f"The parameter MaxDatapoints must {'be greater than' if datapoints else 'not equal'} 0.")
+    if not queries:
+        raise _invalid("The parameter MetricDataQueries is required.")
+    if len(queries) > QUERIES_MAX:
+        raise _invalid(f"The collection MetricDataQueries must not have a size greater than {QUERIES_MAX}.")
+    for number, query in enumerate(queries, start=1):
+        _check_query(query, f"MetricDataQueries.member.{number}")
+    if len({query["Id"] for query in queries}) < len(queries):
+        raise _invalid("The values for parameter id in MetricDataQueries are not unique.")
+
+
+def _check_query(query: Json, path: str) -> None:
+    if not _ID.fullmatch(query["Id"]):
+        raise _invalid(f"The value for parameter {path}.Id is not matching the expected pattern {_ID.pattern}.")
+    if "Expression" in query and "MetricStat" in query:
+        both = f"{path}.Expression and {path}.MetricStat"
+        raise _invalid(f"The parameters {both} are mutually exclusive and you have specified both.")
+    if "Expression" in query:
+        raise validation(
+            f"Error in expression '{query['Id']}': Trizone does not support metric math, search expressions or "
+            "Metrics Insights queries. Use MetricStat."
+        )
+    if "MetricStat" not in query:
+        raise _invalid(f"The parameter {path}.MetricStat is required.")
+    stat, path = query["MetricStat"], f"{path}.MetricStat"
+    for name in ("Namespace", "MetricName"):
+        if name not in stat["Metric"]:
+            raise _invalid(f"The parameter {path}.Metric.{name} is required.")
+    if stat["Period"] < MINUTE_S and stat["Period"] not in SHORT_PERIODS_S:
+        periods = ", ".join(map(str, SHORT_PERIODS_S))
+        raise _invalid(f"The parameter {path}.Period must be a value in the set [ {periods} ].")
+    if stat["Period"] > MINUTE_S and stat["Period"] % MINUTE_S:
+        raise _invalid(f"The parameter {path}.Period must be a multiple of 60.")
+    if stat["Stat"] not in STATISTICS:
+        reason = f" {NO_PERCENTILES}" if _EXTENDED_STATISTIC.fullmatch(stat["Stat"]) else ""
+        raise _invalid(f"The value for parameter {path}.Stat is not a valid statistic.{reason}")

@@ -1,0 +1,158 @@
+"""The metrics of a table or global index, computed from its recorded minutes. Pure.
+
+Invariant: a minute has a datapoint only if something was recorded in it, or if its provisioned capacity is known.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from dynamo.throttling import Limit
+from router.operations.table_description import index_settings
+from router.operations.throughput_changes import PROVISIONED_SINCE_MS
+from services.capacity.minutes import MINUTE_MS, Flow, Minute
+from services.cloudwatch.periods import Window
+from services.cloudwatch.resources import Resource
+from topology.capacity import Capacity, capacity_of
+
+AWS_NAMESPACE: Final = "AWS/DynamoDB"
+# What would have been throttled while throttling was off.
+TRIZONE_NAMESPACE: Final = "Trizone/DynamoDB"
+UNIT: Final = "Count"
+STATISTICS: Final = ("SampleCount", "Average", "Sum", "Minimum", "Maximum")
+_KINDS: Final = ("Read", "Write")
+
+
+class Metric(NamedTuple):
+    """A metric of one table or global index."""
+
+    namespace: str
+    name: str
+    # The dimension of ThrottledRequests.
+    operation: str = ""
+
+
+class Samples(NamedTuple):
+    """The samples of one minute or period. There is at least one."""
+
+    number: int
+    total: float
+    minimum: float
+    maximum: float
+
+    def statistic(self, name: str) -> float:
+        """One of STATISTICS."""
+        values = (self.number, self.total / self.number, self.total, self.minimum, self.maximum)
+        return float(values[STATISTICS.index(name)])
+
+
+# By the start of the minute or period.
+Series = dict[int, Samples]
+
+
+def recorded(minutes: Sequence[Minute]) -> dict[Metric, Series]:
+    """Consumption, and the throttling that really happened."""
+    metrics: dict[Metric, Series] = {}
+    for minute in minutes:
+        counts: dict[Metric, int] = {}
+        for kind, flow in zip(_KINDS, (minute.reads, minute.writes), strict=True):
+            if flow.events:
+                consumed = Samples(flow.events, sum(flow.units.values()), flow.smallest, flow.largest)
+                metrics.setdefault(_consumed(kind), {})[minute.start_ms] = consumed
+            counts |= _throttle_events(AWS_NAMESPACE, kind, flow.throttled_events, flow.throttled)
+            for operation, count in flow.throttled_requests.items():
+                requests = Metric(AWS_NAMESPACE, "ThrottledRequests", operation)
+                counts[requests] = counts.get(requests, 0) + count
+        _add_counts(metrics, minute.start_ms, counts)
+    return metrics
+
+
+def estimated(events: Mapping[int, Sequence[Mapping[Limit, int]]]) -> dict[Metric, Series]:
+    """The metrics for the result of services.capacity.replay.would_throttle."""
+    metrics: dict[Metric, Series] = {}
+    for start_ms, flows in events.items():
+        for kind, by_limit in zip(_KINDS, flows, strict=True):
+            _add_counts(metrics, start_ms, _throttle_events(TRIZONE_NAMESPACE, kind, sum(by_limit.values()), by_limit))
+    return metrics
+
+
+def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, now_ms: int) -> dict[Metric, Series]:
+    """The provisioned capacity at the end of each minute from `start_ms` until now."""
+    known_ms = _dated_since_ms(resource)
+    first_ms = max(start_ms, resource.table.created_at_ms) // MINUTE_MS * MINUTE_MS
+    starts = range(now_ms // MINUTE_MS * MINUTE_MS, first_ms - 1, -MINUTE_MS)
+    metrics = {}
+    for kind, is_write in zip(_KINDS, (False, True), strict=True):
+        flows = {minute.start_ms: minute.writes if is_write else minute.reads for minute in minutes}
+        flows = {time_ms: flow for time_ms, flow in flows.items() if flow.events or flow.throttled_events}
+        units = _capacities(capacity_of(*resource, is_write=is_write), flows, starts, known_ms)
+        metrics[_provisioned(kind)] = {time_ms: Samples(1, value, value, value) for time_ms, value in units}
+    return metrics
+
+
+def standing(resource: Resource) -> set[Metric]:
+    """The metrics that are listed even for an idle table."""
+    is_provisioned = capacity_of(*resource, is_write=False).provisioned
+    return {*map(_consumed, _KINDS), *map(_provisioned, _KINDS if is_provisioned else ())}
+
+
+def by_period(series: Series, window: Window) -> Series:
+    """The periods of the window that have samples, oldest first."""
+    periods: dict[int, list[Samples]] = {}
+    for time_ms in sorted(series):
+        if window.start_ms <= time_ms < window.end_ms:
+            periods.setdefault(window.period_of(time_ms), []).append(series[time_ms])
+    return {start_ms: _combined(minutes) for start_ms, minutes in periods.items()}
+
+
+def _combined(parts: Sequence[Samples]) -> Samples:
+    numbers, totals, minima, maxima = zip(*parts, strict=True)
+    return Samples(sum(numbers), sum(totals), min(minima), max(maxima))
+
+
+def _consumed(kind: str) -> Metric:
+    return Metric(AWS_NAMESPACE, f"Consumed{kind}CapacityUnits")
+
+
+def _provisioned(kind: str) -> Metric:
+    return Metric(AWS_NAMESPACE, f"Provisioned{kind}CapacityUnits")
+
+
+def _throttle_events(namespace: str, kind: str, total: int, by_limit: Mapping[Limit, int]) -> dict[Metric, int]:
+    counts = {"": total} | {limit.value: count for limit, count in by_limit.items()}
+    return {Metric(namespace, f"{kind}{cause}ThrottleEvents"): count for cause, count in counts.items()}
+
+
+def _add_counts(metrics: dict[Metric, Series], start_ms: int, counts: Mapping[Metric, int]) -> None:
+    for metric, count in counts.items():
+        if count:
+            metrics.setdefault(metric, {})[start_ms] = Samples(count, count, 1, 1)
+
+
+def _dated_since_ms(resource: Resource) -> int:
+    """From this time on, the resource existed and every change of its capacity has set `Capacity.changed_at_ms`."""
+    table, index = resource
+    settings = [table.settings] if index is None else [table.settings, index_settings(index)]
+    times_ms: list[int] = [one.get(PROVISIONED_SINCE_MS, 0) for one in settings]
+    if table.global_table is not None:
+        # A replica follows the changes of other regions without recording their times.
+        times_ms += [setting.changed_at_ms for setting in table.global_table.settings]
+    return max(times_ms)
+
+
+def _capacities(
+    current: Capacity, flows: Mapping[int, Flow], starts: range, known_ms: int
+) -> Iterator[tuple[int, int]]:
+    """Walks back from the present. A capacity applies to the idle minutes before it, back to its last change."""
+    known = current
+    for start_ms in starts:
+        since_ms = max(known.changed_at_ms, known_ms)
+        if since_ms >= start_ms + MINUTE_MS and start_ms != starts.start:
+            if start_ms not in flows:
+                continue
+            known = flows[start_ms].capacity
+        elif not known.provisioned and start_ms in flows:
+            known = flows[start_ms].capacity
+        if known.provisioned:
+            yield start_ms, known.provisioned

@@ -1,0 +1,116 @@
+"""The contributor insights rules of tables and global indexes, and how they are stored. Pure.
+
+Invariant: the state is one setting of the table, by resource id. Backups and replicas copy only the settings that they
+know, and an index that is created again has a new id, so none of them inherits it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from typing import Any, Final, NamedTuple
+
+from services.cloudwatch.resources import Resource, resources_of, tables_in
+from topology.tables import TablesByName
+
+SETTING: Final = "ContributorInsights"
+ALL_KEYS: Final = "ACCESSED_AND_THROTTLED_KEYS"
+THROTTLED_KEYS: Final = "THROTTLED_KEYS"
+NAME_CHARACTERS_MAX: Final = 128
+# The length to which the names of the table and the index are cut if the rule's name would be too long.
+_PART_CHARACTERS_MAX: Final = 40
+
+
+@dataclass(frozen=True, slots=True)
+class Insights:
+    """The state of one table or index."""
+
+    # 0: it was never changed.
+    updated_ms: int = 0
+    # When the rules for accessed keys and those for throttled keys were created; 0: they do not exist.
+    accessed_ms: int = 0
+    throttled_ms: int = 0
+
+    @property
+    def mode(self) -> str | None:
+        """None while it is disabled."""
+        return ALL_KEYS if self.accessed_ms else THROTTLED_KEYS if self.throttled_ms else None
+
+
+class Rule(NamedTuple):
+    resource: Resource
+    # It ranks whole primary keys, not partition keys.
+    has_sort_key: bool
+    # It counts throttled events, not consumed units.
+    is_throttled: bool
+    created_ms: int
+
+    @property
+    def name(self) -> str:
+        kind = f"{'SK' if self.has_sort_key else 'PK'}{'T' if self.is_throttled else 'C'}"
+        start, end = f"DynamoDBContributorInsights-{kind}-", f"-{self.created_ms}"
+        parts = [name for name in self.resource.names if name]
+        if len(start + "-".join(parts) + end) > NAME_CHARACTERS_MAX:
+            parts = [name[:_PART_CHARACTERS_MAX] for name in parts]
+        return start + "-".join(parts) + end
+
+    @property
+    def keys(self) -> dict[str, str]:
+        """The names of the attributes that identify a contributor, by their labels."""
+        partition, sort = _key_names(self.resource)
+        roles = (("PartitionKey", partition), ("SortKey", sort if self.has_sort_key else []))
+        # The key of a global index can have several attributes in each role.
+        return {
+            f"{role}{number if number > 1 else ''}": name
+            for role, names in roles
+            for number, name in enumerate(names, start=1)
+        }
+
+
+def _key_names(resource: Resource) -> tuple[list[str], list[str]]:
+    """The attributes of the partition key, and those of the sort key."""
+    if (index := resource.global_index) is not None:
+        return [key.name for key in index.partition], [key.name for key in index.sort]
+    partition, *sort = resource.table.key_schema.names
+    return [partition], sort
+
+
+def insights_of(resource: Resource) -> Insights:
+    return Insights(**resource.table.settings.get(SETTING, {}).get(str(resource.resource_id), {}))
+
+
+def settings_with(resource: Resource, mode: str | None, now_ms: int) -> dict[str, Any]:
+    """The table's settings with a new mode for the resource; None disables it. Rules of both modes are kept."""
+    states = {one.resource_id: insights_of(one) for one in resources_of(resource.table)}
+    # The time is part of a rule's name, which must be unique even if it was shortened.
+    now_ms = max(now_ms, *(state.updated_ms + 1 for state in states.values()))
+    old = states[resource.resource_id]
+    states[resource.resource_id] = Insights(
+        updated_ms=now_ms,
+        accessed_ms=(old.accessed_ms or now_ms) if mode == ALL_KEYS else 0,
+        throttled_ms=(old.throttled_ms or now_ms) if mode else 0,
+    )
+    stored = {str(resource_id): asdict(state) for resource_id, state in states.items() if state.updated_ms}
+    return resource.table.settings | {SETTING: stored}
+
+
+def rules_of(resource: Resource) -> list[Rule]:
+    state = insights_of(resource)
+    return [
+        Rule(resource, has_sort_key, is_throttled, created_ms)
+        for is_throttled, created_ms in ((False, state.accessed_ms), (True, state.throttled_ms))
+        for has_sort_key in ((False, True) if _key_names(resource)[1] else (False,))
+        if created_ms
+    ]
+
+
+def enabled_in(tables: TablesByName, region: str) -> Iterator[Resource]:
+    """The region's resources that have rules, by name."""
+    for table in tables_in(tables, region):
+        if SETTING in table.settings:
+            yield from (resource for resource in resources_of(table) if insights_of(resource).mode)
+
+
+def rules_in(tables: TablesByName, region: str) -> dict[str, Rule]:
+    """The region's rules by name."""
+    return {rule.name: rule for resource in enabled_in(tables, region) for rule in rules_of(resource)}

@@ -1,0 +1,244 @@
+"""CloudWatch and contributor insights through boto3, in both protocols, on real clusters."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import botocore.model
+import pytest
+from botocore.exceptions import ClientError
+
+from access.signing import Credentials
+from local.folder import ClusterFolder
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.throttling import Throttler
+
+pytestmark = pytest.mark.cluster
+
+PROTOCOLS = ("json", "smithy-rpc-v2-cbor")
+TIMEOUT_S = 30.0
+
+
+def cloudwatch(cluster: LocalCluster, protocol: str = "json", **options: Any) -> Any:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(botocore.model, "PRIORITY_ORDERED_SUPPORTED_PROTOCOLS", (protocol,))
+        client = cluster.client("cloudwatch", **options)
+        assert client.meta.service_model.resolved_protocol == protocol
+    return client
+
+
+def recently() -> dict[str, Any]:
+    """One period that contains the whole test."""
+    now = datetime.now(UTC)
+    return {"StartTime": now - timedelta(minutes=30), "EndTime": now + timedelta(minutes=29), "Period": 3600}
+
+
+def statistic(client: Any, metric: str, name: str = "Sum", namespace: str = "AWS/DynamoDB", **dimensions: str) -> Any:
+    pairs = [{"Name": one, "Value": value} for one, value in dimensions.items()]
+    found = client.get_metric_statistics(
+        Namespace=namespace, MetricName=metric, Dimensions=pairs, Statistics=[name], **recently()
+    )
+    return next((point[name] for point in found["Datapoints"]), None)
+
+
+def error_of(operation: Callable[..., Any], **request: Any) -> tuple[int, str, str]:
+    with pytest.raises(ClientError) as raised:
+        operation(**request)
+    response = raised.value.response
+    return response["ResponseMetadata"]["HTTPStatusCode"], response["Error"]["Code"], response["Error"]["Message"]
+
+
+def enable(dynamodb: Any, table: str, **more: str) -> dict[str, str]:
+    """The names of the rules by their kind, such as PKC."""
+    dynamodb.update_contributor_insights(TableName=table, ContributorInsightsAction="ENABLE", **more)
+    described = dynamodb.describe_contributor_insights(TableName=table, **more)
+    return {name.split("-")[1]: name for name in described["ContributorInsightsRuleList"]}
+
+
+def contributors(client: Any, rule: str) -> dict[str, float]:
+    found = client.get_insight_rule_report(RuleName=rule, **recently())["Contributors"]
+    return {" ".join(one["Keys"]): one["ApproximateAggregateValue"] for one in found}
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_metrics_and_keys_show_what_was_consumed_and_throttled(
+    shared_cluster: LocalCluster, dynamodb: Any, protocol: str
+) -> None:
+    table, client = f"cloudwatch-{protocol}", cloudwatch(shared_cluster, protocol)
+    index = {"IndexName": "ByStatus", "KeySchema": [{"AttributeName": "status", "KeyType": "HASH"}]}
+    units = {"ProvisionedThroughput": {"ReadCapacityUnits": 7, "WriteCapacityUnits": 1}}
+    dynamodb.create_table(
+        TableName=table,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}],
+        AttributeDefinitions=[{"AttributeName": one, "AttributeType": "S"} for one in ("pk", "sk", "status")],
+        GlobalSecondaryIndexes=[index | units | {"Projection": {"ProjectionType": "KEYS_ONLY"}}],
+        **units,
+    )
+    dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+    rules, index_rules = enable(dynamodb, table), enable(dynamodb, table, IndexName="ByStatus")
+    assert (list(rules), list(index_rules)) == (["PKC", "SKC", "PKT", "SKT"], ["PKC", "PKT"])
+    keys = [{"pk": {"S": "hot"}, "sk": {"S": one}} for one in "ab"]
+    for key in keys:
+        dynamodb.put_item(TableName=table, Item=key | {"status": {"S": "open"}, "text": {"S": "x" * 102_000}})
+    dynamodb.get_item(TableName=table, Key={"pk": {"S": "cold"}, "sk": {"S": "a"}})
+
+    assert statistic(client, "ConsumedWriteCapacityUnits", TableName=table) == 200
+    assert statistic(client, "ConsumedWriteCapacityUnits", TableName=table, GlobalSecondaryIndexName="ByStatus") == 2
+    assert statistic(client, "ProvisionedReadCapacityUnits", "Average", TableName=table) == 7
+    assert statistic(client, "WriteThrottleEvents", TableName=table) is None
+    assert (
+        statistic(client, "WriteProvisionedThroughputThrottleEvents", "Sum", "Trizone/DynamoDB", TableName=table) == 1
+    )
+    assert contributors(client, rules["PKC"]) == {"hot": 600, "cold": 0.5}
+    assert contributors(client, rules["SKC"]) == {"hot a": 300, "hot b": 300, "cold a": 0.5}
+    assert contributors(client, index_rules["PKC"]) == {"open": 6}
+
+    Throttler(ClusterFolder(shared_cluster.data)).set("on", table=table, left=0, frozen=True)
+    assert error_of(dynamodb.get_item, TableName=table, Key=keys[0])[1] == "ProvisionedThroughputExceededException"
+    assert contributors(client, rules["SKT"]) == {"hot a": 1}
+    other = cloudwatch(shared_cluster, protocol, router=1)
+    wanted = {"Dimensions": [{"Name": "TableName", "Value": table}, {"Name": "Operation", "Value": "GetItem"}]}
+    (metric,) = wait_until(lambda: other.list_metrics(**wanted)["Metrics"], timeout_s=TIMEOUT_S, what="saved counts")
+    window = recently()
+    query = {"Id": "m", "MetricStat": {"Metric": metric, "Period": window.pop("Period"), "Stat": "Sum"}}
+    (result,) = other.get_metric_data(MetricDataQueries=[query], **window)["MetricDataResults"]
+    assert (result["Label"], result["Values"]) == ("ThrottledRequests", [1])
+    assert result["Timestamps"] == [window["StartTime"].replace(second=0, microsecond=0)]
+    assert rules["PKC"] in [rule["Name"] for rule in other.describe_insight_rules()["InsightRules"]]
+
+    west = cloudwatch(shared_cluster, protocol, region="us-west-2")
+    assert statistic(west, "ConsumedWriteCapacityUnits", TableName=table) is None
+    assert error_of(west.get_insight_rule_report, RuleName=rules["PKC"], **recently())[0] == 404
+    dynamodb.delete_table(TableName=table)
+    with pytest.raises(client.exceptions.ResourceNotFoundException):
+        contributors(client, rules["PKC"])
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_errors_reach_the_client_with_their_usual_codes(shared_cluster: LocalCluster, protocol: str) -> None:
+    client = cloudwatch(shared_cluster, protocol)
+    with pytest.raises(client.exceptions.InvalidParameterValueException, match=r"\(InvalidParameterValue\).*of 60"):
+        client.get_metric_statistics(Namespace="N", MetricName="M", Statistics=["Sum"], **recently() | {"Period": 61})
+    # boto3 compresses a request of this size.
+    data = [{"MetricName": "m" * 200, "Value": 1.0}] * 100
+    status, code, message = error_of(client.put_metric_data, Namespace="N", MetricData=data)
+    assert (status, code, "PutMetricData is not supported" in message) == (400, "InvalidAction", True)
+    assert "at most" in error_of(client.list_metrics, NextToken="x" * 600_000)[2]
+
+
+def test_a_restored_table_and_a_replica_start_without_insights(
+    shared_cluster: LocalCluster, dynamodb: Any, new_table: Callable[..., str]
+) -> None:
+    table, west = new_table(), shared_cluster.dynamodb(region="us-west-2")
+    enable(dynamodb, table)
+    backup = dynamodb.create_backup(TableName=table, BackupName="insights")["BackupDetails"]["BackupArn"]
+    dynamodb.update_table(TableName=table, ReplicaUpdates=[{"Create": {"RegionName": "us-west-2"}}])
+
+    def is_ready() -> bool:
+        status = dynamodb.describe_backup(BackupArn=backup)["BackupDescription"]["BackupDetails"]["BackupStatus"]
+        replicas = dynamodb.describe_table(TableName=table)["Table"].get("Replicas", [])
+        return status == "AVAILABLE" and [one["ReplicaStatus"] for one in replicas] == ["ACTIVE"]
+
+    wait_until(is_ready, timeout_s=TIMEOUT_S, what="the backup and the replica")
+    dynamodb.restore_table_from_backup(BackupArn=backup, TargetTableName=f"{table}-restored")
+    places = [(dynamodb, table), (dynamodb, f"{table}-restored"), (west, table)]
+    statuses = [one.describe_contributor_insights(TableName=name)["ContributorInsightsStatus"] for one, name in places]
+    assert statuses == ["ENABLED", "DISABLED", "DISABLED"]
+    dynamodb.update_table(TableName=table, ReplicaUpdates=[{"Delete": {"RegionName": "us-west-2"}}])
+    dynamodb.get_waiter("table_exists").wait(TableName=places[1][1], WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+    dynamodb.delete_backup(BackupArn=backup)
+
+
+def allow(*actions: str, resource: str = "*", **more: Any) -> dict[str, Any]:
+    return {"Effect": "Allow", "Action": list(actions), "Resource": resource} | more
+
+
+REPORTS = allow("cloudwatch:GetInsightRuleReport", resource="arn:aws:cloudwatch:*:*:insight-rule/DynamoDB*-PKC-*")
+OWN_KEY = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": ["mine"]}}
+USERS = {
+    "reader": [REPORTS, allow("dynamodb:Scan", "kms:Decrypt", "cloudwatch:ListMetrics")],
+    "tenant": [REPORTS, allow("dynamodb:*", Condition=OWN_KEY), allow("kms:Decrypt")],
+    "denied": [allow("*"), allow("dynamodb:*") | {"Effect": "Deny"}],
+    "nokey": [REPORTS, allow("dynamodb:*")],
+}
+
+
+@pytest.fixture(scope="module")
+def secure(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
+    """It also serves all regions as one."""
+    users = {
+        name: {
+            "access_keys": [{"id": name.upper(), "secret": f"the-secret-key-of-{name}"}],
+            "policies": [{"Version": "2012-10-17", "Statement": statements}],
+        }
+        for name, statements in USERS.items()
+    }
+    overrides = {"partitions": {"count": 1}, "dynamodb_local": {"shared_db": True}}
+    return make_cluster(secure=True, access=json.dumps({"users": users}), overrides=overrides)
+
+
+def test_a_report_needs_the_rule_the_items_and_the_kms_key(secure: LocalCluster) -> None:
+    dynamodb, kms = secure.dynamodb(), secure.client("kms")
+    key_id = kms.create_key()["KeyMetadata"]["KeyId"]
+    dynamodb.create_table(
+        TableName="Orders",
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+        SSESpecification={"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key_id},
+    )
+    dynamodb.get_waiter("table_exists").wait(TableName="Orders", WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+    assert "kms:Decrypt" in error_of(enable, dynamodb=secure.dynamodb(user="nokey"), table="Orders")[2]
+    rules = enable(dynamodb, "Orders")
+    dynamodb.put_item(TableName="Orders", Item={"pk": {"S": "theirs"}})
+    for protocol in PROTOCOLS:
+        reader = cloudwatch(secure, protocol, user="reader", region="eu-west-1")
+        assert contributors(reader, rules["PKC"]) == {"theirs": 3}
+        assert len(reader.list_metrics()["Metrics"]) == 2
+        assert error_of(contributors, client=reader, rule=rules["PKT"])[:2] == (403, "AccessDenied")
+        assert "cloudwatch:DescribeInsightRules on resource: *" in error_of(reader.describe_insight_rules)[2]
+    for user, text in (("tenant", "dynamodb:Scan"), ("denied", "explicit deny"), ("nokey", "kms:Decrypt")):
+        assert text in error_of(contributors, client=cloudwatch(secure, user=user), rule=rules["PKC"])[2]
+    kms.disable_key(KeyId=key_id)
+    assert "DisabledException" in error_of(contributors, client=reader, rule=rules["PKC"])[2]
+    assert statistic(cloudwatch(secure), "ConsumedWriteCapacityUnits", TableName="Orders") == 1
+
+
+def test_wrong_keys_and_old_clients_get_errors_that_they_can_read(
+    secure: LocalCluster, shared_cluster: LocalCluster
+) -> None:
+    for protocol in PROTOCOLS:
+        client = cloudwatch(secure, protocol, credentials=Credentials("READER", "wrong"))
+        assert error_of(client.list_metrics)[:2] == (403, "SignatureDoesNotMatch")
+    for cluster in (secure, shared_cluster):
+        _, code, message = error_of(cloudwatch(cluster, "query").list_metrics)
+        assert (code, "Upgrade the AWS SDK" in message) == ("UnsupportedProtocol", True)
+
+
+def test_a_recorded_policy_covers_later_rules_of_the_table(secure: LocalCluster) -> None:
+    make_table(secure.dynamodb(), "Recorded")
+    rule = enable(secure.dynamodb(), "Recorded")["PKT"]
+    request = f"RuleName={rule!r}, StartTime=0, EndTime=3600, Period=3600"
+    program = f"import boto3; boto3.client('cloudwatch').get_insight_rule_report({request})"
+    command = ["policy", "record", "--data", str(secure.data), "--", sys.executable, "-c", program]
+    done = subprocess.run(
+        [sys.executable, "-P", "-m", "trizone_server", *command],
+        env=os.environ | {"AWS_ENDPOINT_URL_CLOUDWATCH": "not-a-url"},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+    )
+    assert done.returncode == 0, done.stderr
+    assert {one["Action"][0]: one["Resource"][0].split(":")[5] for one in json.loads(done.stdout)["Statement"]} == {
+        "cloudwatch:GetInsightRuleReport": "insight-rule/DynamoDBContributorInsights-PKT-Recorded-*",
+        "dynamodb:Scan": "table/Recorded",
+    }

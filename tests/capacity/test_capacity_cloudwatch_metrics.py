@@ -1,0 +1,306 @@
+"""CloudWatch's metrics, periods, reports and request checks, computed from given minutes."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import cbor2
+import orjson
+import pytest
+
+from access.callers import UNRESTRICTED
+from dynamo.errors import DynamoError
+from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.throttling import Limit
+from router.http.cloudwatch import json_of_cbor
+from services.capacity.minutes import Flow, HotKey, KeyMinute, Minute
+from services.capacity.recorder import Recorder
+from services.cloudwatch import metrics
+from services.cloudwatch.endpoint import HANDLERS, parse_request
+from services.cloudwatch.metrics import AWS_NAMESPACE, TRIZONE_NAMESPACE, Metric, Samples
+from services.cloudwatch.metrics_api import METRICS_PER_PAGE_MAX
+from services.cloudwatch.periods import Window, timestamp, window_of
+from services.cloudwatch.report import METRICS, report
+from services.cloudwatch.resources import Resource
+from services.cloudwatch.rules import Rule
+from topology.capacity import Capacity
+from topology.capacity_settings import CapacitySettings
+from topology.tables import ACTIVE, TableInfo, TablesByName
+from wire import catalog_pb2 as pb
+
+pytestmark = pytest.mark.unit
+
+MINUTE, DAY = 60_000, 86_400_000
+ZERO = 20_000 * DAY
+NOW = ZERO + 9 * MINUTE + 30_000
+REGION = "us-east-1"
+
+
+def table(name: str = "T", units: int = 10, **settings: Any) -> TableInfo:
+    keys = KeySchema(KeyAttribute("pk", "S"), KeyAttribute("sk", "N"))
+    settings["ProvisionedThroughput"] = {"ReadCapacityUnits": units, "WriteCapacityUnits": units}
+    return TableInfo(hash(name), name, REGION, ACTIVE, keys, ZERO + 5000, "uuid", settings, b"")
+
+
+def minute(number: int, capacity: Capacity = Capacity(False), **reads: Any) -> Minute:  # noqa: B008
+    return Minute(ZERO + number * MINUTE, Flow(capacity, **{"events": 1} | reads), Flow(Capacity(True)))
+
+
+def test_statistics_of_consumption_are_those_of_single_events() -> None:
+    minutes = [
+        minute(1, units={0: 1.0, 30: 5.0}, events=3, smallest=0.5, largest=4.0),
+        minute(2, units={7: 2.0}, events=1, smallest=2.0, largest=2.0),
+        minute(3, units={7: 9.0}, events=1, smallest=9.0, largest=9.0),
+        minute(5, units={7: 9.0}, events=1, smallest=9.0, largest=9.0),
+    ]
+    ((metric, series),) = metrics.recorded(minutes).items()
+    periods = metrics.by_period(series, Window(ZERO + MINUTE, ZERO + 5 * MINUTE, 2 * MINUTE))
+    assert (metric.name, list(periods)) == ("ConsumedReadCapacityUnits", [ZERO + MINUTE, ZERO + 3 * MINUTE])
+    assert [periods[ZERO + MINUTE].statistic(name) for name in metrics.STATISTICS] == [4, 2, 8, 0.5, 4]
+
+
+def test_real_and_estimated_throttling_have_the_same_names_in_different_namespaces() -> None:
+    limits = {Limit.PROVISIONED: 3, Limit.KEY_RANGE: 2}
+    real = metrics.recorded([minute(0, events=0, throttled_events=4, throttled=limits, throttled_requests={"Scan": 1})])
+    assert {metric: series[ZERO] for metric, series in real.items()} == {
+        Metric(AWS_NAMESPACE, "ReadThrottleEvents"): Samples(4, 4, 1, 1),
+        Metric(AWS_NAMESPACE, "ReadProvisionedThroughputThrottleEvents"): Samples(3, 3, 1, 1),
+        Metric(AWS_NAMESPACE, "ReadKeyRangeThroughputThrottleEvents"): Samples(2, 2, 1, 1),
+        Metric(AWS_NAMESPACE, "ThrottledRequests", "Scan"): Samples(1, 1, 1, 1),
+    }
+    estimated = metrics.estimated({ZERO: ({}, {Limit.MAX_ON_DEMAND: 7, Limit.ACCOUNT: 1})})
+    assert {metric: series[ZERO].total for metric, series in estimated.items()} == {
+        Metric(TRIZONE_NAMESPACE, "WriteThrottleEvents"): 8,
+        Metric(TRIZONE_NAMESPACE, "WriteMaxOnDemandThroughputThrottleEvents"): 7,
+        Metric(TRIZONE_NAMESPACE, "WriteAccountLimitThrottleEvents"): 1,
+    }
+
+
+RAISED = table(ThroughputHistory={"LastIncreaseMs": ZERO + 6 * MINUTE + 1})
+REPLICA = replace(table(), global_table=pb.GlobalTable(settings=[pb.SharedSetting(changed_at_ms=ZERO + 8 * MINUTE)]))
+FIVE = Capacity(False, provisioned=5)
+
+
+@pytest.mark.parametrize(
+    ("given", "minutes", "expected"),
+    [
+        pytest.param(table(), [], [10] * 10, id="an idle table, since its creation"),
+        pytest.param(RAISED, [], [0] * 6 + [10] * 4, id="unknown before a change"),
+        pytest.param(RAISED, [minute(6, FIVE)], [0] * 6 + [10] * 4, id="a minute shows its last value"),
+        pytest.param(
+            RAISED,
+            [minute(3, FIVE._replace(changed_at_ms=ZERO + 2 * MINUTE))],
+            [0, 0, 5, 5, 0, 0, 10, 10, 10, 10],
+            id="an active minute is valid back to its own change",
+        ),
+        pytest.param(table(BillingMode="PAY_PER_REQUEST"), [minute(1, FIVE)], [5, 5] + [0] * 8, id="now on-demand"),
+        pytest.param(table(ProvisionedSinceMs=ZERO + 7 * MINUTE), [minute(2)], [0] * 7 + [10] * 3, id="was on-demand"),
+        pytest.param(REPLICA, [minute(1, FIVE)], [0, 5] + [0] * 6 + [10] * 2, id="changed by another region"),
+    ],
+)
+def test_provisioned_capacity_is_reported_where_it_is_known(
+    given: TableInfo, minutes: list[Minute], expected: list[int]
+) -> None:
+    found = metrics.provisioned(Resource(given), minutes, ZERO - DAY, NOW)
+    series = found[Metric(AWS_NAMESPACE, "ProvisionedReadCapacityUnits")]
+    assert {time_ms: samples.total for time_ms, samples in series.items()} == {
+        ZERO + number * MINUTE: units for number, units in enumerate(expected) if units
+    }
+
+
+@pytest.mark.parametrize(
+    ("age_days", "period_s", "start_s", "is_empty"),
+    [
+        (0, 60, 420, False),
+        (0, 10, 450, False),
+        (1, 10, 420, True),
+        (16, 60, 300, True),
+        (16, 600, 300, False),
+        (64, 3600, 0, False),
+    ],
+)
+def test_older_start_times_are_rounded_further(age_days: int, period_s: int, start_s: int, is_empty: bool) -> None:
+    window = window_of(ZERO + 454_000, NOW, period_s, NOW + age_days * DAY)
+    assert (window.start_ms, window.end_ms == window.start_ms) == (ZERO + start_s * 1000, is_empty)
+
+
+def test_a_report_counts_a_write_three_times_and_can_rank_by_the_busiest_minute() -> None:
+    def hot(**weights: float) -> list[HotKey]:
+        return [HotKey(b"", {"pk": {"S": name}}, weight) for name, weight in weights.items()]
+
+    minutes = [
+        KeyMinute(ZERO, {"reads": hot(steady=4, rare=1), "writes": hot(steady=1)}, {"reads": 6, "writes": 1}),
+        KeyMinute(ZERO + MINUTE, {"reads": hot(spike=10, steady=6)}, {"reads": 16}),
+    ]
+    rule, window = Rule(Resource(table()), False, False, ZERO), Window(ZERO, NOW, 5 * MINUTE)
+    found = report(rule, minutes, window, "Sum", 2, list(METRICS))
+    assert [(one["Keys"], one["ApproximateAggregateValue"]) for one in found["Contributors"]] == [
+        (["steady"], 13),
+        (["spike"], 10),
+    ]
+    assert found["Contributors"][0]["Datapoints"] == [{"Timestamp": timestamp(ZERO), "ApproximateValue": 13}]
+    assert (found["AggregateValue"], found["ApproximateUniqueCount"]) == (25, 3)
+    assert found["MetricDatapoints"] == [
+        {"Timestamp": timestamp(ZERO), "UniqueContributors": 3, "MaxContributorValue": 13, "SampleCount": 4}
+        | {"Sum": 25, "Minimum": 1, "Maximum": 10, "Average": 6}
+    ]
+    assert report(rule, minutes, window, "Maximum", 1, [])["Contributors"][0]["Keys"] == ["spike"]
+
+
+class NoHistory(Recorder):
+    def __init__(self) -> None:
+        self.reads = asyncio.Semaphore()
+
+    def records(self, *_arguments: Any) -> list[Any]:
+        return []
+
+
+def call(operation: str, tables: list[TableInfo], **request: Any) -> Any:
+    """Runs an operation on idle tables."""
+
+    async def offload(work: Any, *arguments: Any) -> Any:
+        return work(*arguments)
+
+    by_name = {(REGION, one.name): one for one in tables}
+    cluster: Any = SimpleNamespace(
+        copy=SimpleNamespace(tables=TablesByName(1, by_name, {}, by_name), partition_map=None, level=0),
+        clock=SimpleNamespace(wall_ms=lambda: NOW),
+        settings=SimpleNamespace(capacity=CapacitySettings()),
+        recorder=NoHistory(),
+        offload=offload,
+    )
+    parsed = parse_request(operation, orjson.dumps(request))
+    return asyncio.run(HANDLERS[operation](cluster, UNRESTRICTED, REGION, parsed))
+
+
+def pages(operation: str, tables: list[TableInfo], **request: Any) -> list[Any]:
+    found = [call(operation, tables, **request)]
+    while "NextToken" in found[-1]:
+        found.append(call(operation, tables, **request, NextToken=found[-1]["NextToken"]))
+    return found
+
+
+def test_listing_returns_every_metric_once() -> None:
+    tables = [table(f"T{number}") for number in range(260)] + [table("A", BillingMode="PAY_PER_REQUEST")]
+    listed = pages("ListMetrics", tables)
+    assert [len(page["Metrics"]) for page in listed] == [METRICS_PER_PAGE_MAX, METRICS_PER_PAGE_MAX, 42]
+    assert len({str(one) for page in listed for one in page["Metrics"]}) == 1042
+    few = pages("ListMetrics", tables, MetricName="ConsumedReadCapacityUnits", Dimensions=[{"Name": "TableName"}])
+    assert [len(page["Metrics"]) for page in few] == [250, 11]
+    for wanted in ({"Namespace": "AWS/EC2"}, {"Dimensions": [{"Name": "Operation"}]}, {"OwningAccount": "1"}):
+        assert call("ListMetrics", tables[:1], **wanted) == {"Metrics": []}
+
+
+METRIC = {
+    "Namespace": AWS_NAMESPACE,
+    "MetricName": "ProvisionedReadCapacityUnits",
+    "Dimensions": [{"Name": "TableName", "Value": "T"}],
+}
+RANGE = {"StartTime": ZERO / 1000, "EndTime": NOW / 1000}
+STATISTICS = METRIC | RANGE | {"Period": 60, "Statistics": ["Sum"]}
+
+
+def query(name: str = "a", **changes: Any) -> dict[str, Any]:
+    return {"Id": name, "MetricStat": {"Metric": METRIC, "Period": 60, "Stat": "Sum"} | changes}
+
+
+@pytest.mark.parametrize("order", ["TimestampAscending", "TimestampDescending"])
+def test_the_pages_of_metric_data_add_up_to_the_whole(order: str) -> None:
+    queries = [query(), query("hidden") | {"ReturnData": False}, query("b", Period=300), query("c", Unit="Bytes")]
+    request = RANGE | {"MetricDataQueries": queries, "ScanBy": order}
+    whole = call("GetMetricData", [table()], **request)["MetricDataResults"]
+    assert {one["Id"]: one["Values"] for one in whole} == {"a": [10] * 10, "b": [50] * 2, "c": []}
+    assert whole[0]["Timestamps"] == sorted(whole[0]["Timestamps"], reverse=order == "TimestampDescending")
+    for size in (1, 5, 11):
+        parts = [page["MetricDataResults"] for page in pages("GetMetricData", [table()], **request, MaxDatapoints=size)]
+        assert len(parts) == -(-12 // size)
+        assert [part[1]["StatusCode"] for part in (parts[0], parts[-1])] == ["PartialData", "Complete"]
+        for number, result in enumerate(whole):
+            assert [time for part in parts for time in part[number]["Timestamps"]] == result["Timestamps"]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"Namespace": "AWS/EC2"},
+        {"Dimensions": []},
+        {"Dimensions": [*METRIC["Dimensions"], {"Name": "Other", "Value": "x"}]},
+        {"Dimensions": [*METRIC["Dimensions"], {"Name": "GlobalSecondaryIndexName", "Value": "x"}]},
+        {"Unit": "Percent"},
+    ],
+)
+def test_a_metric_must_match_exactly(changes: dict[str, Any]) -> None:
+    assert len(call("GetMetricStatistics", [table()], **STATISTICS)["Datapoints"]) == 10
+    assert call("GetMetricStatistics", [table()], **STATISTICS | changes)["Datapoints"] == []
+
+
+DATA = RANGE | {"MetricDataQueries": [query()]}
+REPORT = RANGE | {"RuleName": "absent", "Period": 60}
+
+
+@pytest.mark.parametrize(
+    ("operation", "members", "code", "text"),
+    [
+        ("GetMetricStatistics", STATISTICS | {"Period": None}, "MissingRequiredParameter", "Period is required."),
+        ("GetMetricStatistics", STATISTICS | {"Period": 90}, "InvalidParameterValue", "must be a multiple of 60."),
+        ("GetMetricStatistics", STATISTICS | {"Period": 7}, "InvalidParameterValue", "set [1, 5, 10, 20, 30]."),
+        ("GetMetricStatistics", STATISTICS | {"EndTime": 1}, "InvalidParameterValue", "must be less than"),
+        ("GetMetricStatistics", STATISTICS | {"EndTime": 1e308}, "InvalidParameterValue", "1970 and 9999"),
+        ("GetMetricStatistics", STATISTICS | {"Statistics": None}, "InvalidParameterCombination", "At least one"),
+        ("GetMetricStatistics", STATISTICS | {"Statistics": ["sum"]}, "Validation", "enum value set"),
+        ("GetMetricStatistics", STATISTICS | {"ExtendedStatistics": ["p99"]}, "InvalidParameterValue", "percentiles"),
+        (
+            "GetMetricStatistics",
+            STATISTICS | {"EndTime": ZERO / 1000 + 1441 * 60},
+            "InvalidParameterCombination",
+            "up to 1,441 datapoints, which exceeds the limit of 1,440.",
+        ),
+        ("GetMetricData", DATA | {"MetricDataQueries": [{"Id": "e", "Expression": "a*2"}]}, "Validation", "math"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [{"Id": "e"}]}, "Validation", "1.MetricStat is required.\n"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query("A")]}, "Validation", "expected pattern ^[a-z]"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query()] * 2}, "Validation", "are not unique"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query()] * 501}, "Validation", "greater than 500"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query(Stat="p99")]}, "Validation", "percentiles"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query(Period=61)]}, "Validation", "multiple of 60"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [query(Metric={})]}, "Validation", "Namespace is required"),
+        ("GetMetricData", DATA | {"MetricDataQueries": [None]}, "Validation", "must not be null"),
+        ("GetMetricData", DATA | {"MaxDatapoints": 0}, "Validation", "must not equal 0"),
+        ("GetMetricData", DATA | {"NextToken": "é"}, "InvalidNextToken", "not valid"),
+        ("DescribeInsightRules", {"NextToken": "WzFd"}, "InvalidNextToken", "not valid"),
+        ("GetInsightRuleReport", REPORT, "ResourceNotFound", "absent does not exist"),
+        ("GetInsightRuleReport", REPORT | {"MaxContributorCount": 26}, "InvalidParameterValue", "between 1 and 25"),
+        ("GetInsightRuleReport", REPORT | {"OrderBy": "Average"}, "InvalidParameterValue", "[Sum, Maximum]"),
+        ("GetInsightRuleReport", REPORT | {"Metrics": ["p99"]}, "InvalidParameterValue", "UniqueContributors"),
+    ],
+)
+def test_invalid_requests_are_refused(operation: str, members: dict[str, Any], code: str, text: str) -> None:
+    with pytest.raises(DynamoError) as raised:
+        call(operation, [table()], **members)
+    assert raised.value.code.removesuffix("Exception") == code
+    assert text in raised.value.message
+
+
+def test_cbor_timestamps_become_numbers() -> None:
+    body = cbor2.dumps({"A": [timestamp(1500), timestamp(2000)]}, datetime_as_timestamp=True)
+    assert json_of_cbor(body) == b'{"A":[1.5,2]}'
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        pytest.param(cbor2.dumps({"A": [[1]] * 2}, value_sharing=True), id="shared references"),
+        pytest.param(cbor2.dumps({"A": 1 << 70}), id="a big number"),
+        pytest.param(cbor2.dumps({"A": b"x"}), id="bytes"),
+        pytest.param(cbor2.dumps({1: 1}), id="a key that is not text"),
+        pytest.param(b"\xa1\x61A" + b"\x81" * 100 + b"\x01", id="deep nesting"),
+        pytest.param(b"\xa1\x61A\x9b\x00\x00\x00\xff\xff\xff\xff\xff", id="a length without content"),
+        pytest.param(b"\xa1\x61\xff\x01", id="invalid UTF-8"),
+        pytest.param(b"\x80", id="not a map"),
+    ],
+)
+def test_other_cbor_is_refused(body: bytes) -> None:
+    with pytest.raises(DynamoError, match="SerializationException"):
+        json_of_cbor(body)
