@@ -79,6 +79,7 @@ class NodeHost:
             leader_of=self._leader_of,
             send=self._send_to_partition,
             index_wait_ms=settings.index_wait_ms,
+            capacity=settings.capacity,
         )
         parts = NodeParts(
             settings=settings,

@@ -13,6 +13,7 @@ from typing import Concatenate, ParamSpec, Protocol, TypeVar
 
 from replication.group import ReplicationSettings
 from replication.messages import PeerMessage
+from topology.capacity_settings import CapacitySettings
 from topology.settings import MembershipSettings, StreamSettings
 
 
@@ -85,6 +86,7 @@ class HostSettings:
     index_wait_ms: int = 0
     streams: StreamSettings = field(default_factory=StreamSettings)
     membership: MembershipSettings = field(default_factory=MembershipSettings)
+    capacity: CapacitySettings = field(default_factory=CapacitySettings)
     # As in ClusterSettings.
     leaders_az: str = ""
     # Of requests under way and their answers (node.memory).

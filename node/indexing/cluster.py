@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from node.indexing.backfill_pace import backfill_rates
+from topology.capacity_settings import CapacitySettings
 from topology.catalog import ring_of
 from topology.moves import holders
 from topology.ring import PartitionRing
@@ -40,6 +42,10 @@ class ClusterView(Protocol):
 
     def is_loading(self, table_id: int) -> bool:
         """Whether a restore or an import fills the table."""
+        ...
+
+    def backfill_rate(self, index_id: int) -> float | None:
+        """The write units per second that one partition may use to backfill an index; None: there is no limit."""
         ...
 
     @property
@@ -89,6 +95,7 @@ class CatalogCluster:
         leader_of: Callable[[int], str | None],
         send: Callable[[str, int, PartitionMessage], None],
         index_wait_ms: int = 0,
+        capacity: CapacitySettings | None = None,
     ) -> None:
         """`first_replicas` and `index_wait_ms` are what the settings say: that holds until a catalog is known."""
         self.leader_of = leader_of
@@ -103,6 +110,8 @@ class CatalogCluster:
         self._ring: PartitionRing | None = None
         self._index_delay_ms = 0
         self._loading: set[int] | None = None
+        self._capacity = capacity or CapacitySettings()
+        self._backfill_rates: dict[int, float] | None = None
         self._index_wait_setting_ms = self._index_wait_ms = index_wait_ms
 
     def _refresh(self) -> None:
@@ -114,6 +123,7 @@ class CatalogCluster:
         self._index_wait_ms = in_force(catalog, "index_wait_ms", self._index_wait_setting_ms)
         self._ring = ring_of(catalog)
         self._loading = None
+        self._backfill_rates = None
         replicas = {one.id: holders(one) for one in catalog.partitions if one.replicas}
         self._replicas = {**self._first_replicas, **replicas}
 
@@ -136,6 +146,13 @@ class CatalogCluster:
             tables = (self._catalog() or catalog_pb2.Catalog()).tables
             self._loading = {table.table_id for table in tables if table.load_job_json}
         return table_id in self._loading
+
+    def backfill_rate(self, index_id: int) -> float | None:
+        """The write units per second that one partition may use to backfill an index; None: there is no limit."""
+        self._refresh()
+        if self._backfill_rates is None:
+            self._backfill_rates = backfill_rates(self._catalog() or catalog_pb2.Catalog(), self._capacity)
+        return self._backfill_rates.get(index_id)
 
     @property
     def is_known(self) -> bool:

@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 from dynamo.indexes import IndexDefinition
 from node.indexing.answers import HeldAnswers
-from node.indexing.backfill import next_step
+from node.indexing.backfill import next_step, units_of
+from node.indexing.backfill_pace import STEP_S, BackfillDebts
 from node.indexing.cluster import ClusterView
 from node.indexing.feeder import Batch, Feeder
 from node.indexing.pace import IndexPace
@@ -72,6 +73,7 @@ class IndexLeader:
         self._failures: dict[int, int] = {}
         # Index id -> when its next step may be tried; infinite until the turn of the failure ends.
         self._retry_at: dict[int, float] = {}
+        self._debts = BackfillDebts(cluster.backfill_rate)
 
     @property
     def is_overloaded(self) -> bool:
@@ -83,7 +85,8 @@ class IndexLeader:
     def next_event_at(self) -> float:
         """When time alone makes this want a turn."""
         feeder_at = self._feeder.next_event_at if self._feeder is not None else math.inf
-        return min([feeder_at, *self._retry_at.values()]) if self._retry_at else feeder_at
+        at = min(feeder_at, self._debts.next_event_at)
+        return min([at, *self._retry_at.values()]) if self._retry_at else at
 
     def turn_begins(self, now: float) -> None:
         """Writes are about to be judged."""
@@ -100,6 +103,8 @@ class IndexLeader:
             self._pace.count(outbox_bytes - self._counted_bytes, now)
             self._counted_bytes = outbox_bytes
         may_step = self._retry_steps(now) if self._retry_at else False
+        if self._debts.units and self._debts.repay(now):
+            may_step = True
         if self._state.outbox:
             return self._feed(now) or may_step
         if self._feeder is not None:
@@ -168,7 +173,11 @@ class IndexLeader:
         for index_id in sorted(self._state.unfinished_backfills):
             # Writes that were judged before this leader knew the index carry no change for it: the scan must find them.
             gate = self._gates.setdefault(index_id, self._group.journal.last_index)
-            if self._group.applied_index >= gate and index_id not in self._retry_at:
+            if (
+                self._group.applied_index >= gate
+                and index_id not in self._retry_at
+                and index_id not in self._debts.units
+            ):
                 return index_id
         return None
 
@@ -191,6 +200,8 @@ class IndexLeader:
             self._retry_at[index_id] = math.inf
             return None
         self._failures.pop(index_id, None)
+        if not step.done and step.index_changes and self._cluster.backfill_rate(index_id) is not None:
+            self._debts.units[index_id] = sum(map(units_of, step.index_changes))
         entry.backfill_steps.append(step)
         self._backfilling = True
         return self._step_ended
@@ -198,12 +209,14 @@ class IndexLeader:
     def _next_step(self, index_id: int, newest: Callable[[bytes, bytes | None], bytes | None]) -> log_pb2.BackfillStep:
         table_id = self._state.table_of_index(index_id)
         cursor = self._state.backfills[index_id].cursor
+        rate = self._cluster.backfill_rate(index_id)
         return next_step(
             self._definition(table_id, index_id),
             self._state.rows_after(table_id, cursor),
             lambda key, stored: newest(keyspace.item_key(table_id, key), stored),
             cursor,
             self._cluster.locate,
+            math.inf if rate is None else rate * STEP_S,
         )
 
     def _retry_steps(self, now: float) -> bool:

@@ -285,6 +285,26 @@ def test_an_index_that_is_added_gets_every_item_that_fits(
     assert sum(rows(cluster.leader(1), ADDED.index_id).values()) == 50
 
 
+def test_a_backfill_follows_the_capacity_of_a_throttled_table(cluster: QuietCluster, asker: Asker) -> None:
+    asker.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
+    cluster.run(0.2)
+    catalog = simulated_catalog(version=2)
+    table = catalog.tables.add(table_id=TABLE_ID, state=catalog_pb2.TABLE_ACTIVE, indexes=[ADDED])
+    table.partition_key.type = catalog_pb2.KEY_S
+    table.indexes[0].state = catalog_pb2.INDEX_BACKFILLING
+    table.indexes[0].settings_json = b'{"ProvisionedThroughput": {"WriteCapacityUnits": 10}}'
+    catalog.throttling.add(is_on=True)
+    cluster.publish(catalog)
+    begin(cluster, [ADDED], backfill=True)
+    cluster.run(6.0)
+    # All items are in one of the two partitions, which has half of the capacity.
+    assert 28 <= sum(rows(cluster.leader(1), ADDED.index_id).values()) <= 33
+    cluster.publish(simulated_catalog(version=3))
+    cluster.run(1.0)
+    assert is_full(cluster, ADDED.index_id)
+    check(cluster, ADDED)
+
+
 def test_a_backfill_omits_what_does_not_fit(cluster: QuietCluster, asker: Asker) -> None:
     by_number = catalog_pb2.Index(
         index_id=TABLE_ID + 9,

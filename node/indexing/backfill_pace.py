@@ -1,0 +1,72 @@
+"""Paces the backfill of a new global index by its write capacity while its table is throttled. Pure.
+
+Invariants: each partition takes an equal share, without asking the others. A backfill that is not paced leaves no trace
+here. A waiting backfill notices a new capacity or switch within CHECK_S.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Final
+
+from topology.capacity import capacity_of, rules_of
+from topology.capacity_settings import CapacitySettings
+from topology.placement import CATALOG_PARTITION
+from topology.tables import tables_of
+from topology.throttling import Switches
+from wire import catalog_pb2 as pb
+
+# A step writes as much as the capacity allows in this time, but at least one item.
+STEP_S: Final = 0.25
+CHECK_S: Final = 0.25
+
+
+def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int, float]:
+    """By the id of each index that is paced, the write units per second for one partition.
+
+    The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are those that
+    encryption rebuilds, which have no name.
+    """
+    switches = Switches(catalog, setting=settings.throttling)
+    if not switches.is_any_on:
+        return {}
+    building = [
+        table
+        for table in catalog.tables
+        if table.state == pb.TABLE_ACTIVE and any(index.state != pb.INDEX_ACTIVE for index in table.indexes)
+    ]
+    partitions = sum(partition.id != CATALOG_PARTITION for partition in catalog.partitions)
+    rates = {}
+    for table in tables_of(pb.Catalog(tables=building)).by_id.values():
+        switch = switches.of(table)
+        if switch is not None and not switch.is_frozen:
+            for index in table.global_indexes:
+                rules = rules_of(capacity_of(table, index, is_write=True), settings, partitions)
+                rates[index.index_id] = min(rule.rate for rule in rules.whole) / partitions
+    return rates
+
+
+class BackfillDebts:
+    """The units that the backfills of one leadership have written ahead of their rates."""
+
+    def __init__(self, rate_of: Callable[[int], float | None]) -> None:
+        """`rate_of` returns the units per second for an index id, or None if it is not paced."""
+        self._rate_of = rate_of
+        # By index id. An index that is in here must wait.
+        self.units: dict[int, float] = {}
+        self._repaid_at: dict[int, float] = {}
+        self.next_event_at = math.inf
+
+    def repay(self, now: float) -> bool:
+        """Call it at the end of each turn while there are `units`. Returns whether a backfill may now continue."""
+        waiting = len(self.units)
+        self.next_event_at = math.inf
+        for index_id, units in list(self.units.items()):
+            rate, elapsed_s = self._rate_of(index_id), now - self._repaid_at.pop(index_id, now)
+            if rate is None or units <= rate * elapsed_s:
+                del self.units[index_id]
+                continue
+            self.units[index_id], self._repaid_at[index_id] = units - rate * elapsed_s, now
+            self.next_event_at = min(self.next_event_at, now + min(CHECK_S, self.units[index_id] / rate))
+        return len(self.units) < waiting
