@@ -5,8 +5,7 @@ Invariant: a string never becomes a spreadsheet formula unless the user asks for
 
 from __future__ import annotations
 
-import csv
-import io
+import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -37,8 +36,9 @@ class CsvRows:
         self.flattened = 0
         self._columns = columns
         self._escapes_formulas = escapes_formulas
-        self._buffer = io.StringIO()
-        self._writer = csv.writer(self._buffer, delimiter=delimiter)
+        self._delimiter = delimiter
+        # A spreadsheet may also split at other delimiters, and the text after one could be a formula.
+        self._needs_quotes = re.compile(f'[",;\t\r\n{re.escape(delimiter)}]').search
 
     def header(self) -> str:
         """The first line."""
@@ -49,10 +49,9 @@ class CsvRows:
         return self._line([self._field(item[name]) if name in item else "" for name in self._columns])
 
     def _line(self, fields: list[str]) -> str:
-        self._buffer.seek(0)
-        self._buffer.truncate()
-        self._writer.writerow(fields)
-        return self._buffer.getvalue()
+        cells = ['"' + text.replace('"', '""') + '"' if self._needs_quotes(text) else text for text in fields]
+        # Readers skip an empty line.
+        return (self._delimiter.join(cells) or '""') + "\r\n"
 
     def _field(self, value: AttributeValue) -> str:
         ((kind, inner),) = value.items()
