@@ -35,6 +35,9 @@ def redirected(
     """
     result = {name: value for name, value in environment.items() if name not in _REMOVED} | dict(cluster)
     result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])
+    if ca_file := cluster.get("AWS_CA_BUNDLE"):
+        # The SDK for JavaScript does not read AWS_CA_BUNDLE.
+        result["NODE_EXTRA_CA_CERTS"] = ca_file
     region = environment_region(environment)
     if region and keeps_region:
         result |= dict.fromkeys(_REGIONS, region)

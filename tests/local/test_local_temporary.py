@@ -22,7 +22,7 @@ CLUSTER = {"AWS_ENDPOINT_URL": "http://127.0.0.1:1", "AWS_REGION": "us-east-1", 
 
 def planned(tmp_path, text=None, **options):
     settings = read_settings(SHIPPED_CONFIG) if text is None else load_settings(text, "cluster.yaml")
-    template = for_tests(settings, tmp_path, is_users_file=text is not None)
+    template = for_tests(settings, tmp_path, is_users_file=text is not None, adds_dax=options.get("dax", False))
     (one,) = plan_for(ClusterFolder(tmp_path / "data"), StartOptions(**options), template).wanted.values()
     return one
 
@@ -50,6 +50,14 @@ def test_the_place_of_the_leaders_does_not_depend_on_the_number_of_cores(tmp_pat
     assert planned(tmp_path, text).partitions.leaders == expected
 
 
+@pytest.mark.parametrize(
+    ("text", "dax", "expected"),
+    [(None, False, 60_000), (None, True, 5000), ("capacity: {save_interval_ms: 200}", False, 200)],
+)
+def test_a_lone_router_saves_its_capacity_history_rarely(tmp_path, text, dax, expected):
+    assert planned(tmp_path, text, dax=dax).capacity.save_interval_ms == expected
+
+
 def test_a_temporary_cluster_never_uses_the_stores_that_a_settings_file_names(tmp_path):
     nodes = [f"{{id: n{n}, az: z{n}, port: 700{n}, metrics_port: 701{n}, data: /srv/n{n}}}" for n in (1, 2, 3)]
     settings = planned(tmp_path, f"nodes: [{', '.join(nodes)}]")
@@ -70,6 +78,12 @@ def test_variables_that_lead_to_aws_are_replaced_and_others_stay():
     assert result["AWS_ENDPOINT_URL_DYNAMODB"] == result["AWS_ENDPOINT_URL"] == CLUSTER["AWS_ENDPOINT_URL"]
     assert result["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] == "false"
     assert result["AWS_ENDPOINT_URL_S3"] == real["AWS_ENDPOINT_URL_S3"]
+
+
+def test_node_js_trusts_a_secure_cluster():
+    assert "NODE_EXTRA_CA_CERTS" not in redirected({}, CLUSTER, host="127.0.0.1", keeps_region=True)
+    result = redirected({}, CLUSTER | {"AWS_CA_BUNDLE": "ca.pem"}, host="127.0.0.1", keeps_region=True)
+    assert result["NODE_EXTRA_CA_CERTS"] == "ca.pem"
 
 
 @pytest.mark.parametrize(("keeps_region", "expected"), [(True, "eu-west-1"), (False, "us-east-1")])
