@@ -46,6 +46,7 @@ from local.status_text import (
     summary,
     trouble_lines,
 )
+from local.throttling import summary_line, summary_of
 from topology.addresses import is_loopback
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings
@@ -121,6 +122,10 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
         documents[region] = found.to_json() | {"warnings": warnings, "advice": advice} | encryption
         if by_report.get("backups"):
             documents[region]["backup_warnings"] = by_report["backups"]
+        statuses = [answer.status for answer in answers[0] if answer.status is not None]
+        if throttling := summary_of(statuses, setting=settings.capacity.throttling):
+            documents[region]["throttling"] = throttling
+            notes.append(summary_line(throttling, f"{TRIZONE} throttle{folder.option}"))
         if settings.private_links:
             documents[region]["private_links"] = link_rows(settings)
         if as_json:

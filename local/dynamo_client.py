@@ -6,7 +6,7 @@ callers send only requests that do no harm when they are sent twice.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from threading import Event
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ import orjson
 from dynamo.records import record_json
 from local.credentials import DENIAL_HINT, DENIALS, RouterClient
 from local.errors import EXIT_USAGE, CommandError
-from local.invocation import Commands
+from local.invocation import TRIZONE, Commands
 from runtime.clock import SystemClock
 from runtime.texts import printable
 from topology.region_settings import REGION_NAME
@@ -28,6 +28,8 @@ CONNECTIONS_MAX: Final = 8
 RESPONSE_S_MAX: Final = 15.0
 # How long a request is retried: longer than an election or the restart of a router.
 RETRY_S_MAX: Final = 30.0
+# How long requests wait for a throttled table that accepts none of them. One page of a Scan can cost 256 units.
+THROTTLED_S_MAX: Final = 600.0
 _PAUSE_S_MIN: Final = 0.005
 _PAUSE_S_MAX: Final = 1.0
 _THROTTLED: Final = ("ThrottlingException", "ProvisionedThroughputExceededException", "RequestLimitExceeded")
@@ -46,14 +48,24 @@ class DynamoClient:
     """A thread-safe client for one region. Making it, and every method, raises CommandError."""
 
     def __init__(
-        self, settings: ClusterSettings, routers: Sequence[RouterSettings], region: str, commands: Commands
+        self,
+        settings: ClusterSettings,
+        routers: Sequence[RouterSettings],
+        region: str,
+        commands: Commands,
+        now_s: Callable[[], float] = SystemClock.monotonic,
     ) -> None:
         if not REGION_NAME.fullmatch(region):
             raise CommandError(f"invalid region {region!r}", hint="use a name such as us-east-1", exit_code=EXIT_USAGE)
         self.region = region
+        self._now_s = now_s
         self._commands = commands
         self._routers = [RouterClient(settings, one, RESPONSE_S_MAX, idle_max=CONNECTIONS_MAX) for one in routers]
         self._closed = Event()
+        # Called whenever a request is refused for lack of capacity.
+        self.on_throttled: Callable[[], None] = lambda: None
+        # When a request last succeeded, and when a table last was short of capacity.
+        self._served_at_s = self._throttled_at_s = self._now_s()
 
     def close(self) -> None:
         """Close the connections, and end the retries of other threads."""
@@ -74,20 +86,35 @@ class DynamoClient:
                 self._routers, reason = [*routers[1:], routers[0]], str(error)
                 continue
             if response.status == 200:
+                self._served_at_s = self._now_s()
                 return members
             code = members.get("__type", "").rpartition("#")[2]
             reason = members.get("message") or members.get("Message") or code
             if response.status < 500 and code not in _THROTTLED:
                 raise Rejected(code, reason)
+            if "ThrottlingReasons" in members or "throttlingReasons" in members:
+                self._wait_for_capacity(operation, reason)
         raise CommandError(printable(f"{operation} keeps failing: {reason}"), hint=self._commands.status)
 
+    def _wait_for_capacity(self, operation: str, reason: str) -> None:
+        self.on_throttled()
+        self._throttled_at_s = self._now_s()
+        if self._throttled_at_s - self._served_at_s > THROTTLED_S_MAX:
+            hint = f"raise the table's capacity, or run `{TRIZONE} throttle off TABLE`"
+            raise CommandError(printable(f"{operation} keeps being throttled: {reason}"), hint=hint)
+
     def attempts(self) -> Iterator[None]:
-        """Yields at once, and then after growing pauses until RETRY_S_MAX have passed or the client is closed."""
+        """Yields at once, and then after growing pauses until RETRY_S_MAX have passed or the client is closed.
+
+        That time starts again whenever a table is short of capacity.
+        """
         if self._closed.is_set():
             return
-        deadline_s, pause_s = SystemClock.monotonic() + RETRY_S_MAX, _PAUSE_S_MIN
+        started_s, pause_s = self._now_s(), _PAUSE_S_MIN
         yield
-        while SystemClock.monotonic() < deadline_s and not self._closed.wait(pause_s):
+        while self._now_s() < max(started_s, self._throttled_at_s) + RETRY_S_MAX:
+            if self._closed.wait(pause_s):
+                return
             pause_s = min(2 * pause_s, _PAUSE_S_MAX)
             yield
 
@@ -110,6 +137,9 @@ class DynamoClient:
         """Write up to 25 items (dynamo.records) with different keys."""
         left: Json = {table: [{"PutRequest": {"Item": orjson.Fragment(record_json(one))}} for one in records]}
         for _ in self.attempts():
-            if not (left := self.call("BatchWriteItem", RequestItems=left).get("UnprocessedItems", {})):
+            sent, left = left, self.call("BatchWriteItem", RequestItems=left).get("UnprocessedItems", {})
+            if not left:
                 return
+            if sum(map(len, left.values())) < sum(map(len, sent.values())):
+                self._throttled_at_s = self._now_s()
         raise CommandError(f"{table} is not accepting writes", hint=self._commands.status)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
 
 from cli.backups.names import no_such_table
+from cli.console import note
 from local.credentials import DEFAULT_REGION
 from local.dynamo_client import DynamoClient, Json
 from local.errors import CommandError
 from local.folder import ClusterFolder
+from local.invocation import TRIZONE
 from local.probe import ask_routers
 from topology.certificates import operator_certificates
 
@@ -33,6 +36,8 @@ class TableClient(DynamoClient):
         if not ready:
             raise CommandError("none of the cluster's routers is ready", hint=self._commands.status)
         self.table = table
+        command = f"{TRIZONE} throttle off {table.rpartition('/')[2]} --region {self.region}{folder.option}"
+        self.on_throttled = cache(lambda: note(f"waiting for capacity; to continue at full speed, run: {command}"))
 
     def missing(self, hint: str) -> CommandError:
         """The error for a table that does not exist."""

@@ -1,6 +1,6 @@
 """Applies faults to one cluster, and waits until they are in force or over.
 
-Invariant: a delay that cannot be changed while the cluster has no majority is changed as soon as it has one again.
+Invariant: a delay or a throttle that cannot be changed without a majority is changed as soon as there is one again.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from local.admin import COMMAND_TIMEOUT_S, Operator
 from local.console_api import ConsoleApi, best_api
 from local.control.faults import Delay, Fault, rules_of
 from local.control.snapshot import Snapshot
+from local.control.throttles import Throttles
 from local.control.waiting import TIMEOUT_S, Waiter
 from local.errors import CommandError
 from local.faults import FaultClient
@@ -38,6 +39,7 @@ class ControlledCluster:
         self.settings = folder.settings()
         self.supervisor = supervisor
         self.processes = frozenset(self.settings.zones)
+        self.throttles = Throttles(folder)
         self._waiter = waiter
         self._cluster_id = folder.cluster_id()
         self._members = folder.members()
@@ -118,6 +120,8 @@ class ControlledCluster:
             self._await_service()
         if self.snapshot().has_majority:
             self._set_delays(fault.delays_ms)
+        if (fault.throttles or self.throttles.has_any) and self.is_serving and not fault.drops_responses:
+            self.throttles.set_only(fault.throttles)
 
     def start(self, names: frozenset[str]) -> None:
         """Start those of the processes that are not running."""

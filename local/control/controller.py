@@ -14,7 +14,7 @@ from typing import Final
 
 from local.console_api import Json
 from local.control.cluster import ControlledCluster
-from local.control.faults import Delay, Fault, combined, delay_ms_of
+from local.control.faults import ALL_TABLES, Delay, Fault, Throttle, combined, delay_ms_of
 from local.control.regions import Regions
 from local.control.waiting import Waiter
 from local.credentials import client_environment
@@ -97,6 +97,8 @@ class Controller:
             self._seed_paths = paths
         self._resetter.reset(loaded)
         self._regions.forget()
+        for cluster in self._clusters.values():
+            cluster.throttles.forget()
 
     def repair(self) -> None:
         """Make the clusters whole again, whatever the test did to them."""
@@ -142,6 +144,23 @@ class Controller:
         if not any(cluster.is_serving for cluster in self._clusters.values()):
             self._clusters[self._default].require_majority(f"delay the {kind}")
         return self._inject(Fault(delays_ms={kind: delay_ms}))
+
+    def throttle(self, table: str | None, left: object, frozen: object, index: object, region: str | None) -> int:
+        """Throttle a table in one region, or all tables. Without a table and a region, in all regions."""
+        throttle, target = (
+            Throttle(left, frozen, index),
+            ALL_TABLES if table is None else (region or self._region, table),
+        )
+        if table is None and region is not None and "" in self._clusters:
+            message = f"cannot throttle only {region}: a single cluster serves all regions"
+            hint = "name a table, or list the regions in the ini option trizone_regions"
+            raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
+        key = None if table is None and region is None else self._key_of(region)
+        for name in self._clusters if key is None else [key]:
+            # A region that is lost gets the cluster's switch when it is back.
+            if key is not None or self._clusters[name].is_serving or len(self._clusters) == 1:
+                self._clusters[name].throttles.set(target, throttle)
+        return self._inject(Fault(cluster=key, throttles={target: throttle}))
 
     def heal(self, fault: int | None) -> None:
         """End one fault, or all of them."""

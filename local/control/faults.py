@@ -21,6 +21,18 @@ DELAY_S_MAX: Final = REPLICA_DELAY_MS_MAX / 1000
 Delay = Literal["replicas", "indexes", "streams"]
 # Two regions, in alphabetical order.
 Link = tuple[str, str]
+# A region and a table, or ALL_TABLES.
+ThrottleTarget = tuple[str, str | None]
+ALL_TABLES: Final[ThrottleTarget] = ("", None)
+
+
+@dataclass(frozen=True, slots=True)
+class Throttle:
+    """The arguments of `trizone throttle --left`, as the test gave them. The router checks them."""
+
+    left: object = None
+    is_frozen: object = False
+    index: object = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,10 +47,14 @@ class Fault:
     drops_responses: bool = False
     delays_ms: Mapping[Delay, int] = field(default_factory=dict)
     paused_links: frozenset[Link] = frozenset()
+    throttles: Mapping[ThrottleTarget, Throttle] = field(default_factory=dict)
 
 
 def combined(faults: Iterable[Fault], cluster: str) -> Fault:
-    """The effect of all `faults` on one cluster. Of two delays of the same kind, the longer one applies."""
+    """The effect of all `faults` on one cluster.
+
+    Of two delays of the same kind, the longer one applies. Of two throttles of the same table, the later one does.
+    """
     own = [fault for fault in faults if fault.cluster in (None, cluster)]
     return Fault(
         cluster=cluster,
@@ -47,6 +63,7 @@ def combined(faults: Iterable[Fault], cluster: str) -> Fault:
         drops_responses=any(fault.drops_responses for fault in own),
         delays_ms=dict(sorted(delay for fault in own for delay in fault.delays_ms.items())),
         paused_links=frozenset(link for fault in own for link in fault.paused_links),
+        throttles={target: throttle for fault in own for target, throttle in fault.throttles.items()},
     )
 
 

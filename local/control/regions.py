@@ -7,12 +7,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import partial
+from typing import Final
 
 from local.console_api import Json
 from local.control.cluster import ControlledCluster
 from local.control.faults import Link
 from local.control.waiting import Waiter
 from local.errors import EXIT_USAGE, CommandError, unknown_name
+from runtime.clock import SystemClock
+
+# A worker reports its lag every second.
+LAG_AGE_S_MAX: Final = 2.0
 
 
 class Regions:
@@ -65,14 +71,27 @@ class Regions:
     def catch_up(self) -> None:
         """Wait until the replicas that can reach each other hold the same items.
 
-        The lag that the regions report is up to a second old, so it cannot tell.
+        The lag that the regions report is up to a second old, so comparing the items is faster. That would consume the
+        capacity of a throttled table, however, so those wait for a newer report.
         """
+        fresh_at_s = SystemClock.monotonic() + LAG_AGE_S_MAX
         for table in self._report()["tables"]:
             active = {region for region, state in table["members"].items() if state == "ACTIVE"}
             connected = [one for one in table["pairs"] if one["state"] not in ("paused", "lost")]
             for pair in connected:
                 if pair["source"] < pair["target"] and {pair["source"], pair["target"]} <= active:
-                    self._await_equal(table["name"], pair["source"], pair["target"])
+                    name, ends = table["name"], {pair["source"], pair["target"]}
+                    if any(self._cluster_of(region).throttles.is_on(region, name) for region in ends):
+                        self._waiter.until(partial(self._missing_changes, name, ends, fresh_at_s))
+                    else:
+                        self._await_equal(name, pair["source"], pair["target"])
+
+    def _missing_changes(self, table: str, ends: set[str], fresh_at_s: float) -> str:
+        lag = f"the replicas of {table} in {' and '.join(sorted(ends))} lag behind each other"
+        if SystemClock.monotonic() < fresh_at_s:
+            return lag
+        pairs = [pair for one in self._report()["tables"] if one["name"] == table for pair in one["pairs"]]
+        return lag if any(one["lag_ms"] != 0 for one in pairs if {one["source"], one["target"]} == ends) else ""
 
     def _await_equal(self, table: str, first: str, second: str) -> None:
         difference = f"the replicas of {table} in {first} and {second} differ"

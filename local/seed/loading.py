@@ -6,8 +6,9 @@ has the tag, and leaves any other existing table untouched. Loading never delete
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -22,6 +23,7 @@ from local.seed.definitions import replica_updates
 from local.seed.model import Seed, SeedTable
 from local.seed.reading import read_seed
 from local.seed.remembered import environment_region, loading, remembered_region, remembered_seed
+from local.throttling import Throttler
 from runtime.texts import printable
 from topology.settings import ClusterSettings
 
@@ -59,8 +61,12 @@ def _tables(names: tuple[str, ...]) -> str:
 
 def load_seed(seed: Seed, folder: ClusterFolder, region: str = "") -> SeedReport:
     """Load a seed once; see SeedLoader."""
+    is_throttled = False
+    # The admin port is not needed otherwise.
+    with suppress(CommandError):
+        is_throttled = Throttler(folder.first_cluster()).show()["on"]
     with closing(SeedLoader(folder, region)) as loader:
-        return loader.load(seed)
+        return loader.load(seed, is_throttled=is_throttled)
 
 
 class SeedLoader:
@@ -87,8 +93,14 @@ class SeedLoader:
             self._client.close()
             self._client = None
 
-    def load(self, seed: Seed) -> SeedReport:
-        """Create the tables that do not exist, and return when they are usable."""
+    def load(self, seed: Seed, *, is_throttled: bool | None = None) -> SeedReport:
+        """Create the tables that do not exist, and return when they are usable.
+
+        `is_throttled` says whether the cluster throttles new tables. By default that is `capacity.throttling`, as it
+        is after a reset.
+        """
+        if is_throttled is None:
+            is_throttled = self._settings.capacity.throttling
         if seed.region not in ("", self.region):
             if self._reread[0] is not seed:
                 self._reread = (seed, read_seed(seed.paths, self.region))
@@ -100,7 +112,8 @@ class SeedLoader:
             ThreadPoolExecutor(CONNECTIONS_MAX) as batch_pool,
             ThreadPoolExecutor(CONNECTIONS_MAX) as table_pool,
         ):
-            load = _Load(self._client, batch_pool, has_regions=not self._settings.shared_region)
+            throttler = Throttler(self._folder.first_cluster()) if is_throttled else None
+            load = _Load(self._client, batch_pool, throttler, has_regions=not self._settings.shared_region)
             try:
                 results = list(table_pool.map(load.table, seed.tables))
             except BaseException:
@@ -120,7 +133,10 @@ def _region_of(settings: ClusterSettings, wanted: str) -> str:
 
 
 class _Load:
-    def __init__(self, client: DynamoClient, pool: ThreadPoolExecutor, *, has_regions: bool) -> None:
+    def __init__(
+        self, client: DynamoClient, pool: ThreadPoolExecutor, throttler: Throttler | None, *, has_regions: bool
+    ) -> None:
+        self._throttler = throttler
         self._client = client
         self._pool = pool
         self._has_regions = has_regions
@@ -153,11 +169,21 @@ class _Load:
                 return False
             has_steps = True
         if has_steps:
-            self._fill(table, regions)
+            with self._unthrottled(table.name):
+                self._fill(table, regions)
             client.call("UntagResource", ResourceArn=arn, TagKeys=[INCOMPLETE_TAG])
             if len(tags) == TAGS_PER_TABLE_MAX:
                 client.call("TagResource", ResourceArn=arn, Tags=tags[-1:])
         return True
+
+    @contextmanager
+    def _unthrottled(self, table: str) -> Iterator[None]:
+        """Afterwards the table's buckets start anew. After a failure, the load that finishes the table does that."""
+        if self._throttler is not None:
+            self._throttler.set("off", region=self._client.region, table=table)
+        yield
+        if self._throttler is not None:
+            self._throttler.set("default", region=self._client.region, table=table)
 
     def _tag_keys(self, arn: str) -> list[str]:
         keys: list[str] = []

@@ -28,7 +28,10 @@ async def describe_throttling(cluster: Cluster) -> Json:
 
 
 async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Json:
-    """Set one switch, as docs/reference/admin_port.md describes. Returns the same as `describe_throttling`."""
+    """Set the `state` of one `table`, or of all tables. Returns the same as `describe_throttling`.
+
+    The state `default` removes the switch. With `keep_tables`, the cluster's switch does not replace those of tables.
+    """
     given = checked_request(request)
     await cluster.confirm()
     if cluster.copy.level < CAPACITY_LEVEL:
@@ -86,7 +89,7 @@ def _index_id(table: TableInfo, name: str) -> int:
     index = table.index(name)
     if index is None:
         nearest = did_you_mean(name, [one.name for one in table.global_indexes])
-        raise validation(f"table {table.name} has no index {name!r}{nearest}")
+        raise validation(f"index {name!r} not found in table {table.name}{nearest}")
     if index not in table.global_indexes:
         raise validation(f"{name} is a local index, which uses the capacity of its table")
     return index.index_id

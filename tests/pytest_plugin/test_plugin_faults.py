@@ -64,6 +64,39 @@ def assert_whole(cluster: Cluster) -> None:
     assert cluster.client.list_tables()["TableNames"] == []
 
 
+def admitted_writes(cluster: Cluster) -> int:
+    """How many of five writes succeed."""
+    client = cluster.client_for(config=NO_RETRIES)
+    for count in range(5):
+        try:
+            client.put_item(TableName="orders", Item={"id": {"S": str(count)}})
+        except client.exceptions.ThrottlingException:
+            return count
+    return 5
+
+
+def test_a_throttle_is_exact_overlaps_with_others_and_ends_with_the_test(shared: SharedCluster) -> None:
+    with as_a_test(shared) as cluster:
+        cluster.client.create_table(**ORDERS)
+        with pytest.raises(TrizoneError, match="frozen requires left"):
+            cluster.throttle("orders", frozen=True)
+        with pytest.raises(TrizoneError, match='did you mean "orders"'):
+            cluster.throttle("order")
+        with cluster.throttle("orders", left=2, frozen=True):
+            with cluster.throttle():
+                assert admitted_writes(cluster) == 2
+            assert admitted_writes(cluster) == 0
+            with cluster.throttle("orders", left=3, frozen=True):
+                assert admitted_writes(cluster) == 3
+        assert admitted_writes(cluster) == 5
+        with cluster.throttle("orders"):
+            cluster.client.delete_table(TableName="orders")
+        cluster.throttle()
+        assert json.loads(trizone("status", "--json"))["throttling"] == {"on": True, "exceptions": 0}
+    with as_a_test(shared):
+        assert json.loads(trizone("throttle", "--json")) == {"on": False, "tables": []}
+
+
 @pytest.mark.fast
 def test_stale_reads_see_every_earlier_write_and_no_later_one(trizone_cluster: Cluster, orders: Any) -> None:
     for before in (1, 3):

@@ -10,7 +10,7 @@ from pathlib import Path
 import boto3
 import pytest
 from botocore.config import Config
-from botocore.exceptions import EndpointConnectionError
+from botocore.exceptions import ClientError, EndpointConnectionError
 from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options
 
 from trizone_server.testing import TrizoneError
@@ -44,6 +44,13 @@ def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) 
                     count_of(east)
                 increment(west)
             assert count_of(east) == 2
+            with cluster.throttle("orders", left=1, frozen=True, region=EAST):
+                increment(west)
+                cluster.settle()
+                assert count_of(east, consistent=True) == 3
+                with pytest.raises(ClientError, match="ThrottlingException"):
+                    count_of(east, consistent=True)
+            cluster.throttle()
             cluster.cut_region(WEST)
             cluster.lose_region(WEST)
         with as_a_test(shared) as later:

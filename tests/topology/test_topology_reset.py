@@ -40,6 +40,7 @@ LEFTOVERS = {
     "an index wait of zero": pb.Catalog(index_wait_ms=0),
     "a stream delay": pb.Catalog(stream_delay_ms=5),
     "a stream retention": pb.Catalog(stream_retention_ms=5),
+    "a throttling switch": pb.Catalog(throttling=[pb.Throttling(is_on=True)]),
     "a paused link": pb.Catalog(region_links=[pb.RegionLink(first="eu", second="us", is_paused=True)]),
 }
 FORGET = pb.CatalogCommand(forget_table=pb.ForgetTable(table_id=2))

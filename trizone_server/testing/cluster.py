@@ -25,7 +25,7 @@ class Fault:
 
     @property
     def target(self) -> str:
-        """The node, zone or region that is affected. Empty for a delay."""
+        """The node, zone, region or table that is affected. Empty if the fault affects all of them."""
         return self._target
 
     def heal(self) -> None:
@@ -179,6 +179,24 @@ class Cluster:
     def lose_region(self, region: str) -> Fault:
         """Kill every process of a region, so that it refuses connections. Requires `trizone_regions`."""
         return self._inject(region, "lose_region", region=str(region))
+
+    # --- Capacity
+
+    def throttle(
+        self,
+        table: str | None = None,
+        *,
+        left: float | None = None,
+        frozen: bool = False,
+        index: str | None = None,
+        region: str | None = None,
+    ) -> Fault:
+        """Refuse the requests that exceed the capacity of a table, or of all tables.
+
+        The table, or its global `index`, starts with `left` read units and `left` write units. If it is `frozen`, it
+        never gains more, so the test does not depend on timing.
+        """
+        return self._inject(table or "", "throttle", table=table, left=left, frozen=frozen, index=index, region=region)
 
     # --- Staleness and time
 
