@@ -59,7 +59,6 @@ _VECTOR_INDEX: Final = {
     "DistanceFunction": "COSINE",
 }
 _THROTTLED: Final = "Capacity limits are enforced while [throttling](../guides/capacity.md) is on."
-_NOT_SCALED: Final = "Auto scaling settings are stored and returned, but do not change capacity."
 
 # Operations that are supported with limitations.
 REMARKS: Final[Mapping[str, Remark]] = {
@@ -78,8 +77,6 @@ REMARKS: Final[Mapping[str, Remark]] = {
     "RestoreTableToPointInTime": Remark("`VectorIndexOverride` is not supported."),
     "ExportTableToPointInTime": Remark("A bucket that is a local directory is not encrypted and has no owner."),
     "StartBulkPutItems": Remark("Output to a local directory is not encrypted. Global tables are not supported."),
-    "UpdateTableReplicaAutoScaling": Remark(_NOT_SCALED),
-    "UpdateGlobalTableSettings": Remark(_NOT_SCALED),
 }
 
 

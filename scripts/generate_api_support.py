@@ -14,6 +14,7 @@ from dax.control.endpoint import HANDLERS
 from dax.control.refusals import ADVICE
 from scripts.api_remarks import GROUPS, REMARKS, all_operations
 from server.features import OPERATIONS
+from services.auto_scaling.endpoint import HANDLERS as SCALING_HANDLERS
 from services.cloudwatch.endpoint import HANDLERS as CLOUDWATCH_HANDLERS
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "api_support.md"
@@ -46,6 +47,20 @@ _CLOUDWATCH_REMARKS = {
     "GetMetricData": "`Expression` and extended statistics are rejected. Dynamic labels are not expanded.",
     "DescribeInsightRules": "There are only the rules of tables and global indexes.",
     "GetInsightRuleReport": "Values are estimated from a sample of the requests.",
+}
+_SCALING_HEAD = """
+## Application Auto Scaling
+
+The routers serve these operations of Application Auto Scaling (API version 2016-02-06) for the namespace `dynamodb`.
+See [auto scaling](../guides/auto_scaling.md). Its other operations fail with an UnknownOperationException.
+
+| Operation | Supported | Limitations |
+|---|---|---|"""
+_SCALING_REMARKS = {
+    "RegisterScalableTarget": "Scaling does not assume the role in `RoleARN`. The caller's permissions are checked.",
+    "PutScalingPolicy": "Only target tracking is accepted. No CloudWatch alarms are created.",
+    "DescribeScalingActivities": "Each target keeps its last 20 activities. There are no not-scaled activities.",
+    "DescribeScheduledActions": "The list is always empty.",
 }
 _DAX_HEAD = """
 ## DAX management
@@ -90,6 +105,9 @@ def _tables() -> Iterator[str]:
     yield _CLOUDWATCH_HEAD
     for name in CLOUDWATCH_HANDLERS:
         yield f"| {name} | partly | {_CLOUDWATCH_REMARKS[name]} |"
+    yield _SCALING_HEAD
+    for name in SCALING_HANDLERS:
+        yield f"| {name} | {'partly' if name in _SCALING_REMARKS else 'yes'} | {_SCALING_REMARKS.get(name, '')} |"
     yield _DAX_HEAD
     for name in HANDLERS:
         if name in ADVICE:

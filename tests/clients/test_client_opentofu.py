@@ -28,7 +28,8 @@ roles:
       Version: "2012-10-17"
       Statement: [{Effect: Allow, Action: "sts:AssumeRole", Principal: {AWS: "arn:aws:iam::000000000000:user/ci"}}]
     policies:
-      - {Version: "2012-10-17", Statement: [{Effect: Allow, Action: ["dynamodb:*", "kms:*"], Resource: "*"}]}
+      - Version: "2012-10-17"
+        Statement: [{Effect: Allow, Action: ["application-autoscaling:*", "dynamodb:*", "kms:*"], Resource: "*"}]
 """
 
 
@@ -86,7 +87,7 @@ def test_the_documented_configuration_is_applied_once_and_destroyed(tofu, cluste
     (tmp_path / "main.tf").write_text(configuration.replace('= "songs"', f'= "{table}"'))
     east, west = (cluster.dynamodb(region=region) for region in ("us-east-1", "us-west-1"))
 
-    assert "5 added, 0 changed, 0 destroyed" in tofu("apply", "-auto-approve")
+    assert "15 added, 0 changed, 0 destroyed" in tofu("apply", "-auto-approve")
     replica = west.describe_table(TableName=table)["Table"]
     assert [index["IndexName"] for index in replica["GlobalSecondaryIndexes"]] == ["by_artist"]
     assert west.list_tags_of_resource(ResourceArn=replica["TableArn"])["Tags"] == [
@@ -95,9 +96,13 @@ def test_the_documented_configuration_is_applied_once_and_destroyed(tofu, cluste
     kms = cluster.client("kms")
     key_arn = kms.describe_key(KeyId="alias/payments")["KeyMetadata"]["Arn"]
     assert east.describe_table(TableName="payments")["Table"]["SSEDescription"]["KMSMasterKeyArn"] == key_arn
+    orders = east.describe_table(TableName="orders")["Table"]
+    for scaled in (orders, *orders["GlobalSecondaryIndexes"]):
+        assert {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}.items() < scaled["ProvisionedThroughput"].items()
+    assert east.describe_contributor_insights(TableName="orders")["ContributorInsightsStatus"] == "ENABLED"
 
     assert "No changes." in tofu("plan", "-detailed-exitcode")
 
-    assert "5 destroyed" in tofu("destroy", "-auto-approve")
+    assert "15 destroyed" in tofu("destroy", "-auto-approve")
     assert table not in east.list_tables()["TableNames"] + west.list_tables()["TableNames"]
     assert kms.describe_key(KeyId=key_arn)["KeyMetadata"]["KeyState"] == "PendingDeletion"

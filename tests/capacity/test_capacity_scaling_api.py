@@ -1,0 +1,239 @@
+"""Application Auto Scaling with boto3, on a secure cluster with two routers and short periods."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from access.least_privilege import policy_for
+from access.signing import Credentials
+from cli.policy.recorder import Recorder
+from local.folder import ClusterFolder
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+Json = dict[str, Any]
+SERVICE = "application-autoscaling"
+CONFIGURATION = "TargetTrackingScalingPolicyConfiguration"
+ALL = {"ServiceNamespace": "dynamodb"}
+until = partial(wait_until, timeout_s=90)
+ACCESS = """
+users:
+  operator:
+    access_keys: [{id: OPERATORKEY000000001, secret: the-secret-of-the-operator}]
+    policies:
+      - Version: "2012-10-17"
+        Statement:
+          - {Effect: Allow, Action: "application-autoscaling:*", Resource: "*"}
+          - {Effect: Deny, Action: "*", Resource: "*", Condition: {StringEquals: {"aws:ResourceTag/locked": "yes"}}}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
+    capacity = {"scaling_period_s": 1, "scale_out_periods": 1, "scale_in_periods": 2, "save_interval_ms": 200}
+    return make_cluster(routers=2, secure=True, access=ACCESS, overrides={"capacity": capacity})
+
+
+class Region:
+    """The table `music`, with the index `by_artist`. Each test has its own region."""
+
+    def __init__(self, cluster: LocalCluster, name: str, router: int = 0) -> None:
+        self.name = name
+        self.db = cluster.dynamodb(region=name, router=router, retries=True)
+        self.scaling = cluster.client(SERVICE, region=name, router=1 - router, retries=True)
+
+    def create(self) -> Region:
+        units = {"ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}}
+        index = {"IndexName": "by_artist", "KeySchema": [{"AttributeName": "artist", "KeyType": "HASH"}]}
+        self.db.create_table(
+            TableName="music",
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+            AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "artist")],
+            GlobalSecondaryIndexes=[index | units | {"Projection": {"ProjectionType": "ALL"}}],
+            **units,
+        )
+        until(lambda: self.table()["TableStatus"] == "ACTIVE", what="the table")
+        return self
+
+    def table(self) -> Json:
+        return self.db.describe_table(TableName="music")["Table"]
+
+    def units(self) -> list[int]:
+        """Reads and writes of the table, then of the index."""
+        table = self.table()
+        both = (table, *table["GlobalSecondaryIndexes"])
+        return [one["ProvisionedThroughput"][f"{kind}CapacityUnits"] for one in both for kind in ("Read", "Write")]
+
+    def register(self, target: Json, low: int = 1, high: int = 4, **more: Any) -> str:
+        response = self.scaling.register_scalable_target(**target, MinCapacity=low, MaxCapacity=high, **more)
+        return response["ScalableTargetARN"]
+
+    def targets(self, **filters: Any) -> list[Json]:
+        return self.scaling.describe_scalable_targets(**ALL, **filters)["ScalableTargets"]
+
+    def activities(self, target: Json) -> list[str]:
+        return [one["Description"] for one in self.scaling.describe_scaling_activities(**target)["ScalingActivities"]]
+
+    def use(self) -> Region:
+        item = {"pk": {"S": "a"}, "artist": {"S": "b"}, "text": {"S": "x" * 30_000}}
+        self.db.put_item(TableName="music", Item=item)
+        self.db.scan(TableName="music", IndexName="by_artist")
+        return self
+
+
+def named(kind: str, index: str = "") -> Json:
+    dimension = f"dynamodb:{'index' if index else 'table'}:{kind}CapacityUnits"
+    return ALL | {"ResourceId": "table/music" + (index and f"/index/{index}"), "ScalableDimension": dimension}
+
+
+READS, WRITES, INDEX_READS, INDEX_WRITES = TARGETS = [
+    named(kind, index) for index in ("", "by_artist") for kind in ("Read", "Write")
+]
+
+
+def policy(target: Json, **configuration: Any) -> Json:
+    metric = f"DynamoDB{'Read' if 'Read' in target['ScalableDimension'] else 'Write'}CapacityUtilization"
+    tracking = {"TargetValue": 50.0, "PredefinedMetricSpecification": {"PredefinedMetricType": metric}}
+    return target | {"PolicyName": "p", "PolicyType": "TargetTrackingScaling", CONFIGURATION: tracking | configuration}
+
+
+def refusal(operation: Callable[..., Any], *arguments: Any, **request: Any) -> str:
+    with pytest.raises(ClientError) as caught:
+        operation(*arguments, **request)
+    return "{Code}: {Message}".format(**caught.value.response["Error"])
+
+
+@pytest.mark.fast
+def test_concurrent_changes_are_all_kept_and_described(cluster: LocalCluster) -> None:
+    here = Region(cluster, "us-east-1").create()
+    scaling = here.scaling
+
+    def set_up(number: int) -> str:
+        arn = here.register(TARGETS[number], 10 + number, 100, Tags={"number": str(number)})
+        scaling.put_scaling_policy(**policy(TARGETS[number], ScaleInCooldown=60))
+        return arn
+
+    with ThreadPoolExecutor(5) as pool:
+        updated = pool.submit(here.db.update_table, TableName="music", TableClass="STANDARD_INFREQUENT_ACCESS")
+        arns = list(pool.map(set_up, range(4)))
+        updated.result()
+    assert here.units() == [10, 11, 12, 13]
+    assert here.table()["TableClassSummary"]["TableClass"] == "STANDARD_INFREQUENT_ACCESS"
+    pages = list(scaling.get_paginator("describe_scalable_targets").paginate(**ALL, PaginationConfig={"PageSize": 3}))
+    assert [[one["ScalableTargetARN"] for one in page["ScalableTargets"]] for page in pages] == [arns[:3], arns[3:]]
+    (shown,) = scaling.describe_scaling_policies(**INDEX_READS, PolicyNames=["p"])["ScalingPolicies"]
+    assert policy(INDEX_READS, ScaleInCooldown=60).items() < shown.items()
+    assert scaling.describe_scaling_policies(**ALL, PolicyNames=["other"])["ScalingPolicies"] == []
+    assert scaling.describe_scheduled_actions(**ALL)["ScheduledActions"] == []
+    assert Region(cluster, "eu-north-1").targets() == []
+
+    assert here.register(WRITES, 2, 3, SuspendedState={"DynamicScalingInSuspended": True}) == arns[1]
+    (shown,) = here.targets(ResourceIds=["table/music"], ScalableDimension=WRITES["ScalableDimension"])
+    assert (shown["MaxCapacity"], shown["SuspendedState"]["DynamicScalingInSuspended"]) == (3, True)
+    assert here.activities(WRITES) == [f"Setting write capacity units to {units}." for units in (3, 11)]
+    scaling.tag_resource(ResourceARN=arns[1], Tags={"team": "music"})
+    scaling.untag_resource(ResourceARN=arns[1], TagKeys=["number"])
+    assert scaling.list_tags_for_resource(ResourceARN=arns[1])["Tags"] == {"team": "music"}
+
+    backup = here.db.create_backup(TableName="music", BackupName="copy")["BackupDetails"]["BackupArn"]
+    here.db.update_table(TableName="music", BillingMode="PAY_PER_REQUEST")
+    assert "PAY_PER_REQUEST table mode is not scalable" in refusal(here.register, READS)
+    scaling.delete_scaling_policy(**READS, PolicyName="p")
+    scaling.deregister_scalable_target(**WRITES)
+    assert len(scaling.describe_scaling_policies(**ALL)["ScalingPolicies"]) == 2
+    here.db.update_table(TableName="music", GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "by_artist"}}])
+    assert [one["ScalableTargetARN"] for one in here.targets()] == arns[:1]
+    described = partial(here.db.describe_backup, BackupArn=backup)
+    until(lambda: described()["BackupDescription"]["BackupDetails"]["BackupStatus"] == "AVAILABLE", what="the backup")
+    here.db.restore_table_from_backup(TargetTableName="restored", BackupArn=backup)
+    until(lambda: "GlobalSecondaryIndexes" not in here.table(), what="the index to go")
+    here.db.delete_table(TableName="music")
+    assert here.targets() == []
+    assert refusal(scaling.deregister_scalable_target, **READS).startswith("ObjectNotFoundException: No scalable")
+
+
+def test_bad_requests_are_refused_and_change_nothing(cluster: LocalCluster) -> None:
+    here = Region(cluster, "us-east-2").create()
+    scaling, arn = here.scaling, here.register(READS)
+    register, put = scaling.register_scalable_target, scaling.put_scaling_policy
+    put(**policy(READS, DisableScaleIn=True))
+    before, bounds = here.targets(), {"MinCapacity": 1, "MaxCapacity": 2}
+    for operation, request, text in [
+        (register, WRITES, "must be specified when registering"),
+        (register, READS | {"MinCapacity": 5}, "Maximum capacity cannot be less than minimum capacity"),
+        (register, READS | {"MinCapacity": 0}, "Minimum capacity cannot be less than 1"),
+        (register, READS | {"Tags": {"a": "b"}}, "tried to tag already exists"),
+        (register, READS | bounds | {"ResourceId": "table/ghost"}, "DynamoDB table does not exist: table/ghost"),
+        (register, named("Read", "ghost") | bounds, "DynamoDB index does not exist"),
+        (register, INDEX_READS | {"ResourceId": "table/music"}, "Unsupported service namespace, resource type"),
+        (register, READS | {"ServiceNamespace": "ecs"}, "only the service namespace dynamodb"),
+        (register, READS | {"ScalableDimension": "size"}, "Member must satisfy enum value set"),
+        (put, policy(WRITES), "ObjectNotFoundException: No scalable target registered"),
+        (put, policy(READS) | {"PolicyName": "second"}, "Only one TargetTrackingScaling policy"),
+        (put, policy(READS) | {"PolicyType": "StepScaling"}, "only supports the policy type"),
+        (put, policy(WRITES) | READS, "only supports the following predefined metric types: DynamoDBRead"),
+        (put, policy(READS, TargetValue=91), "between '10.0' and '90.0'"),
+        (put, policy(READS, ScaleInCooldown=-1), "cannot be less than 0"),
+        (put, policy(READS, CustomizedMetricSpecification={}), "does not support CustomizedMetricSpecification"),
+        (scaling.delete_scaling_policy, READS | {"PolicyName": "other"}, "ObjectNotFoundException: No scaling policy"),
+        (scaling.describe_scalable_targets, ALL | {"NextToken": "x"}, "InvalidNextTokenException"),
+        (scaling.describe_scaling_policies, ALL | {"ScalableDimension": READS["ScalableDimension"]}, "a resource ID"),
+        (scaling.tag_resource, {"ResourceARN": arn, "Tags": {str(n): "" for n in range(51)}}, "50 user tags"),
+        (scaling.tag_resource, {"ResourceARN": arn, "Tags": {"aws:x": ""}}, "system tags"),
+        (scaling.list_tags_for_resource, {"ResourceARN": arn + "0"}, "ResourceNotFoundException"),
+        (scaling.put_scheduled_action, READS | {"ScheduledActionName": "x"}, "PutScheduledAction is not supported"),
+    ]:
+        assert text in refusal(operation, **request)
+    assert here.targets() == before
+
+
+def test_permissions_are_enforced_and_recorded(cluster: LocalCluster) -> None:
+    here = Region(cluster, "us-west-2").create()
+    arn = here.register(READS, Tags={"locked": "yes"})
+    operator = cluster.client(SERVICE, region=here.name, user="operator")
+    assert len(operator.describe_scalable_targets(**ALL)["ScalableTargets"]) == 1
+    assert f"DeregisterScalableTarget on resource: {arn}" in refusal(operator.deregister_scalable_target, **READS)
+    assert "dynamodb:DescribeTable" in refusal(operator.register_scalable_target, **WRITES)
+
+    recorder = Recorder(ClusterFolder(cluster.data))
+    variables = recorder.start({})
+    names = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+    credentials = Credentials(*(variables.get(name, "") for name in names))
+    cluster.client(SERVICE, region=here.name, credentials=credentials).register_scalable_target(**READS)
+    statements = policy_for(recorder.finish().needs)["Statement"]
+    assert [(one["Action"], one["Resource"][0].rpartition(":")[2]) for one in statements] == [
+        (["application-autoscaling:RegisterScalableTarget"], "scalable-target/*"),
+        (["dynamodb:DescribeTable", "dynamodb:UpdateTable"], "table/music"),
+    ]
+
+
+def test_a_global_table_follows_its_busy_region_out_and_in(cluster: LocalCluster) -> None:
+    idle, busy = Region(cluster, "eu-west-1").create(), Region(cluster, "eu-west-2", router=1)
+    idle.db.update_table(TableName="music", ReplicaUpdates=[{"Create": {"RegionName": busy.name}}])
+    until(lambda: [one["ReplicaStatus"] for one in idle.table().get("Replicas", ())] == ["ACTIVE"], what="the replica")
+    until(lambda: busy.table()["TableStatus"] == "ACTIVE", what="the replica's table")
+    update = {"MinimumUnits": 2, "MaximumUnits": 4, "ScalingPolicyUpdate": {CONFIGURATION: {"TargetValue": 50}}}
+    idle.db.update_table_replica_auto_scaling(TableName="music", ProvisionedWriteCapacityAutoScalingUpdate=update)
+    assert idle.units() == [1, 2, 1, 1]
+    busy.register(INDEX_READS)
+    busy.scaling.put_scaling_policy(**policy(INDEX_READS))
+    until(lambda: len(busy.targets()) == 2, what="the shared target")
+    assert [(one["ScalableDimension"], one["MaxCapacity"]) for one in idle.targets()] == [
+        (WRITES["ScalableDimension"], 4)
+    ]
+    replicas = busy.db.describe_table_replica_auto_scaling(TableName="music")["TableAutoScalingDescription"]["Replicas"]
+    reads = [one["GlobalSecondaryIndexes"][0]["ProvisionedReadCapacityAutoScalingSettings"] for one in replicas]
+    assert [one.get("MaximumUnits") for one in reads] == [None, 4]
+
+    until(lambda: (busy.use().units(), idle.units()) == ([1, 4, 4, 1], [1, 4, 1, 1]), what="scaling out")
+    until(lambda: (busy.units(), idle.units()) == ([1, 2, 1, 1], [1, 2, 1, 1]), what="scaling in")
+    assert idle.activities(WRITES)[:2] == [f"Setting write capacity units to {units}." for units in (2, 4)]
+    assert not [name for name in cluster.router_names if "scaling_failed" in cluster.log_text(name)]

@@ -1,0 +1,159 @@
+"""Auto scaling by two routers of a simulated cluster, on virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from access.callers import UNRESTRICTED
+from dynamo.arns import table_arn
+from dynamo.errors import DynamoError
+from replication.group import ReplicationSettings
+from services.auto_scaling.calls import ScalingCall
+from services.auto_scaling.endpoint import HANDLERS
+from services.auto_scaling.targets import CONFIGURATION, Address, Target, target_of
+from services.global_tables.groups import new_group, plan_joining
+from services.jobs.client import LocalClient
+from simulation.cluster import Cluster
+from simulation.quiet import quiet_knobs
+from simulation.router import REGION
+from simulation.world import World
+from topology.capacity_settings import CapacitySettings
+from wire import catalog_pb2 as pb
+
+pytestmark = pytest.mark.simulation
+
+WRITES = Address("music", "", "Write")
+PERIODS = {"scaling_period_s": 1, "scale_in_periods": 4, "save_interval_ms": 500}
+
+
+class Bench:
+    """The table `music` has 2 write units, and a policy for 50%."""
+
+    def __init__(self, *, throttling: bool) -> None:
+        self.world = World(1)
+        self.database = Cluster(self.world, replace(quiet_knobs(ReplicationSettings()), timer_interval_s=0.05))
+        capacity = CapacitySettings(throttling=throttling, burst_s=1, **PERIODS)
+        for machine in self.database.routers.values():
+            machine.settings = machine.settings.model_copy(update={"capacity": capacity})
+        self.database.start()
+        self.world.run_until(60, lambda: self.world.now > 0.2 and not self.database.unrest())
+        for name in self.database.routers:
+            self.run(name, self._start(name))
+        self.run("r1", self._create())
+
+    def core(self, router: str) -> Any:
+        return self.database.routers[router].process.core
+
+    def spawn(self, router: str, work: Coroutine) -> asyncio.Task:
+        return self.database.routers[router].process.loop.create_task(work)
+
+    def run(self, router: str, work: Coroutine) -> None:
+        task = self.spawn(router, work)
+        self.world.run_until(self.world.now + 60, task.done)
+        task.result()
+
+    def wait(self, seconds: float) -> None:
+        self.run("r2", asyncio.sleep(seconds))
+
+    async def _start(self, router: str) -> None:
+        self.core(router).recorder.start()
+        self.core(router).scaler.follow_catalog()
+
+    async def create_table(self, region: str) -> None:
+        cluster = self.core("r1").cluster
+        await LocalClient(self.core("r1").operations, region).call(
+            "CreateTable",
+            TableName="music",
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+            AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+            ProvisionedThroughput={"ReadCapacityUnits": 1, "WriteCapacityUnits": 2},
+        )
+        await cluster.wait_for(lambda: (region, "music") in cluster.copy.tables.active, 30_000)
+
+    async def _create(self) -> None:
+        await self.create_table(REGION)
+        cluster = self.core("r1").cluster
+        tracking = {"TargetValue": 50, "PredefinedMetricSpecification": {"PredefinedMetricType": WRITES.metric}}
+        request = {"ResourceId": WRITES.resource_id, "ScalableDimension": WRITES.dimension, CONFIGURATION: tracking}
+        request |= {"MinCapacity": 2, "MaxCapacity": 1000, "PolicyName": "p", "PolicyType": "TargetTrackingScaling"}
+        for operation in ("RegisterScalableTarget", "PutScalingPolicy"):
+            await HANDLERS[operation](ScalingCall(cluster, UNRESTRICTED, REGION, operation, request))
+
+    async def write(self, router: str, seconds: int, region: str = REGION) -> None:
+        """Ten units in the middle of every second."""
+        core = self.core(router)
+        client, item = LocalClient(core.operations, REGION), {"pk": {"S": "a"}, "text": {"S": "x" * 2000}}
+        for _ in range(seconds):
+            await asyncio.sleep((1400 - core.cluster.clock.wall_ms() % 1000) / 1000)
+            for _ in range(5):
+                with suppress(DynamoError):
+                    await client.call("PutItem", TableName=table_arn(region, "music"), Item=item)
+
+    def write_through_both(self, seconds: int) -> None:
+        other = self.spawn("r1", self.write("r1", seconds))
+        self.run("r2", self.write("r2", seconds))
+        self.world.run_until(self.world.now + 60, other.done)
+
+    def target(self) -> Target:
+        return target_of(self.core("r2").copy.tables.find(REGION, "music"), WRITES)
+
+    def is_scaling(self, router: str) -> bool:
+        loop = self.database.routers[router].process.loop
+        return any(task.get_name() == "auto-scaling" for task in asyncio.all_tasks(loop))
+
+
+@pytest.fixture
+def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
+    made = Bench(throttling=request.param)
+    yield made
+    made.database.end()
+
+
+@pytest.mark.parametrize("bench", [False], indirect=True)
+def test_two_routers_act_once_and_the_survivor_scales_in_and_becomes_idle(bench: Bench) -> None:
+    assert not any(map(bench.is_scaling, ("r1", "r2")))
+    bench.write_through_both(6)
+    assert [one.after for one in bench.target().activities] == [40]
+    assert bench.is_scaling("r2")
+    bench.database.routers["r1"].crash()
+    bench.wait(16)
+    assert bench.target().capacity == 2
+    assert not bench.is_scaling("r2")
+    bench.run("r2", bench.write("r2", 6))
+    assert bench.target().capacity == 20
+
+
+@pytest.mark.parametrize("bench", [True], indirect=True)
+def test_a_throttled_table_climbs_to_its_demand(bench: Bench) -> None:
+    bench.write_through_both(18)
+    steps = [one.after for one in bench.target().activities]
+    assert steps[0] < 20
+    assert steps[-1] == 40
+
+
+@pytest.mark.parametrize("bench", [False], indirect=True)
+def test_an_idle_region_keeps_the_write_capacity_that_another_needs_or_may_need(bench: Bench) -> None:
+    async def join() -> None:
+        cluster = bench.core("r2").cluster
+        units = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 500}
+        await cluster.client.call("UpdateTable", TableName=table_arn(REGION, "music"), ProvisionedThroughput=units)
+        group = new_group(cluster, REGION)
+        group.members.add(id=2, region="eu-west-1", state=pb.MEMBER_ACTIVE, is_copied=True)
+        await cluster.change_table(bench.target().table, lambda table: plan_joining(cluster, table, group))
+
+    # Without workers there is no replication, so an ordinary table stands in for the replica.
+    bench.run("r1", bench.create_table("eu-west-1"))
+    writing = bench.spawn("r2", bench.write("r2", 9, "eu-west-1"))
+    bench.wait(4)
+    bench.run("r2", join())
+    bench.world.run_until(bench.world.now + 60, writing.done)
+    assert bench.target().capacity == 20
+    bench.run("r2", bench.core("r2").cluster.client.call("DeleteTable", TableName=table_arn("eu-west-1", "music")))
+    bench.wait(10)
+    assert bench.target().capacity == 20
