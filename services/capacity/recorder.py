@@ -7,6 +7,7 @@ stops the process. Saving a tally again replaces its earlier version, so nothing
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
@@ -18,6 +19,7 @@ from runtime.tasks import TaskOwner
 from services.capacity import pruning
 from services.capacity.minutes import HOUR_MS, MINUTE_MS
 from services.capacity.records import KINDS, Kind, Record, record_of
+from services.capacity.sketch import thin_out
 from services.capacity.table import TABLE, ensure_table, find_table
 from services.capacity.tallies import Tallies, Tally
 from services.jobs.cluster import Cluster
@@ -87,6 +89,7 @@ class Recorder:
         self._is_connected = is_connected
         self._tallies = Tallies()
         self._writer = ""
+        self._rng = random.Random(0)
         self._tasks = TaskOwner()
         self._drain_timer: asyncio.TimerHandle | None = None
         # The time and the catalog at the meter's first event after a drain.
@@ -143,6 +146,7 @@ class Recorder:
             self._drain_timer = None
         if not (usages := self._meter.drain()):
             return
+        thin_out(usages, self._rng)
         at_ms, first_catalog = self._first_event
         copy, setting = self._cluster.copy, self._cluster.settings.capacity.throttling
         switches = Switches(first_catalog, setting=setting), Switches(copy.catalog, setting=setting)

@@ -31,7 +31,7 @@ KINDS: Final[tuple[Kind, ...]] = ("numbers", "keys")
 RANKING_BYTES_MAX: Final = 40_000
 # The hottest keys are always stored, and further ones only if they have a noticeable share.
 TOP_KEYS: Final = 25
-SHARE_MIN: Final = 1 / 256
+SHARE_MIN: Final = 1 / 128
 # A read returns about this many key ranges for each flow, and keys for each ranking, divided among its minutes.
 READ_RANGES_MAX: Final = 4096
 READ_KEYS_MAX: Final = 32_768

@@ -6,15 +6,21 @@ that are kept. Uniform load therefore never makes a key look hot.
 
 from __future__ import annotations
 
+import random
+from collections.abc import Sequence
 from dataclasses import dataclass
+from math import ceil
 from operator import attrgetter
 from typing import Final
 
-from router.capacity.usage import Sample
+from router.capacity.usage import Sample, Usage
 
 KEYS_MAX: Final = 128
-# What Python needs for an entry, without the bytes of its key.
+# Of one drain. Each table is sampled separately, so many busy tables would otherwise cost more than one.
+SAMPLES_MAX: Final = 1536
+# What Python needs for an entry without the bytes of its key, and for an empty sketch.
 _ENTRY_BYTES: Final = 320
+_SKETCH_BYTES: Final = 200
 
 
 @dataclass(slots=True)
@@ -29,8 +35,12 @@ class Entry:
     bound: float
 
 
+def _entry_bytes(sample: Sample) -> int:
+    return _ENTRY_BYTES + len(sample.key) + len(sample.attributes_json)
+
+
 class Sketch:
-    """Holds more than KEYS_MAX keys only between `add` and the next `trim`, which makes eviction cheap."""
+    """Grows to twice KEYS_MAX keys and then evicts half of them at once, which is cheaper than one at a time."""
 
     __slots__ = ("_entries", "_floor", "size_bytes", "total")
 
@@ -39,8 +49,7 @@ class Sketch:
         # The most that a key which is not listed can weigh.
         self._floor = 0.0
         self.total = 0.0
-        # As of the last `trim`.
-        self.size_bytes = 0
+        self.size_bytes = _SKETCH_BYTES
 
     def add(self, identity: bytes, sample: Sample) -> None:
         """Count a sample. Samples with equal identities are the same key."""
@@ -49,19 +58,33 @@ class Sketch:
         entry = self._entries.get(identity)
         if entry is None:
             self._entries[identity] = Entry(sample, weight, self._floor + weight)
+            self.size_bytes += _entry_bytes(sample)
+            if len(self._entries) > 2 * KEYS_MAX:
+                self.trim(KEYS_MAX)
         else:
             entry.weight += weight
             entry.bound += weight
 
-    def trim(self, keys_max: int = KEYS_MAX) -> None:
+    def trim(self, keys_max: int) -> None:
         """Evict the keys that are least likely to be hot."""
         if len(self._entries) > keys_max:
             ranked = sorted(self._entries.items(), key=lambda pair: pair[1].bound, reverse=True)
             self._floor = ranked[keys_max][1].bound
             self._entries = dict(ranked[:keys_max])
-        samples = [entry.sample for entry in self._entries.values()]
-        self.size_bytes = sum([_ENTRY_BYTES + len(one.key) + len(one.attributes_json) for one in samples])
+            self.size_bytes = _SKETCH_BYTES + sum([_entry_bytes(entry.sample) for entry in self._entries.values()])
 
     def heaviest(self) -> list[Entry]:
         """All entries, the heaviest first."""
         return sorted(self._entries.values(), key=attrgetter("weight"), reverse=True)
+
+
+def thin_out(usages: Sequence[Usage], rng: random.Random) -> None:
+    """Keep a random part of the samples, with higher weights, if there are more than SAMPLES_MAX in all."""
+    samplers = [sampler for usage in usages for sampler in (usage.keys, usage.throttled_keys) if sampler.samples]
+    total = sum([len(sampler.samples) for sampler in samplers])
+    if total <= SAMPLES_MAX:
+        return
+    for sampler in samplers:
+        count = len(sampler.samples)
+        kept = rng.sample(sampler.samples, ceil(count * SAMPLES_MAX / total))
+        sampler.samples = [Sample(one.key, one.attributes_json, one.weight * count / len(kept)) for one in kept]

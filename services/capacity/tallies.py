@@ -126,12 +126,10 @@ class Tally:
         sketch = self.sketches.setdefault(by_partition, Sketch())
         for sample in samples:
             sketch.add(sample.key[:PARTITION_HASH_BYTES], sample)
-        sketch.trim()
         if self._has_sort_key:
             sketch = self.sketches.setdefault(by_item, Sketch())
             for sample in samples:
                 sketch.add(sample.attributes_json or sample.key, sample)
-            sketch.trim()
 
 
 class Tallies:
@@ -170,13 +168,14 @@ class Tallies:
         self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
 
     def _shed(self, goal_bytes: int) -> None:
-        """Give up what is saved, then all but the hottest keys, and then the oldest minutes."""
+        """Give up what is saved, then the cooler keys, then all keys, and at last the oldest minutes."""
         self.discard(lambda tally: tally.is_saved)
-        for tally in self._tallies.values():
-            for sketch in tally.sketches.values():
+        sketches = [sketch for tally in self._tallies.values() for sketch in tally.sketches.values()]
+        for keys_max in (KEYS_MIN, 0):
+            for sketch in sketches:
                 if self.size_bytes > goal_bytes:
                     self.size_bytes -= sketch.size_bytes
-                    sketch.trim(KEYS_MIN)
+                    sketch.trim(keys_max)
                     self.size_bytes += sketch.size_bytes
         for place in list(self._tallies):
             if self.size_bytes > goal_bytes:

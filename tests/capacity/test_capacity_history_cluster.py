@@ -1,0 +1,203 @@
+"""The history in a real cluster: it survives kills, is pruned, is encrypted, and leaves an idle cluster idle."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+from functools import partial
+
+import pytest
+from inside_cluster import inside
+from plaintext_search import search
+
+from local.harness.waiting import wait_until
+from local.probe import NodeProbe
+from local.reset.changes import position_of
+from services.capacity.history import read_keys, read_minutes
+from services.capacity.minutes import HOUR_MS
+from services.capacity.rankings import merged_keys
+from services.capacity.records import name_at
+from services.capacity.table import TABLE, find_table
+from services.reset import ResetRequest, reset
+
+pytestmark = pytest.mark.cluster
+
+REGION = "us-east-1"
+SETTINGS = {"partitions": {"count": 2}, "capacity": {"save_interval_ms": 100}}
+until = partial(wait_until, timeout_s=60)
+
+
+def create(db, name, **more):
+    db.create_table(
+        TableName=name,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": key, "AttributeType": "S"} for key in ("pk", "group")],
+        GlobalSecondaryIndexes=[
+            {
+                "IndexName": "groups",
+                "KeySchema": [{"AttributeName": "group", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "KEYS_ONLY"},
+            }
+        ],
+        BillingMode="PAY_PER_REQUEST",
+        **more,
+    )
+
+
+def write(db, name, keys):
+    for key in keys:
+        db.put_item(TableName=name, Item={"pk": {"S": key}, "group": {"S": "g"}})
+
+
+def within(cluster, work):
+    """The result of `work` in a process that has counted nothing itself."""
+
+    async def main():
+        async with inside(cluster) as seen:
+            await seen.confirm()
+            return await work(seen)
+
+    return asyncio.run(main())
+
+
+def saved(cluster, name, ranking="writes", region=REGION):
+    """The number of stored events, and the stored weight of each key."""
+
+    async def read(seen):
+        asked = seen, seen.copy.tables.find(region, name), None, 0, seen.clock.wall_ms() + HOUR_MS
+        keys = merged_keys(await read_keys(*asked)).keys.get(ranking, [])
+        events = sum(minute.writes.events + minute.reads.events for minute in await read_minutes(*asked))
+        return events, {key.attributes["pk"]["S"]: key.weight for key in keys}
+
+    return within(cluster, read)
+
+
+def stored_items(cluster):
+    async def scan(seen):
+        if find_table(seen) is None:
+            return set()
+        page = await seen.client.call("Scan", TableName=TABLE, ConsistentRead=True)
+        return {(int(item["id"]["N"]), item["name"]["S"]) for item in page["Items"]}
+
+    return within(cluster, scan)
+
+
+def plant(cluster, items):
+    async def put(seen):
+        for resource_id, name in items:
+            await seen.client.call(
+                "PutItem", TableName=TABLE, Item={"id": {"N": str(resource_id)}, "name": {"S": name}}
+            )
+
+    within(cluster, put)
+
+
+def empty(cluster):
+    within(cluster, lambda seen: reset(seen, ResetRequest(keeps_backups=False), lambda: None))
+
+
+def ids_of(cluster, name):
+    async def find(seen):
+        table = seen.copy.tables.find(REGION, name)
+        return table.table_id, table.indexes[0].index_id
+
+    return within(cluster, find)
+
+
+@pytest.fixture(scope="module")
+def cluster(make_cluster):
+    return make_cluster(routers=2, overrides=SETTINGS | {"limits": {"tables_max": 2}})
+
+
+@pytest.fixture
+def db(cluster):
+    yield cluster.dynamodb(retries=True)
+    empty(cluster)
+
+
+@pytest.mark.fast
+def test_routers_add_up_and_the_hidden_table_stays_out_of_sight(cluster, db):
+    create(db, "orders")
+    write(db, "orders", "aab")
+    write(cluster.dynamodb(router=1), "orders", "ac")
+    until(lambda: saved(cluster, "orders") == (5, {"a": 3, "b": 1, "c": 1}), what="both routers have saved")
+    create(db, "capacity")
+    assert db.list_tables()["TableNames"] == ["capacity", "orders"]
+    assert "worker_started" not in cluster.log_text("r1") + cluster.log_text("r2")
+
+    # Nothing is written any more, however many save intervals pass.
+    with NodeProbe(cluster.settings.nodes, cluster.cluster_id, None) as probe:
+        positions = []
+
+        def is_idle():
+            positions.append(position_of(probe.ask()))
+            return positions[-1] is not None and positions[-10:] == positions[-1:] * 10
+
+        until(is_idle, what="the logs no longer grow")
+
+
+def test_history_survives_a_killed_router_and_a_restart(cluster, db):
+    create(db, "orders")
+    write(db, "orders", "aa")
+    until(lambda: saved(cluster, "orders") == (2, {"a": 2}), what="the router has saved")
+    cluster.kill("r1")
+    cluster.start()
+    write(db, "orders", "ab")
+    # Without waiting for a save.
+    cluster.stop()
+    cluster.start()
+    assert saved(cluster, "orders") == (4, {"a": 3, "b": 1})
+
+
+def test_items_of_deleted_indexes_and_tables_and_old_items_are_pruned(cluster, db):
+    create(db, "orders")
+    table_id, index_id = ids_of(cluster, "orders")
+    write(db, "orders", "a")
+    until(lambda: {one for one, _ in stored_items(cluster)} == {table_id, index_id}, what="both have a history")
+
+    # A router sweeps after its first save. Id 0 stands for a table that was deleted while no router was running.
+    kept = {(table_id, "buckets-writes"), (table_id + 1000, "buckets-writes")}
+    obsolete = {(0, "buckets-reads"), *((table_id, f"{name_at('keys', minute * 60_000)}/old") for minute in range(30))}
+    plant(cluster, kept | obsolete)
+    cluster.terminate("r1")
+    cluster.start()
+    write(db, "orders", "a")
+    until(lambda: not stored_items(cluster) & obsolete, what="the sweep has ended")
+    assert kept <= stored_items(cluster)
+    assert saved(cluster, "orders") == (2, {"a": 2})
+
+    db.update_table(TableName="orders", GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "groups"}}])
+    until(lambda: index_id not in {one for one, _ in stored_items(cluster)}, what="the index's items are gone")
+    empty(cluster)
+    until(lambda: {one for one, _ in stored_items(cluster)} == {table_id + 1000}, what="the table's items are gone")
+
+
+def test_no_file_has_the_hot_keys_of_an_encrypted_table(make_cluster):
+    # The limit does not apply to the two internal tables.
+    cluster = make_cluster(overrides=SETTINGS | {"limits": {"tables_max": 1}})
+    db, encrypted = cluster.dynamodb(retries=True), {"SSESpecification": {"Enabled": True, "SSEType": "KMS"}}
+    other = cluster.dynamodb(retries=True, region="us-west-1")
+    before, after, created = (secrets.token_hex(12) for _ in range(3))
+    labels = {before.encode(): "before", after.encode(): "after", created.encode(): "created"}
+
+    def read(client, name, key):
+        """The item does not exist, so only the history can contain its key."""
+        client.get_item(TableName=name, Key={"pk": {"S": key}})
+        until(lambda: key in saved(cluster, name, "reads", client.meta.region_name)[1], what="the key is saved")
+
+    create(db, "converted")
+    read(db, "converted", before)
+    assert search(cluster.data, labels).keys() == {"before"}
+
+    db.update_table(TableName="converted", **encrypted)
+    read(db, "converted", after)
+    create(other, "created", **encrypted)
+    read(other, "created", created)
+    until(
+        lambda: db.describe_table(TableName="converted")["Table"]["SSEDescription"]["Status"] == "ENABLED", what="done"
+    )
+    assert not search(cluster.data, labels)
+    assert saved(cluster, "converted", "reads")[1].keys() == {before, after}
+    report = json.loads(cluster.command("encryption", "status", "--json").stdout)
+    assert [table["state"] for table in report["tables"]] == ["encrypted"] * 2

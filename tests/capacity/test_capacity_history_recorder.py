@@ -1,0 +1,189 @@
+"""When the recorder saves, retries and rests, in virtual time and with a stand-in for the hidden table."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from types import SimpleNamespace
+
+import pytest
+from jumping_clock import run_jumping
+
+from dynamo.errors import DynamoError, service_unavailable
+from router.capacity.meter import Meter
+from router.routing.catalog_copy import CatalogCopy
+from services.capacity.history import read_keys, read_minutes
+from services.capacity.recorder import SAVE_NOW_S_MAX, Recorder
+from topology.catalog import bootstrap_catalog
+from topology.settings import load_settings
+from topology.tables import CAPACITY_TABLE, SYSTEM_REGION
+from wire import catalog_pb2 as pb
+from wire.levels import CAPACITY_LEVEL
+
+pytestmark = pytest.mark.unit
+
+START_MS = 1_800_000_000_000
+KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
+
+
+class Process:
+    """What the recorder uses of a `Cluster`."""
+
+    def __init__(self, level=CAPACITY_LEVEL):
+        self.settings = load_settings("", "cluster.yaml")
+        self.catalog = bootstrap_catalog(self.settings, "c")
+        self.catalog.level, self.catalog.next_table_id = level, 3
+        add, active = self.catalog.tables.add, {"state": pb.TABLE_ACTIVE, "partition_key": KEY}
+        self.table = add(table_id=1, region="eu", name="t", **active)
+        self.hidden = add(table_id=2, region=SYSTEM_REGION, name=CAPACITY_TABLE, **active)
+        self.copy = CatalogCopy()
+        self.publish()
+        now_s = asyncio.get_running_loop().time
+        self.clock = SimpleNamespace(monotonic=now_s, wall_ms=lambda: START_MS + int(now_s() * 1000))
+        self.steady_clock, self.client, self.services = self.clock, self, SimpleNamespace(new_uuid=lambda: "me")
+        self.items, self.puts = {}, 0
+        self.refuses = self.hangs = False
+        self.meter = Meter(self.copy, self.settings.capacity, random.random)
+        Recorder(self, self.meter, lambda: True).start()
+
+    def publish(self):
+        self.catalog.version += 1
+        for table in self.catalog.tables:
+            table.revision += 1
+        self.copy.replace(pb.Catalog.FromString(self.catalog.SerializeToString()))
+
+    async def offload(self, work, *arguments):
+        return work(*arguments)
+
+    async def call(self, operation, **request):
+        if operation != "PutItem":
+            values = request.get("ExpressionAttributeValues", {})
+            first, last = (values.get(name, {"S": ""})["S"] for name in (":first", ":last"))
+            return {"Items": [item for name, item in self.items.items() if first <= name <= last]}
+        self.puts += 1
+        if self.hangs:
+            await asyncio.Event().wait()
+        if self.refuses:
+            raise service_unavailable()
+        self.items[request["Item"]["name"]["S"]] = request["Item"]
+        return {}
+
+    def write(self, units=1.0):
+        key = self.copy.tables.by_id[1].key_schema.item_key_of_item({"pk": {"S": "secret"}})
+        self.meter.usage(1, 1, True).add(1, key, b"", units)
+
+    def stored(self):
+        return sorted(name.partition("/")[0] for name in self.items)
+
+    async def units(self):
+        minutes = await read_minutes(self, self.copy.tables.by_id[1], None, 0, 2 * START_MS)
+        return [minute.writes.units for minute in minutes]
+
+
+def run_until_idle(scenario):
+    """An hour after the scenario, no timer may be left."""
+
+    async def main():
+        await scenario()
+        await asyncio.sleep(3600)
+        loop = asyncio.get_running_loop()
+        assert not [timer for timer in loop._scheduled if not timer.cancelled()]
+
+    run_jumping(main())
+
+
+def test_counts_land_in_their_second_and_are_read_once_whether_saved_or_not():
+    async def scenario():
+        process = Process()
+        for pause_s, units in ((0.2, 1.0), (0.7, 2.0), (0.2, 4.0)):
+            await asyncio.sleep(pause_s)
+            process.write(units)
+        assert (await process.units(), process.stored()) == ([{0: 3.0, 1: 4.0}], [])
+        await asyncio.sleep(5)
+        assert (await process.units(), process.stored()) == ([{0: 3.0, 1: 4.0}], ["keys", "numbers"])
+        process.write()
+        assert await process.units() == [{0: 3.0, 1: 4.0, 6: 1.0}]
+        await asyncio.sleep(60)
+        process.write()
+        await asyncio.sleep(600)
+        assert (await process.units(), process.puts) == ([{0: 3.0, 1: 4.0, 6: 1.0}, {6: 1.0}], 6)
+
+    run_until_idle(scenario)
+
+
+def test_refused_saves_are_retried_less_and_less_often_and_lose_nothing():
+    async def scenario():
+        process = Process()
+        process.refuses = True
+        process.write()
+        await asyncio.sleep(600)
+        assert process.puts < 15
+        process.refuses = False
+        await asyncio.sleep(61)
+        assert process.stored() == ["keys", "numbers"]
+
+    run_until_idle(scenario)
+
+
+def test_a_stop_saves_what_is_left_but_does_not_wait_for_a_cluster_that_hangs():
+    async def scenario():
+        served, hung = Process(), Process()
+        hung.hangs = True
+        for process in (served, hung):
+            process.write()
+            await process.recorder.stop()
+        assert (served.stored(), hung.stored()) == (["keys", "numbers"], [])
+        assert asyncio.get_running_loop().time() == pytest.approx(SAVE_NOW_S_MAX)
+
+    run_until_idle(scenario)
+
+
+def test_before_the_upgrade_is_finished_nothing_is_stored_but_own_counts_are_reported():
+    async def scenario():
+        process = Process(level=CAPACITY_LEVEL - 1)
+        process.write()
+        await asyncio.sleep(20)
+        assert (await process.units(), process.puts) == ([{0: 1.0}], 0)
+
+    run_until_idle(scenario)
+
+
+def test_counts_of_a_deleted_table_are_not_saved():
+    async def scenario():
+        process = Process()
+        process.write()
+        process.table.state = pb.TABLE_DELETING
+        process.publish()
+        await asyncio.sleep(20)
+        assert process.puts == 0
+
+    run_until_idle(scenario)
+
+
+def test_keys_of_an_encrypted_table_wait_until_the_hidden_table_is_encrypted():
+    async def scenario():
+        process = Process()
+        process.table.encryption, process.hidden.encryption = pb.ENCRYPTED, pb.ENCRYPTION_STARTING
+        process.publish()
+        process.write()
+        await asyncio.sleep(20)
+        assert process.stored() == ["numbers"]
+        process.hidden.encryption = pb.ENCRYPTION_REINDEXING
+        process.publish()
+        await asyncio.sleep(20)
+        assert process.stored() == ["keys", "numbers"]
+
+    run_until_idle(scenario)
+
+
+def test_an_unusable_kms_key_hides_the_keys_but_not_the_numbers():
+    async def scenario():
+        process = Process()
+        process.write()
+        process.table.key_problem.code = "DisabledException"
+        process.publish()
+        assert await process.units() == [{0: 1.0}]
+        with pytest.raises(DynamoError, match="Disabled"):
+            await read_keys(process, process.copy.tables.by_id[1], None, 0, 2 * START_MS)
+
+    run_until_idle(scenario)
