@@ -6,12 +6,16 @@ any more (a deleted table) or is no key keeps its number or its bytes; nothing i
 
 from __future__ import annotations
 
+from typing import Final
+
 from dynamo.indexes import IndexDefinition
 from dynamo.keys import key_text
 from dynamo.streams.names import stream_label
 from dynamo.values import Item
-from topology.tables import TableInfo, TablesByName, tables_of
+from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2
+
+_CAPACITY_HISTORY: Final = SYSTEM_REGION, CAPACITY_TABLE
 
 
 def hidden_index_name(index: catalog_pb2.Index) -> str:
@@ -56,8 +60,9 @@ class Names:
         return f"table {table_id} (deleted)" if self.catalog.version else f"table {table_id}"
 
     def tables(self, name: str = "") -> list[TableInfo]:
-        """The tables of this name, one for each region; all without a name."""
-        return [table for table in self._tables.by_id.values() if name in ("", table.name)]
+        """The tables of this name, one for each region; all without a name. The capacity history is left out."""
+        tables = (one for one in self._tables.by_id.values() if (one.region, one.name) != _CAPACITY_HISTORY)
+        return [table for table in tables if name in ("", table.name)]
 
     def table(self, table_id: int) -> TableInfo | None:
         return self._tables.by_id.get(table_id)

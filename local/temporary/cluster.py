@@ -29,7 +29,7 @@ def temporary_cluster(options: StartOptions, say: Say, subcommand: str = "up --t
     """
     directory = directories.new_path()
     settings = read_settings(options.config or SHIPPED_CONFIG)
-    template = for_tests(settings, directory, is_users_file=options.config is not None)
+    template = for_tests(settings, directory, is_users_file=options.config is not None, adds_dax=bool(options.dax))
     root = ClusterFolder(directory / "data")
     plan = plan_for(root, options, template)
     plan = replace(plan, commands=replace(plan.commands, up=f"{TRIZONE} {subcommand}"))

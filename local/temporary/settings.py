@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Final
 
 from topology.settings import ClusterSettings, FaultInjectionSettings
 
+# A save of the capacity history is a write, after which the pytest fixture has to load its seed again.
+LONE_ROUTER_SAVE_INTERVAL_MS: Final = 60_000
 
-def for_tests(settings: ClusterSettings, directory: Path, *, is_users_file: bool) -> ClusterSettings:
+
+def for_tests(
+    settings: ClusterSettings, directory: Path, *, is_users_file: bool, adds_dax: bool = False
+) -> ClusterSettings:
     """Apply the defaults of a temporary cluster in `directory`, except where the user's settings file has a value.
 
     One partition gives a stream one shard, as a small table has on AWS. With the leaders in the router's AZ, reads are
@@ -19,12 +25,18 @@ def for_tests(settings: ClusterSettings, directory: Path, *, is_users_file: bool
     count, leaders = settings.partitions.count if has_count else 1, settings.partitions.leaders
     partitions = {"count": count, "leaders": "one_az" if leaders == "auto" else leaders}
     root_key_file = settings.security.root_key_file or str(directory / "keys" / "root.key")
+    capacity = settings.capacity
+    has_interval = is_users_file and "save_interval_ms" in capacity.model_fields_set
+    # A router reports its own counts without having saved them.
+    if len(settings.routers) == 1 and not (has_interval or adds_dax or settings.dax.nodes):
+        capacity = capacity.model_copy(update={"save_interval_ms": LONE_ROUTER_SAVE_INTERVAL_MS})
     return settings.model_copy(
         update={
             "nodes": tuple(node.model_copy(update={"data": ""}) for node in settings.nodes),
             "partitions": settings.partitions.model_copy(update=partitions),
             "durability": settings.durability if has_durability else "os",
             "security": settings.security.model_copy(update={"root_key_file": root_key_file}),
+            "capacity": capacity,
             "fault_injection": FaultInjectionSettings(enabled=True),
         }
     )

@@ -11,7 +11,7 @@ from node.encryption import steps
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from topology.catalog import CatalogState, bootstrap_catalog
 from topology.settings import load_settings
-from topology.tables import tables_of
+from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 
@@ -181,3 +181,12 @@ def test_a_table_is_encrypted_only_when_every_node_has_purged_it():
     assert not leader.coordinator.entries(catalog, [table], reports[:2], 0, 0.0)
     assert not leader.coordinator.entries(catalog, [table], [*reports[:2], data_pb2.NodeReport(node_id="n3")], 0, 0.0)
     assert leader.coordinator.entries(catalog, [table], reports, 0, 0.0)
+
+
+def test_a_table_is_encrypted_only_after_its_recorded_hot_keys():
+    table = pb.Table(table_id=1, region="eu", state=pb.TABLE_ACTIVE, encryption=pb.ENCRYPTION_PURGING)
+    reports = [data_pb2.NodeReport(node_id=node, purged_tables=[1]) for node in NODES]
+    for state, finishes in ((pb.ENCRYPTION_PURGING, False), (pb.ENCRYPTED, True)):
+        history = pb.Table(table_id=2, region=SYSTEM_REGION, name=CAPACITY_TABLE, encryption=state)
+        catalog = pb.Catalog(nodes=[pb.Node(id=node) for node in NODES], tables=[table, history])
+        assert bool(Leader().coordinator.entries(catalog, [table], reports, 0, 0.0)) == finishes
