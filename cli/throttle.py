@@ -48,7 +48,7 @@ def throttle(
     """
     state, table = parse_words(words or [], has_left=left is not None, is_setting=setting)
     check_budget(table, left, frozen=frozen, index=index)
-    root, reports = ClusterFolder(data), {}
+    root, reports = ClusterFolder(data), dict[str, Json]()
     for name, folder in _clusters(root, region, table, is_change=state is not None).items():
         where = region or name or None
         if state is None:

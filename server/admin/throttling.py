@@ -28,13 +28,10 @@ POLL_S: Final = 0.005
 
 def routers_behind(statuses: Iterable[pb.NodeStatus], version: int) -> list[str]:
     """The connected routers and cache nodes that have not confirmed this catalog version to any node."""
-    connected, confirmed = set[str](), set[str]()
-    for status in statuses:
-        names = {router.router_id for router in status.routers}
-        connected |= names
-        # A router's worker connects under the same id.
-        confirmed |= names - {router.router_id for router in status.routers if router.catalog_version < version}
-    return sorted(connected - confirmed)
+    sessions = [router for status in statuses for router in status.routers]
+    # A router's worker connects under the same id, and never confirms a version.
+    confirmed = {one.router_id for one in sessions if one.catalog_version >= version}
+    return sorted({one.router_id for one in sessions} - confirmed)
 
 
 class ThrottlingBridge(LoopBridge):

@@ -91,7 +91,7 @@ def _index_id(table: TableInfo, name: str) -> int:
         nearest = did_you_mean(name, [one.name for one in table.global_indexes])
         raise validation(f"index {name!r} not found in table {table.name}{nearest}")
     if index not in table.global_indexes:
-        raise validation(f"{name} is a local index, which uses the capacity of its table")
+        raise validation(f"{name} is a local index, which uses the capacity of its table; omit the index")
     return index.index_id
 
 

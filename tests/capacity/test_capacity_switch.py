@@ -161,13 +161,13 @@ def test_a_wrong_request_is_refused(members: dict[str, Any], message: str) -> No
         checked_request({"state": "on"} | members)
 
 
-def test_a_router_has_confirmed_when_one_node_has_heard_from_it_and_its_worker() -> None:
+def test_a_router_has_confirmed_when_one_node_has_heard_from_it_even_if_its_worker_is_silent() -> None:
     def status(*routers: tuple[str, int]) -> data_pb2.NodeStatus:
         return data_pb2.NodeStatus(
             routers=[data_pb2.RouterVersion(router_id=name, catalog_version=version) for name, version in routers]
         )
 
-    assert routers_behind([status(("r1", 4), ("r2", 5), ("r2", 4)), status(("r1", 5), ("d1", 4))], 5) == ["d1", "r2"]
+    assert routers_behind([status(("r1", 4), ("r2", 5), ("r2", 0)), status(("r1", 5), ("d1", 4))], 5) == ["d1"]
 
 
 def test_the_status_mentions_throttling_only_when_it_is_on() -> None:
