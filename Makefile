@@ -140,12 +140,12 @@ settings: $(TESTS)
 #   SEED=K          replay one seed and print its trace
 #   KEY=, GROUP=    limit the trace to one key or partition (GROUP only on the command line, as some shells set it)
 #   TRANSACTIONS=1  shorter runs with only transactions
-#   STREAMS=1, BACKUPS=1, REGIONS=1  runs with only that feature
+#   STREAMS=1, BACKUPS=1, REGIONS=1, THROTTLING=1  runs with only that feature
 #   EVERYTHING=1    one table with every feature
 #   DAX=1           a cluster of DAX cache nodes
 #   MIXED=1         all of these kinds and ordinary runs, in turn
 sim: $(TESTS)
-	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(THROTTLING),--throttling) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)

@@ -15,6 +15,7 @@ import orjson
 
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.throttling import THROTTLING_CODES
 from simulation.knobs import Encryption, Knobs
 from simulation.life import Life
 from simulation.router import Reply, RouterMachine
@@ -28,8 +29,7 @@ _LATENCY_S = (0.0002, 0.002)
 _REFUSALS = frozenset(
     (
         "ServiceUnavailable",
-        "ThrottlingException",
-        "ProvisionedThroughputExceededException",
+        *THROTTLING_CODES,
         "ReplicatedWriteConflictException",
         "TransactionConflictException",
         "TransactionInProgressException",
@@ -108,7 +108,7 @@ class Clients(Life):
         self.refused = 0
         self.unknown = 0
         self.asked = 0
-        self._routers = routers
+        self.routers = routers
         self._timeout_s = knobs.client_timeout_s
         # Tables that are created encrypted have a secret hash, so clients do not know the partition of a key.
         self._ring = ring_over(knobs.groups) if knobs.encryption is Encryption.NONE else None
@@ -120,7 +120,7 @@ class Clients(Life):
 
     def _use_sdk(self, try_s: float) -> None:
         draw = self._world.random_stream("sdk")
-        self._sdk = SdkWriter(self._routers, self.later, self._latency, draw, try_s)
+        self._sdk = SdkWriter(self.routers, self.later, self._latency, draw, try_s)
 
     @property
     def now(self) -> float:
@@ -129,14 +129,22 @@ class Clients(Life):
 
     def choose_router(self, draw: random.Random, home: str) -> str:
         """Mostly the one in the client's own zone."""
-        return home if draw.random() < 0.7 else draw.choice(list(self._routers))
+        return home if draw.random() < 0.7 else draw.choice(list(self.routers))
 
-    async def ask(self, router_id: str, action: str, request: dict[str, Any], timeout_s: float | None = None) -> Answer:
+    async def ask(
+        self,
+        router_id: str,
+        action: str,
+        request: dict[str, Any],
+        timeout_s: float | None = None,
+        *,
+        may_use_sdk: bool = True,
+    ) -> Answer:
         """Send one request and wait for its answer, or until the client loses patience."""
         self.asked += 1
         if action == "CreateTable":
             request = request | self.table_options
-        if self._sdk is not None and action in NAMED_WRITES:
+        if self._sdk is not None and may_use_sdk and action in NAMED_WRITES:
             answer = _answer_of(await self._sdk.write(action, orjson.dumps(request)))
         else:
             answer = await self._ask(router_id, action, request, timeout_s or self._timeout_s)
@@ -163,7 +171,7 @@ class Clients(Life):
             self.later(self._latency(), lambda: end(answer))
 
         def arrive() -> None:
-            router = self._routers[router_id].process
+            router = self.routers[router_id].process
             if router is None:
                 self.later(self._latency(), lambda: end(_NOBODY))
             else:

@@ -16,9 +16,12 @@ SPECIAL = {
     "regions": "simulate three clusters with a global table",
     "everything": "simulate two clusters with one table that uses every feature at once",
     "dax": "simulate a cluster of DAX cache nodes",
+    "throttling": "simulate only tables with throttling on",
 }
-# Every second seed is ordinary. Any twelve consecutive seeds cover all kinds.
-ROTATION = tuple(kind for special in SPECIAL for kind in (ORDINARY, special))
+# About every second seed is ordinary. Any 13 consecutive seeds cover all kinds. With 14, a kind would always or never
+# use encryption, which depends on the seed modulo 7.
+*_ALTERNATING, _LAST = SPECIAL
+ROTATION = (*(kind for special in _ALTERNATING for kind in (ORDINARY, special)), _LAST)
 
 
 def kind_of(seed: int, only: str) -> str:

@@ -98,6 +98,8 @@ class Load(enum.Enum):
     TRANSACTIONS = "transactions"
     STREAMS = "streams"
     BACKUPS = "backups"
+    THROTTLED = "throttled"
+    FROZEN = "frozen"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -205,7 +207,7 @@ _DENSE_PROBABILITY = 0.08
 _SDK_PROBABILITY = 0.5
 _SLOW_PACE = 6.0
 # Streams come on top of these, and take their share of the same rate of requests.
-_DRAWN_LOADS = [load for load in Load if load not in (Load.STREAMS, Load.BACKUPS)]
+_DRAWN_LOADS = [load for load in Load if load not in (Load.STREAMS, Load.BACKUPS, Load.THROTTLED, Load.FROZEN)]
 _STREAMS_PROBABILITY = 0.2
 # Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
 # in the smallest chunks leaves a follower with one snapshot after the other (replication.truncation).
@@ -301,6 +303,12 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
         archive=archive,
         object_bytes=object_bytes,
     )
+
+
+def with_throttling(drawn: Knobs) -> Knobs:
+    """The same cluster with nothing but throttled tables. Their buckets refill by wall clocks, so those do not jump."""
+    faults = tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP)
+    return replace(drawn, loads=(Load.THROTTLED, Load.FROZEN), faults=faults, adds_index=False)
 
 
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:

@@ -100,6 +100,16 @@ class VirtualLoop:
         finally:
             self._is_running = False
 
+    @contextmanager
+    def as_running(self) -> Iterator[None]:
+        """Let asyncio take this for the running loop, outside its callbacks."""
+        outer = events._get_running_loop()
+        events._set_running_loop(self._self)
+        try:
+            yield
+        finally:
+            events._set_running_loop(outer)
+
     def _run_ready(self) -> None:
         """Only now asyncio is told: most of what happens in a process is no coroutine's business."""
         is_kept = _Current.is_kept

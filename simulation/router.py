@@ -27,6 +27,7 @@ from services.jobs.hidden_tables import ACTIVATION_S_MAX
 from simulation.clock import DriftingClock
 from simulation.knobs import Encryption, Knobs
 from simulation.life import Life
+from simulation.loop import VirtualLoop
 from simulation.objects import Objects
 from simulation.pipes import Pipes
 from simulation.process import RESTART_S
@@ -76,6 +77,18 @@ class Request:
             self._answered(reply)
 
 
+class _Tasks(TaskOwner):
+    """A router also starts tasks from timers and responses, which are not callbacks of its loop here."""
+
+    def __init__(self, loop: VirtualLoop, on_failure: Callable[[BaseException], None]) -> None:
+        super().__init__(on_failure)
+        self._loop = loop
+
+    def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        with self._loop.as_running():
+            return super().start(name, work)
+
+
 class RouterProcess(Life):
     """One life of a router."""
 
@@ -92,7 +105,7 @@ class RouterProcess(Life):
 
     def _start(self) -> None:
         machine = self.machine
-        tasks = TaskOwner(self._task_failed)
+        tasks = _Tasks(self.loop, self._task_failed)
         self.core = build_core(
             machine.settings,
             machine.router_id,

@@ -27,6 +27,7 @@ from simulation.knobs import (
     with_backups,
     with_encryption,
     with_node_changes,
+    with_throttling,
     with_transactions,
 )
 from simulation.limited import limited
@@ -37,6 +38,7 @@ from simulation.workloads import make_workload
 from simulation.workloads.backups import Backups
 from simulation.workloads.base import WORKERS, Scene
 from simulation.workloads.streams import Streams
+from simulation.workloads.throttled import Throttled
 from simulation.world import Violation, World
 
 # Times of a cluster of pace 1, in seconds. For elections, the catalog's first entry and tables.
@@ -55,7 +57,7 @@ class Run:
     """The parts of one run."""
 
     def __init__(self, seed: int, story: Story | None = None, *, only: str = "") -> None:
-        """`only`: "transactions", "streams" or "backups" in the place of the workloads that the seed draws."""
+        """`only`: "transactions", "streams", "backups" or "throttling" replaces the workloads that the seed draws."""
         self.world = World(seed, story)
         self.knobs = draw_knobs(self.world.random_stream("knobs"))
         if only == "transactions":
@@ -64,6 +66,8 @@ class Run:
             self.knobs = replace(self.knobs, loads=(Load.STREAMS,))
         elif only == "backups":
             self.knobs = with_backups(self.knobs, self.world.random_stream("loads"))
+        elif only == "throttling":
+            self.knobs = with_throttling(self.knobs)
         self.knobs = with_encryption(with_node_changes(self.knobs, seed), seed)
         self.cluster = cluster = Cluster(self.world, self.knobs)
         self.faults = Faults(cluster)
@@ -141,6 +145,9 @@ class Run:
         report.gaps = sum(len(one.runs) - len(one.lineages) for one in consumers)
         report.restores = sum(len(load.restored) for load in self.workloads if isinstance(load, Backups))
         report.undecided = sum(workload.undecided for workload in self.workloads)
+        for load in self.workloads:
+            if isinstance(load, Throttled):
+                report.of_kind |= {f"{what}_{load.counted_as}": count for what, count in sorted(load.counts.items())}
         return report
 
     def end(self) -> None:

@@ -12,6 +12,7 @@ from simulation.workloads.lists import Lists
 from simulation.workloads.registers import Registers
 from simulation.workloads.streams import Streams
 from simulation.workloads.tables import Tables
+from simulation.workloads.throttled import Frozen, Throttled
 from simulation.workloads.transactions import Transactions
 from simulation.workloads.transfers import Transfers
 
@@ -26,6 +27,8 @@ _WORKLOADS: dict[Load, type[Workload]] = {
     Load.TRANSACTIONS: Transactions,
     Load.STREAMS: Streams,
     Load.BACKUPS: Backups,
+    Load.THROTTLED: Throttled,
+    Load.FROZEN: Frozen,
 }
 
 

@@ -28,7 +28,7 @@ _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
 # Answered when they have had their effect.
 _SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable"))
-_READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStream", "GetShardIterator", "GetRecords"))
+READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStream", "GetShardIterator", "GetRecords"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +51,8 @@ class Workload:
     """The parts that all workloads share."""
 
     name = ""
+    # Whether its single writes go through the SDK in the seeds that use it.
+    uses_sdk = True
 
     def __init__(self, scene: Scene, pause_s: float) -> None:
         self.scene = scene
@@ -119,8 +121,8 @@ class Workload:
         """One request of a worker, mostly to the router in its zone."""
         router_id = self.clients.choose_router(self.draw, ROUTERS[worker % len(ROUTERS)])
         patience_s = self.scene.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
-        answer = await self.clients.ask(router_id, action, request, patience_s)
-        if action in _READS and answer.outcome is Outcome.UNKNOWN and "Internal" in answer.code:
+        answer = await self.clients.ask(router_id, action, request, patience_s, may_use_sdk=self.uses_sdk)
+        if action in READS and answer.outcome is Outcome.UNKNOWN and "Internal" in answer.code:
             raise self.scene.world.violation(f"a read was answered {answer.code}: {action} {request}")
         return answer
 

@@ -115,16 +115,16 @@ def test_a_mixed_batch_names_the_kind_of_a_failed_seed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
-    assert __main__.main(["--mixed", "--first", "796", "--seeds", "2"]) == 1
+    assert __main__.main(["--mixed", "--first", "797", "--seeds", "2"]) == 1
     repeats = [line for line in capsys.readouterr().out.splitlines() if line.startswith("repeat with")]
-    assert repeats == ["repeat with: make sim SEED=796", "repeat with: make sim SEED=797 BACKUPS=1"]
+    assert repeats == ["repeat with: make sim SEED=797", "repeat with: make sim SEED=798 BACKUPS=1"]
 
 
 def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--mixed", "--seeds", "1"]) == 1
     output = capsys.readouterr().out
     assert "0 violations" in output
-    assert "too few seeds: at least 12 are needed to cover every kind of run" in output
+    assert "too few seeds: at least 13 are needed to cover every kind of run" in output
 
 
 def test_a_time_limit_does_not_cut_the_first_round_of_a_mixed_batch_short(
@@ -132,7 +132,7 @@ def test_a_time_limit_does_not_cut_the_first_round_of_a_mixed_batch_short(
 ) -> None:
     monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
     __main__.main(["--mixed", "--seconds", "0.000001"])
-    assert capsys.readouterr().out.splitlines()[-1].startswith("12 seeds (1 to 12)")
+    assert capsys.readouterr().out.splitlines()[-1].startswith("13 seeds (1 to 13)")
 
 
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:

@@ -31,12 +31,14 @@ SEEDS = 30
 def test_a_mixed_batch_has_every_kind_of_run(
     capsys: pytest.CaptureFixture[str], measured: Callable[[str], None]
 ) -> None:
-    status = main(["--mixed", "--seeds", "12", "--processes", "1"])
+    status = main(["--mixed", "--seeds", "13", "--processes", "1"])
     output = capsys.readouterr().out
     assert status == 0, output
     *_, kinds, totals = output.splitlines()
     measured(f"simulation: {kinds}")
-    assert kinds == "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax"
+    assert kinds == (
+        "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
+    )
     for count in ("crashes", "records", "restores", "joins", "drains", "losses", "added", "delivered_records_checked"):
         assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
 

@@ -1,0 +1,253 @@
+"""Registers in provisioned tables with throttling on: one table whose buckets refill, and one with a frozen budget.
+
+Invariants: a throttled write has no effect, and a table never admits more units than its buckets have received. Units
+are taken from the ConsumedCapacity of responses, so the check shares no code with the buckets.
+"""
+
+from __future__ import annotations
+
+import random
+from bisect import bisect_left
+from collections import Counter
+from itertools import accumulate
+from typing import Any, NamedTuple
+
+from dynamo.errors import DynamoError
+from histories.records import Action, Call
+from services.capacity.switch_api import set_throttling
+from simulation.client import Answer, Outcome
+from simulation.knobs import ROUTERS
+from simulation.loop import run_on
+from simulation.router import REGION
+from simulation.sdk import NAMED_WRITES
+from simulation.workloads.base import READS, WORKERS, together
+from simulation.workloads.indexes import BY_VALUE, Indexes
+from simulation.workloads.registers import KEYS, key_of
+
+# A provisioned bucket starts with this many seconds of its rate (capacity.initial_s).
+INITIAL_S = 1.0
+# The routers' wall clocks are up to two seconds apart (simulation.clock).
+CLOCK_SLACK_S = 2.0
+# What a router has consumed beyond its reservations and not yet reported, which the other router cannot know.
+SLACK_UNITS = 10.0
+_THROTTLED_ACTION = "ProvisionedThroughputExceeded"
+# Before the faults, so many steps must be enough to exhaust the initial units.
+_FIRST_ROUNDS_MAX = 10
+_TABLE = "the table"
+
+
+class Admission(NamedTuple):
+    """What one successful request consumed from one bucket."""
+
+    asked_at: float
+    answered_at: float
+    units: float
+    # False if the SDK may have repeated it, because routers do not throttle repeats.
+    was_checked: bool
+
+
+def worst_excess(admissions: list[Admission], rate: float, since: float) -> tuple[float, float]:
+    """How far consumption was ahead of `rate` when a request was admitted, in units, and at what time.
+
+    A request may overdraw a bucket, and so may those that are in flight with it. Each request is therefore compared
+    with the units of the requests that had finished before it was sent. `admissions` are in the order of their ends.
+    """
+    ends = [one.answered_at for one in admissions]
+    totals = [0.0, *accumulate(one.units for one in admissions)]
+    excesses = (
+        (totals[bisect_left(ends, one.asked_at)] - rate * (one.answered_at - since), one.answered_at)
+        for one in admissions
+        if one.was_checked
+    )
+    return max(excesses, default=(0.0, since))
+
+
+def is_throttled(answer: Answer) -> bool:
+    """Whether the request was refused for lack of capacity."""
+    reasons = answer.body.get("CancellationReasons", ())
+    return "ThrottlingReasons" in answer.body or any(reason["Code"] == _THROTTLED_ACTION for reason in reasons)
+
+
+class Throttled(Indexes):
+    name = "throttled"
+    table = "throttled"
+    # In the summary of a run.
+    counted_as = "at_a_rate"
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.counts: Counter[str] = Counter()
+        # Clients ask for about three times the table's capacity. In half of the seeds, the index runs out first.
+        self._rate = max(1, round(WORKERS / self._pause_s))
+        self._rates = {_TABLE: self._rate, BY_VALUE: self._rate * self.draw.choice((1, 10))}
+        # By resource, and by "reads" or "writes".
+        self._admissions: dict[tuple[str, str], list[Admission]] = {}
+        self._throttled_values: list[str] = []
+        self._since = 0.0
+        self._is_on = False
+
+    async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
+        """The table of `Indexes`, provisioned."""
+
+        def provisioned(resource: str) -> dict[str, Any]:
+            units = self._rates[resource]
+            return {"ProvisionedThroughput": {"ReadCapacityUnits": units, "WriteCapacityUnits": units}}
+
+        more["GlobalSecondaryIndexes"] = [one | provisioned(BY_VALUE) for one in more["GlobalSecondaryIndexes"]]
+        await super().make_table(name, keys, BillingMode="PROVISIONED", **provisioned(_TABLE), **more)
+
+    async def setup(self) -> None:
+        await super().setup()
+        self._since = self.clients.now
+        await self._begin_throttling()
+
+    async def _begin_throttling(self) -> None:
+        await self._switch("on")
+        # Faults can keep clients from ever reaching the limit, so they reach it once before.
+        for _ in range(_FIRST_ROUNDS_MAX):
+            await together(self.step(worker, self.draw) for worker in range(2 * WORKERS))
+            if self.counts["throttled"] and self.counts["admitted"]:
+                return
+        raise self.violation(f"some requests must be throttled and some admitted: {dict(self.counts)}")
+
+    async def _switch(self, state: str, **members: object) -> None:
+        """Set the table's switch and wait until all routers know it. There are no faults at this time."""
+        self._is_on = False
+        routers = [self.clients.routers[router_id].process for router_id in ROUTERS]
+        first, *others = [router for router in routers if router is not None]
+        request = {"state": state, "table": self.table, **members}
+        while True:
+            try:
+                await run_on(first.loop, set_throttling(first.core.cluster, request, REGION))
+                break
+            except DynamoError:
+                await self.pause()
+        while any(other.core.copy.version < first.core.copy.version for other in others):
+            await self.pause()
+        self._is_on = state == "on"
+
+    # ------------------------------------------------------------------ requests
+    async def ask(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
+        """One request, which is counted if it is throttled or consumes capacity."""
+        asked_at = self.clients.now
+        answer = await super().ask(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
+        if is_throttled(answer):
+            self.counts["throttled"] += 1
+            if action == "PutItem":
+                self._throttled_values.append(request["Item"]["v"]["S"])
+        elif answer.is_ok and self._is_on:
+            self.counts["admitted"] += 1
+            was_checked = not (self.uses_sdk and self.scene.knobs.uses_sdk and action in NAMED_WRITES)
+            kind = "reads" if action in READS else "writes"
+            for resource, units in _consumed(answer).items():
+                admission = Admission(asked_at, self.clients.now, units, was_checked)
+                self._admissions.setdefault((resource, kind), []).append(admission)
+        return answer
+
+    async def _request(self, worker: int, draw: random.Random) -> None:
+        chance = draw.random()
+        if chance < 0.1:
+            await self._transact(worker, draw)
+        elif chance < 0.2:
+            await self._set(worker, draw.choice(KEYS))
+        elif chance < 0.23:
+            await self._delete_by_statement(worker, draw.choice(KEYS))
+        else:
+            await super()._request(worker, draw)
+
+    async def _set(self, worker: int, key: str) -> None:
+        call = self._call(key, Action.PUT, value=self.next_value())
+        update = {"UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": call.value}}}
+        request = {"TableName": self.table, "Key": key_of(key), **update}
+        self._wrote(call, await self.ask(worker, "UpdateItem", request), request)
+
+    async def _delete_by_statement(self, worker: int, key: str) -> None:
+        call = self._call(key, Action.DELETE)
+        statement = f'DELETE FROM "{self.table}" WHERE g = ? AND k = ?'
+        request = {"Statement": statement, "Parameters": list(key_of(key).values())}
+        self._wrote(call, await self.ask(worker, "ExecuteStatement", request), request)
+
+    async def _transact(self, worker: int, draw: random.Random) -> None:
+        """Puts of two or three items. A transaction that has committed is sent again with its token."""
+        keys = draw.sample(KEYS, draw.randint(2, 3))
+        calls: list[Call] = [self._call(key, Action.PUT, value=self.next_value()) for key in keys]
+        puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
+        token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if draw.random() < 0.7 else {}
+        request = {"TransactItems": puts, **token}
+        answer = await self.ask(worker, "TransactWriteItems", request)
+        if answer.outcome is Outcome.FAILED:
+            return
+        for call in calls:
+            self._wrote(call, answer, request)
+        if answer.is_ok and token:
+            repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
+            again = await super().ask(worker + 1, "TransactWriteItems", repeated)
+            self.denied(again, request)
+            if again.outcome is Outcome.FAILED:
+                raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")
+
+    # ------------------------------------------------------------------ the end
+    async def finish(self) -> None:
+        """The last reads are not throttled."""
+        await self._switch("off")
+        await super().finish()
+
+    def judge(self) -> None:
+        """The histories and the indexes, then the limits."""
+        super().judge()
+        for value in self._throttled_values:
+            if value.encode() in self.scene.checks.committed_at:
+                raise self.violation(f"the put of {value} was throttled, but it is in a log")
+        for (resource, kind), admissions in sorted(self._admissions.items()):
+            self._judge_limit(resource, kind, admissions)
+
+    def _judge_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
+        rate = self._rates[resource]
+        excess, at = worst_excess(admissions, rate, self._since)
+        allowed = rate * (INITIAL_S + CLOCK_SLACK_S) + SLACK_UNITS
+        if excess > allowed:
+            raise self.violation(
+                f"at {at:.3f} s, the {kind} of {resource} were {excess:.1f} units ahead of {rate} per second, "
+                f"and one more was admitted; the initial units and the slack are {allowed:g}"
+            )
+
+
+class Frozen(Throttled):
+    name = "frozen"
+    table = "frozen"
+    counted_as = "while_frozen"
+    letter = "v"
+    # A repeated write is never throttled, so it can exceed the budget.
+    uses_sdk = False
+
+    @property
+    def _budget(self) -> int:
+        return round(self._rate * self.scene.knobs.faults_end_s / 2)
+
+    async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
+        """Without a local index, whose cost is known only after a write."""
+        del more["LocalSecondaryIndexes"]
+        await super().make_table(name, keys, **more)
+
+    def item(self, key: str, value: str) -> dict[str, Any]:
+        """Small enough that the cost of every request is known before it is admitted."""
+        return {**key_of(key), "v": {"S": value}}
+
+    async def _begin_throttling(self) -> None:
+        await self._switch("on", left=self._budget, frozen=True)
+
+    def _judge_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
+        units = sum(one.units for one in admissions)
+        if resource == _TABLE and units > self._budget:
+            raise self.violation(f"{units:g} units of {kind} were admitted from a frozen budget of {self._budget}")
+
+
+def _consumed(answer: Answer) -> dict[str, float]:
+    """The units of a response, for the table with its local index and for the global index."""
+    listed = answer.body["ConsumedCapacity"]
+    units = {_TABLE: 0.0, BY_VALUE: 0.0}
+    for one in listed if isinstance(listed, list) else [listed]:
+        of_index = one.get("GlobalSecondaryIndexes", {}).get(BY_VALUE, {}).get("CapacityUnits", 0.0)
+        units[BY_VALUE] += of_index
+        units[_TABLE] += one["CapacityUnits"] - of_index
+    return {resource: count for resource, count in units.items() if count}
