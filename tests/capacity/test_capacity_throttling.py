@@ -299,8 +299,35 @@ def test_dax_passes_throttling_on_and_serves_hits_without_capacity(make_table, d
         assert dax.get_item(TableName=table.name, Key=item("cached"))["Item"] == item("cached")
 
 
-def test_a_frozen_budget_survives_the_loss_of_its_leader_and_of_a_router(make_table, make_cluster):
-    cluster = make_cluster(routers=2, overrides={"partitions": {"count": 1}})
+@pytest.fixture(scope="module")
+def throttled_cluster(make_cluster):
+    return make_cluster(routers=2, overrides={"partitions": {"count": 1}, "capacity": {"throttling": True}})
+
+
+def test_a_restore_fills_a_table_of_one_unit_at_full_speed(make_table, throttled_cluster):
+    table = make_table(throttled_cluster)
+    client, restored = table.client, f"{table.name}-restored"
+    table.throttle("off")
+    for number in range(10):
+        table.put(number, g="g", v="x" * 300_000)
+    arn = client.create_backup(TableName=table.name, BackupName="large")["BackupDetails"]["BackupArn"]
+
+    def is_available():
+        return (
+            client.describe_backup(BackupArn=arn)["BackupDescription"]["BackupDetails"]["BackupStatus"] == "AVAILABLE"
+        )
+
+    wait_until(is_available, what="the backup", timeout_s=TIMEOUT_S)
+    client.restore_table_from_backup(TargetTableName=restored, BackupArn=arn)
+    client.get_waiter("table_exists").wait(TableName=restored, WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+    # At one unit per second, its 3,000 units would have taken most of an hour. The first read overdraws the bucket.
+    assert client.scan(TableName=restored, Select="COUNT", ConsistentRead=True)["Count"] == 4
+    assert outcome(client.scan, TableName=restored) == PROVISIONED
+
+
+def test_a_frozen_budget_survives_the_loss_of_its_leader_and_of_a_router(make_table, throttled_cluster):
+    """It leaves the cluster damaged, so it comes last."""
+    cluster = throttled_cluster
     table = make_table(cluster, plain=True)
     table.freeze(6)
     for number in range(3):

@@ -41,7 +41,7 @@ def test_an_operation_that_is_not_built_is_unknown_by_its_name(client: Any, oper
     )
 
 
-def test_nothing_is_throttled_by_the_capacity_of_a_table(tables: Tables) -> None:
+def test_throttling_is_off_by_default(tables: Tables) -> None:
     one = {"ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}}
     table = tables.make("pk:S", **one)
     # 600 units, where the service would give 300 that were saved up and one a second.

@@ -21,8 +21,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 READERS = [
     ("README.md", "docs/guides/quickstart.md"),
     ("docs/guides/lose_an_az.md", "docs/guides/scaling.md"),
-    ("docs/guides/streams.md", "docs/guides/backups.md", "docs/guides/import.md"),
-    ("docs/guides/operating.md", "docs/guides/encryption.md"),
+    ("docs/guides/streams.md", "docs/guides/backups.md", "docs/guides/import.md", "docs/guides/cloudwatch.md"),
+    ("docs/guides/operating.md", "docs/guides/encryption.md", "docs/guides/capacity.md"),
     ("docs/guides/monitoring.md", "docs/guides/breaking.md", "docs/guides/containers.md"),
     ("docs/guides/access.md", "docs/guides/private_links.md", "docs/guides/hot_keys.md"),
     ("docs/guides/dax.md", "docs/guides/seeding.md", "docs/guides/testing.md"),
