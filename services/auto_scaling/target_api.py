@@ -20,6 +20,7 @@ _STORED_NAMES: Final = {"MinCapacity": "MinimumUnits", "MaxCapacity": "MaximumUn
 
 
 async def register_scalable_target(call: ScalingCall) -> Json:
+    """Create or update a target, and move the capacity into its range."""
     address, request = call.address(), call.request
     target = call.find(address)
     call.require_change(address, target)
