@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
 from typing import Final
@@ -28,8 +29,9 @@ HANDLERS: Final[dict[str, Callable[[Cluster, Caller, str, Json], Awaitable[Json]
 }
 # Enough for the 500 queries of GetMetricData with the longest names.
 BODY_BYTES_MAX: Final = 512 * 1024
-# A call can hold the whole history of one table or index.
-CALLS_MAX: Final = 32
+CALLS_MAX: Final = 64
+# The others wait, because each can hold a long history and occupy a thread for seconds.
+RUNNING_MAX: Final = 2
 _shape_of: Final = cache(cloudwatch_input_shape)
 
 
@@ -41,7 +43,7 @@ class CloudWatchEndpoint(JsonEndpoint):
             name="CloudWatch",
             target_prefix=cloudwatch.TARGET_PREFIX,
             internal_error_code="InternalServiceFault",
-            run=partial(_run, cluster),
+            run=partial(_run, cluster, asyncio.Semaphore(RUNNING_MAX)),
             body_bytes_max=BODY_BYTES_MAX,
             calls_max=CALLS_MAX,
         )
@@ -76,11 +78,14 @@ def parse_request(operation: str, body: bytes) -> Json:
     return request
 
 
-async def _run(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
+async def _run(
+    cluster: Cluster, turns: asyncio.Semaphore, caller: Caller, region: str, operation: str, body: bytes
+) -> Json:
     request = await cluster.offload(parse_request, operation, body)
     resource = "*"
     if "RuleName" in request:
         resource = f"arn:aws:cloudwatch:{region}:{ACCOUNT_ID}:insight-rule/{request['RuleName']}"
     cluster.authorizer.require(caller, [Need(f"cloudwatch:{operation}", resource)], region)
     await cluster.confirm()
-    return await HANDLERS[operation](cluster, caller, region, request)
+    async with turns:
+        return await HANDLERS[operation](cluster, caller, region, request)

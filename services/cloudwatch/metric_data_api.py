@@ -39,6 +39,8 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
     response: Json = {"MetricDataResults": [], "Messages": []}
     for number, (query, window) in enumerate(zip(queries, windows, strict=True)):
         stat, periods = query["MetricStat"], {}
+        if reader.is_exhausted:
+            response.setdefault("NextToken", token_of((number, end_ms if is_descending else window.start_ms)))
         if number >= first and "NextToken" not in response and query.get("AccountId", ACCOUNT_ID) == ACCOUNT_ID:
             periods = await reader.periods(stat["Metric"], stat.get("Unit"), window)
         times_ms = sorted(periods, reverse=is_descending)

@@ -47,6 +47,7 @@ async def get_metric_statistics(cluster: Cluster, _caller: Caller, region: str, 
 
 
 async def list_metrics(cluster: Cluster, _caller: Caller, region: str, request: Json) -> Json:
+    """Metrics come in the order of their tables and indexes. A page can be short, or even empty, before the last."""
     invalid = invalid_value("The parameter NextToken is not valid for this request.")
     # The names of a resource, followed by the last metric of it that was listed.
     after = position_of(request.get("NextToken"), ("",) * 5, invalid)
@@ -63,7 +64,7 @@ async def list_metrics(cluster: Cluster, _caller: Caller, region: str, request: 
     ]
     listed: list[Json] = []
     for number, resource in enumerate(resources):
-        if number == RESOURCES_PER_PAGE_MAX:
+        if number == RESOURCES_PER_PAGE_MAX or reader.is_exhausted:
             return _page(request, listed, (*resource.names, "", "", ""))
         for metric in await _metrics_of(reader, resource, namespaces, start_ms):
             dimensions = dimensions_of(resource, metric.operation)

@@ -19,6 +19,8 @@ from services.jobs.cluster import Cluster
 from topology.tables import DELETING
 
 NAMESPACES: Final = (AWS_NAMESPACE, TRIZONE_NAMESPACE)
+# A page of results ends once it has read so many minutes of history.
+MINUTES_PER_PAGE_MAX: Final = 5000
 _DIMENSIONS: Final = ("TableName", "GlobalSecondaryIndexName", "Operation")
 
 
@@ -38,6 +40,12 @@ class MetricReader:
         self._resource_id = 0
         self._minutes: list[Minute] = []
         self._by_namespace: dict[str, dict[Metric, Series]] = {}
+        self._minutes_read = 0
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether further metrics should be left to the next page."""
+        return self._minutes_read >= MINUTES_PER_PAGE_MAX
 
     async def periods(self, wanted: Json, unit: str | None, window: Window) -> Series:
         """`wanted` has the members of CloudWatch's Metric. All of its dimensions must match, as in CloudWatch."""
@@ -62,6 +70,7 @@ class MetricReader:
             lead_ms = max(cluster.settings.capacity.burst_s, 2 * cluster.settings.capacity.peak_age_s) * 1000
             self._minutes = await read_minutes(cluster, *resource, self._start_ms - lead_ms, self._end_ms)
             self._resource_id, self._by_namespace = resource.resource_id, {}
+            self._minutes_read += len(self._minutes)
         if namespace not in self._by_namespace:
             self._by_namespace[namespace] = await cluster.offload(self._compute, resource, namespace)
         return self._by_namespace[namespace]

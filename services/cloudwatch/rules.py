@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final, NamedTuple
 
+from services.capacity.tallies import key_names
 from services.cloudwatch.resources import Resource, resources_of, tables_in
 from topology.tables import TablesByName
 
@@ -57,22 +58,14 @@ class Rule(NamedTuple):
     @property
     def keys(self) -> dict[str, str]:
         """The names of the attributes that identify a contributor, by their labels."""
-        partition, sort = _key_names(self.resource)
-        roles = (("PartitionKey", partition), ("SortKey", sort if self.has_sort_key else []))
+        partition, sort = key_names(*self.resource)
+        roles = (("PartitionKey", partition), ("SortKey", sort if self.has_sort_key else ()))
         # The key of a global index can have several attributes in each role.
         return {
             f"{role}{number if number > 1 else ''}": name
             for role, names in roles
             for number, name in enumerate(names, start=1)
         }
-
-
-def _key_names(resource: Resource) -> tuple[list[str], list[str]]:
-    """The attributes of the partition key, and those of the sort key."""
-    if (index := resource.global_index) is not None:
-        return [key.name for key in index.partition], [key.name for key in index.sort]
-    partition, *sort = resource.table.key_schema.names
-    return [partition], sort
 
 
 def insights_of(resource: Resource) -> Insights:
@@ -99,7 +92,7 @@ def rules_of(resource: Resource) -> list[Rule]:
     return [
         Rule(resource, has_sort_key, is_throttled, created_ms)
         for is_throttled, created_ms in ((False, state.accessed_ms), (True, state.throttled_ms))
-        for has_sort_key in ((False, True) if _key_names(resource)[1] else (False,))
+        for has_sort_key in ((False, True) if key_names(*resource)[1] else (False,))
         if created_ms
     ]
 

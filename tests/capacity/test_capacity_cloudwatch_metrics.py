@@ -18,6 +18,8 @@ from dynamo.throttling import Limit
 from router.http.cloudwatch import json_of_cbor
 from services.capacity.minutes import Flow, HotKey, KeyMinute, Minute
 from services.capacity.recorder import Recorder
+from services.capacity.records import Kind, Record, name_at, record_of
+from services.capacity.tallies import Tally
 from services.cloudwatch import metrics
 from services.cloudwatch.endpoint import HANDLERS, parse_request
 from services.cloudwatch.metrics import AWS_NAMESPACE, TRIZONE_NAMESPACE, Metric, Samples
@@ -150,17 +152,23 @@ def test_a_report_counts_a_write_three_times_and_can_rank_by_the_busiest_minute(
     assert report(rule, minutes, window, "Maximum", 1, [])["Contributors"][0]["Keys"] == ["spike"]
 
 
-class NoHistory(Recorder):
-    def __init__(self) -> None:
-        self.reads = asyncio.Semaphore()
+class GivenHistory(Recorder):
+    """Tables whose names start with Busy have consumed one read unit in every minute. The others are idle."""
 
-    def records(self, *_arguments: Any) -> list[Any]:
-        return []
+    def __init__(self, tables: list[TableInfo]) -> None:
+        self.reads = asyncio.Semaphore()
+        self._busy = {one.table_id: one for one in tables if one.name.startswith("Busy")}
+
+    def records(self, resource_id: int, kind: Kind, starts: range) -> list[Record]:
+        if resource_id not in self._busy:
+            return []
+        tally = Tally(self._busy[resource_id], None, 0, 0)
+        tally.reads.events, tally.reads.units = 1, {0: 1.0}
+        data = record_of(tally, kind, "r1").data
+        return [Record(f"{name_at(kind, start_ms)}/r1/0", data) for start_ms in starts[::MINUTE]]
 
 
 def call(operation: str, tables: list[TableInfo], **request: Any) -> Any:
-    """Runs an operation on idle tables."""
-
     async def offload(work: Any, *arguments: Any) -> Any:
         return work(*arguments)
 
@@ -169,7 +177,7 @@ def call(operation: str, tables: list[TableInfo], **request: Any) -> Any:
         copy=SimpleNamespace(tables=TablesByName(1, by_name, {}, by_name), partition_map=None, level=0),
         clock=SimpleNamespace(wall_ms=lambda: NOW),
         settings=SimpleNamespace(capacity=CapacitySettings()),
-        recorder=NoHistory(),
+        recorder=GivenHistory(tables),
         offload=offload,
     )
     parsed = parse_request(operation, orjson.dumps(request))
@@ -220,6 +228,18 @@ def test_the_pages_of_metric_data_add_up_to_the_whole(order: str) -> None:
         assert [part[1]["StatusCode"] for part in (parts[0], parts[-1])] == ["PartialData", "Complete"]
         for number, result in enumerate(whole):
             assert [time for part in parts for time in part[number]["Timestamps"]] == result["Timestamps"]
+
+
+def test_long_histories_are_spread_over_pages() -> None:
+    tables = [table(f"Busy{number}") for number in range(5)]
+    listed = pages("ListMetrics", tables, Namespace=AWS_NAMESPACE, MetricName="ConsumedReadCapacityUnits")
+    assert [len(page["Metrics"]) for page in listed] == [4, 1]
+    wanted = [metric for page in listed for metric in page["Metrics"]]
+    queries = [query(f"m{number}", Metric=metric, Period=86_400) for number, metric in enumerate(wanted)]
+    day = {"StartTime": (NOW - DAY) / 1000, "EndTime": (NOW - MINUTE) / 1000}
+    found = pages("GetMetricData", tables, MetricDataQueries=queries, **day)
+    values = [[result["Values"] for result in page["MetricDataResults"]] for page in found]
+    assert values == [[[1440]] * 4 + [[]], [[]] * 4 + [[1440]]]
 
 
 @pytest.mark.parametrize(
