@@ -34,8 +34,6 @@ def _parse_request(operation: str, body: bytes) -> Json:
     request = parse_body(_shape_of(operation), body)
     if request.get("ServiceNamespace", NAMESPACE) != NAMESPACE:
         raise validation(f"Trizone supports only the service namespace {NAMESPACE}, not {request['ServiceNamespace']}")
-    if None in (*request.get("Tags", {}).values(), *request.get("TagKeys", ())):
-        raise validation("Tag keys and values cannot be null")
     return request
 
 
