@@ -15,9 +15,10 @@ const WINDOWS = {
   300: { text: "5 minutes", againMs: 2000 },
   900: { text: "15 minutes", againMs: 2000 },
   3600: { text: "1 hour", againMs: 10_000 },
-  86400: { text: "24 hours", againMs: 60_000 },
+  86400: { text: "24 hours", againMs: 300_000 },
 };
 const DEFAULT_WINDOW_S = 900;
+const SWITCHES_AGAIN_MS = 2000;
 const LIST_AGAIN_MS = 10_000;
 const KINDS = { reads: "Reads", writes: "Writes" };
 const RANKINGS = { keys: "partition key", items: "partition and sort key" };
@@ -65,6 +66,7 @@ export class CapacityView {
     this.wanted = { table, index, region: this.region.value };
     if (!isSameTable) this.indexes = [];
     this.names = null;
+    this.refreshAt = 0;
     this.showInstead("Loading…");
     this.ask();
   }
@@ -73,8 +75,8 @@ export class CapacityView {
     clearTimeout(this.timer);
     const round = (this.round = {});
     if (this.root.hidden || document.hidden) return;
-    await Promise.all([this.throttling.ask(), this.refresh(() => round === this.round)]);
-    if (round === this.round) this.timer = setTimeout(() => this.ask(), WINDOWS[this.window.value].againMs);
+    await Promise.all([this.throttling.ask(), performance.now() >= this.refreshAt && this.refresh(() => round === this.round)]);
+    if (round === this.round) this.timer = setTimeout(() => this.ask(), SWITCHES_AGAIN_MS);
   }
 
   async refresh(isCurrent) {
@@ -88,6 +90,7 @@ export class CapacityView {
       table && callsIn(region)("DescribeTable", { TableName: table }),
     ]);
     if (!isCurrent()) return;
+    if (report.value) this.refreshAt = performance.now() + WINDOWS[this.window.value].againMs - SWITCHES_AGAIN_MS;
     const isGone = ["ResourceNotFoundException", "ValidationException"].includes(description.reason?.code);
     this.names = names.value ?? this.names;
     if (description.value) this.indexes = (description.value.Table.GlobalSecondaryIndexes ?? []).map((one) => one.IndexName);

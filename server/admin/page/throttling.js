@@ -23,6 +23,7 @@ export class ThrottlingPanel {
     this.element = h("section", { class: "panel" }, h("h2", {}, "Throttling"), this.list, this.trouble, this.outcome);
     this.target = { region: "", table: "" };
     this.changes = 0;
+    this.sending = Promise.resolve();
   }
 
   // Without a table, only the cluster's switch is shown.
@@ -61,13 +62,15 @@ export class ThrottlingPanel {
 
   // A table that is switched to the cluster's state follows the cluster again.
   switchTable() {
-    return this.set({ ...this.target, state: this.isOn === this.report.on ? word(!this.isOn) : "default" });
+    this.set({ ...this.target, state: this.isOn === this.report.on ? word(!this.isOn) : "default" });
   }
 
-  // The button is not disabled meanwhile, because it would lose the focus.
-  async set(request) {
-    if (this.isSetting) return;
-    this.isSetting = true;
+  // Changes are sent in order. The buttons are not disabled meanwhile, because they would lose the focus.
+  set(request) {
+    this.sending = this.sending.then(() => this.send(request));
+  }
+
+  async send(request) {
     setText(this.outcome, "");
     try {
       const report = await setThrottling(request);
@@ -77,6 +80,5 @@ export class ThrottlingPanel {
     } catch (error) {
       setText(this.outcome, error.message);
     }
-    this.isSetting = false;
   }
 }

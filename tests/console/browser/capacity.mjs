@@ -45,7 +45,10 @@ async function beThrottled() {
 
 async function loseTheTable() {
   await page.goBack();
-  await page.getByRole("button", { name: "Turn off for this table" }).click();
+  // The first change is held back and then fails. The second one must not be dropped in the meantime.
+  const held = new Promise((resolve) => page.route("**/api/throttle", resolve, { times: 1 }));
+  await page.getByRole("button", { name: "Turn off for this table" }).dblclick();
+  await (await held).fulfill({ status: 400, json: { error: "refused" } });
   await see("Off for Votes");
   await ask("please delete");
   await see("The table Votes does not exist in us-east-1.");
