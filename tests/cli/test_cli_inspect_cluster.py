@@ -144,7 +144,8 @@ def test_everything_can_be_looked_at_and_nothing_changes(stopped: LocalCluster) 
     ]
     assert len(indexed) == SONGS - 1
     catalog = json.loads(inspect(data, "catalog", "n1", "--json").out)
-    assert [table["name"] for table in catalog["tables"]] == ["Music"]
+    assert [table["name"] for table in catalog["tables"]] == ["Music", "capacity"]
+    assert "capacity" not in inspect(data, "catalog", "n1").out
     for leaf in leaves(tree()):
         for example in leaf.examples if leaf.path.startswith("inspect ") else ():
             ended = run_trizone(*shlex.split(example)[1:], "--data", data)
@@ -156,7 +157,7 @@ def test_everything_can_be_looked_at_and_nothing_changes(stopped: LocalCluster) 
 def test_the_log_says_what_each_entry_did(stopped: LocalCluster) -> None:
     entries = [entry for number in NUMBERS for entry in lines(inspect(stopped.data, "log", "n1", number, "--json"))]
     actions = [action for entry in entries for action in entry["actions"]]
-    puts = [action["key"] for action in actions if action["do"] == "put"]
+    puts = [action["key"] for action in actions if action["do"] == "put" and action["table"] == "Music"]
     assert sorted(puts, key=str) == sorted(map(key_of, range(SONGS)), key=str)
     assert [action["key"] for action in actions if action["do"] == "delete"] == [key_of(0)]
     texts = "".join(inspect(stopped.data, "log", "n1", number).out for number in NUMBERS)
