@@ -164,9 +164,14 @@ def run(
         verify=verify,
         command=f"{TRIZONE} {shlex.join(sys.argv[1:])}" + ("" if seed is not None else f" --seed {chosen}"),
     )
+    _run_and_report(plan, ClusterFolder(data), folder, as_json=as_json)
+
+
+def _run_and_report(plan: Plan, cluster: ClusterFolder, folder: Path, *, as_json: bool) -> None:
+    """Run the load, save its result in `folder` and print it. Raises typer.Exit unless the result is good."""
     _make_folder(folder)
     try:
-        found = _play(plan, ClusterFolder(data), quiet=as_json)
+        found = _play(plan, cluster, quiet=as_json)
         saved.save(folder, found)
     finally:
         # Without a result nothing is left of the run: only an empty folder can be removed so.

@@ -12,6 +12,7 @@ from reports.page import draw
 
 
 def render(result: LoadResult) -> str:
+    """The report of one run."""
     measured = result.all.done > 0
     charts = {"timeline": figures.timeline(result), "curves": figures.latency_curves(result)} if measured else {}
     if result.contention:
