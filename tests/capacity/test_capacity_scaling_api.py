@@ -238,5 +238,5 @@ def test_a_global_table_follows_its_busy_region_out_and_in(cluster: LocalCluster
     assert idle.activities(WRITES)[:2] == [f"Setting write capacity units to {units}." for units in (2, 4)]
     assert not [name for name in cluster.router_names if "scaling_failed" in cluster.log_text(name)]
 
-    assert cluster.command("reset").returncode == 0
+    assert cluster.command("reset", "--force").returncode == 0
     assert (busy.targets(), idle.activities(WRITES)) == ([], [])
