@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import random
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 from archive.stores import Stores
 from router import limits
@@ -22,7 +23,7 @@ from router.capacity.throttle import Throttle
 from router.capacity.transactions import MeteredTransactions
 from router.counts import Counts
 from router.operations.admission import Admission
-from router.operations.call import ReadTogether, Services, WriteIds, WriteTogether
+from router.operations.call import Call, ReadTogether, Services, WriteIds, WriteTogether
 from router.operations.registry import Operations
 from router.operations.table_counts import TableCounts
 from router.regions.calls import RegionTransport
@@ -119,11 +120,45 @@ def _coordinators(
     )
 
 
-def _throttle(
-    settings: ClusterSettings, copy: CatalogCopy, buckets: BucketStore, clock: Clock, dispatcher: Dispatcher
-) -> Throttle:
+def _services_maker(
+    settings: ClusterSettings,
+    dispatcher: Dispatcher,
+    port: StrongPort,
+    copy: CatalogCopy,
+    *,
+    clock: Clock,
+    rng: random.Random,
+    meter: Meter,
+    buckets: BucketStore,
+    transactions: Mapping[str, TransactionCounts],
+    run_task: Callable[[str, Call, dict[str, Any]], None],
+) -> Callable[[Operations], Services]:
     surroundings = Surroundings(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
-    return Throttle(copy, settings.capacity, surroundings)
+    gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, surroundings))
+    together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, rng, transactions))
+
+    def services_of(operations: Operations) -> Services:
+        return Services(
+            port=port,
+            capacity=gate,
+            copy=copy,
+            clock=clock,
+            table_counts=TableCounts(dispatcher, copy, clock),
+            write_ids=WriteIds(rng.randbytes(8)),
+            new_uuid=lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
+            table_activation_ms=settings.timeouts.table_activation_ms,
+            tables_max=settings.limits.tables_max,
+            retry=operations.retry,
+            run_guarded=operations.run_guarded,
+            run_native=operations.run_native,
+            write_together=together.write,
+            read_together=together.read,
+            has_kinesis=bool(settings.kinesis.endpoint),
+            run_task=run_task,
+            encrypts_all=settings.security.encryption == "all",
+        )
+
+    return services_of
 
 
 def build_core(
@@ -164,32 +199,19 @@ def build_core(
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
-    meter = Meter(copy, settings.capacity, random.Random(router_id).random)
-    buckets = BucketStore(tasks)
-    gate = Gate(port, copy, meter, _throttle(settings, copy, buckets, clock, dispatcher))
-    together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, rng, transactions))
-
-    def services_of(operations: Operations) -> Services:
-        return Services(
-            port=port,
-            capacity=gate,
-            copy=copy,
-            clock=clock,
-            table_counts=TableCounts(dispatcher, copy, clock),
-            write_ids=WriteIds(rng.randbytes(8)),
-            new_uuid=lambda: str(uuid.UUID(int=rng.getrandbits(128), version=4)),
-            table_activation_ms=settings.timeouts.table_activation_ms,
-            tables_max=settings.limits.tables_max,
-            retry=operations.retry,
-            run_guarded=operations.run_guarded,
-            run_native=operations.run_native,
-            write_together=together.write,
-            read_together=together.read,
-            has_kinesis=bool(settings.kinesis.endpoint),
-            run_task=lambda name, call, request: task_runner.run(name, call, request),
-            encrypts_all=settings.security.encryption == "all",
-        )
-
+    meter, buckets = Meter(copy, settings.capacity, random.Random(router_id).random), BucketStore(tasks)
+    services_of = _services_maker(
+        settings,
+        dispatcher,
+        port,
+        copy,
+        clock=clock,
+        rng=rng,
+        meter=meter,
+        buckets=buckets,
+        transactions=transactions,
+        run_task=lambda name, call, request: task_runner.run(name, call, request),
+    )
     admission = Admission(memory, clock.monotonic, dispatcher.call_later)
     operations = Operations(features.OPERATIONS, reader, services_of, admission, authorizer.authorize)
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
