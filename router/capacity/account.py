@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from router.capacity.buckets import NO_RANGE, WHOLE, Buckets, Draw, Grant, Terms, draw, needed_units
+from router.capacity.buckets import NO_RANGE, WHOLE, Buckets, Draw, Grant, Terms, draw, needed_units, without_savings
 from runtime.clock import Clock
 
 TICK_MS: Final = 200
@@ -22,8 +22,10 @@ STOCK_TICKS: Final = 2
 BUSY_UNITS_MIN: Final = 4.0
 # An empty bucket is not asked again sooner than this.
 PAUSE_S_MIN: Final = 0.05
-# After so long without a response to a draw, a router goes on alone.
+# After so long without a response to a draw, a router with a recent copy of the buckets goes on alone.
 PATIENCE_S: Final = 0.25
+# An older copy says nothing about what the other routers have consumed.
+COPY_AGE_S_MAX: Final = 1.0
 # Further requests are refused as overload.
 WAITING_MAX: Final = 20_000
 # The buckets count time in whole milliseconds.
@@ -86,6 +88,7 @@ class Account:
         # While it is alone, the router draws from its last copy of the buckets, and pays for that later.
         self._is_alone = False
         self._copy: Buckets | None = None
+        self._copied_s = 0.0
         self._owed = 0.0
 
     def take(self, key_range: int, units: float) -> bool:
@@ -184,7 +187,7 @@ class Account:
         if grant is None:
             self._failed(flight)
             return
-        self._is_alone = False
+        self._is_alone, self._copied_s = False, self._surroundings.clock.monotonic()
         if not flight.claims:
             # They were decided meanwhile, and must not be charged twice.
             for (key_range, units), limits in zip(flight.asked.claims, grant.refusals, strict=True):
@@ -203,7 +206,12 @@ class Account:
         for claim in claims:
             claim.decided(None)
 
+    def _had_recent_copy(self, flight: _Flight) -> bool:
+        return self._copy is not None and flight.sent_s - self._copied_s <= COPY_AGE_S_MAX
+
     def _go_on_alone(self, flight: _Flight) -> None:
+        if not self._is_alone and not self._had_recent_copy(flight):
+            self._copy = without_savings(self._copy, self.terms, self._surroundings.clock.wall_ms())
         self._is_alone = True
         self._waiting, flight.claims = flight.claims + self._waiting, []
         self._draw_alone()
@@ -265,7 +273,8 @@ class Account:
     def _tick(self) -> None:
         self._used_before, self._used = self._used, {}
         flight, now_s = self._flight, self._surroundings.clock.monotonic()
-        if flight is not None and now_s - flight.sent_s >= PATIENCE_S and not (self.is_frozen or self._is_alone):
+        may_go_on = flight is not None and not (self.is_frozen or self._is_alone) and self._had_recent_copy(flight)
+        if flight is not None and may_go_on and now_s - flight.sent_s >= PATIENCE_S:
             self._go_on_alone(flight)
         else:
             self._draw()

@@ -127,6 +127,13 @@ def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Gran
     return Grant(buckets, levels.is_changed or is_clock_corrected, refusals, stock, shortages, rules.slices)
 
 
+def without_savings(stored: Buckets | None, terms: Terms, now_ms: int) -> Buckets:
+    """The buckets as of now, with at most one second of capacity in each."""
+    buckets, rules = _refilled(stored, terms, now_ms)
+    buckets.whole = {rule.limit.value: min(rule.rate, buckets.whole[rule.limit.value]) for rule in rules.whole}
+    return buckets
+
+
 class _Levels:
     def __init__(self, buckets: Buckets, rules: Rules) -> None:
         self._buckets = buckets

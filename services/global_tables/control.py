@@ -6,18 +6,18 @@ Invariant: a member that has departed from a region, or was turned away by it, n
 from __future__ import annotations
 
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
 import orjson
 
-from dynamo.arns import table_arn
 from dynamo.errors import DynamoError
 from router.operations.change_table import TableChange
 from router.operations.create_table import created_table
 from router.operations.replicas.encryption import is_encrypted, key_arn_for
 from router.operations.replicas.rules import name_taken
+from router.operations.scan import scan
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import describe
 from services.global_tables.groups import (
@@ -69,12 +69,16 @@ async def _show_table(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def has_items(cluster: Cluster, table: TableInfo) -> bool:
-    """By a strong read."""
-    scan: Json = {"TableName": table_arn(table.region, table.name), "Select": "COUNT", "ConsistentRead": True}
-    page = await cluster.client.call("Scan", Limit=1, **scan)
-    while not page["Count"] and "LastEvaluatedKey" in page:
-        page = await cluster.client.call("Scan", Limit=1, ExclusiveStartKey=page["LastEvaluatedKey"], **scan)
-    return bool(page["Count"])
+    """By a strong read, which is never throttled."""
+    services = replace(cluster.services, capacity=cluster.services.capacity.unthrottled(cluster.services.port))
+    request: Json = {"TableName": table.name, "Select": "COUNT", "ConsistentRead": True, "Limit": 1}
+    while True:
+        call = confirmed_call(table.region)
+        scan(services, call, request)
+        page = orjson.loads(await call.answer)
+        if page["Count"] or "LastEvaluatedKey" not in page:
+            return bool(page["Count"])
+        request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
 
 
 def _is_going(table: TableInfo) -> bool:

@@ -222,6 +222,25 @@ def test_the_limit_holds_while_the_stored_buckets_are_out_of_reach(capacity, rou
     assert not world.timers
 
 
+def test_a_router_that_has_not_seen_the_buckets_lately_does_not_assume_that_they_are_full():
+    world = World(terms_of(Capacity(True, provisioned=100)), 2)
+    world.pass_ms(600_000)
+    world.down_until_ms = world.now_ms + 60_000
+    for _ in range(5000):
+        world.request(0)
+    world.pass_ms(3000)
+    assert (len(world.verdicts), world.admitted) == (5000, 50)
+
+
+def test_a_slow_first_draw_does_not_cost_a_table_its_burst():
+    world = World(terms_of(Capacity(True, provisioned=1)), 2, delay_ms=700)
+    world.pass_ms(600_000)
+    for _ in range(400):
+        world.request(0)
+    world.pass_ms(5000)
+    assert world.admitted == pytest.approx(300, abs=2)
+
+
 def test_a_frozen_bucket_that_is_out_of_reach_admits_nothing():
     world = World(terms_of(Capacity(True, provisioned=5), left=10, frozen=True), 1)
     world.down_until_ms = world.now_ms + 1

@@ -287,6 +287,15 @@ def test_expiry_and_replication_are_not_throttled(make_table):
     west.delete_table(TableName=name)
 
 
+def test_the_check_that_a_new_strong_global_table_is_empty_is_not_throttled(make_table):
+    table = make_table(on_demand=True, plain=True)
+    table.put("present")
+    table.freeze(0)
+    replicas = [{"Create": {"RegionName": region}} for region in ("us-east-2", "us-west-2")]
+    strong = {"TableName": table.name, "ReplicaUpdates": replicas, "MultiRegionConsistency": "STRONG"}
+    assert outcome(table.client.update_table, **strong) == "ValidationException"
+
+
 def test_dax_passes_throttling_on_and_serves_hits_without_capacity(make_table, dax_cluster):
     table = make_table(dax_cluster, plain=True)
     table.freeze(1)
