@@ -233,7 +233,7 @@ def test_a_router_that_has_not_seen_the_buckets_lately_does_not_assume_that_they
 
 
 def test_a_slow_first_draw_does_not_cost_a_table_its_burst():
-    world = World(terms_of(Capacity(True, provisioned=1)), 2, delay_ms=700)
+    world = World(terms_of(Capacity(True, provisioned=1)), 1, delay_ms=700)
     world.pass_ms(600_000)
     for _ in range(400):
         world.request(0)
