@@ -15,6 +15,7 @@ from dynamo.expressions import Bindings, Update, apply_update, matches, parse_co
 from dynamo.expressions.nodes import AddAction, Arithmetic, SetAction, Value
 from dynamo.indexes import IndexDefinition
 from dynamo.json_pieces import loads_any_size
+from dynamo.limits import WRITE_UNIT_BYTES
 from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_size
 from dynamo.requests.index_keys import check_updated_index_keys
 from dynamo.values import Item, decode_item, encode_item
@@ -104,6 +105,12 @@ class Decision:
 def depends_on_item(operation: data_pb2.Operation) -> bool:
     """Whether a write must see the item that is there; a plain put or delete needs not."""
     return operation.kind in SEEING or bool(operation.expressions or operation.flags)
+
+
+def measure_put(old: bytes | None) -> Decision | None:
+    """What to report of a plain put: the size of the replaced item, if that can raise its cost. Hot path."""
+    size = _size(old)
+    return Decision(OK, changes=True, old_size=size) if size > WRITE_UNIT_BYTES else None
 
 
 def decide_write(operation: data_pb2.Operation, old: bytes | None, indexes: Iterable[IndexDefinition] = ()) -> Decision:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from node.evaluate import ANSWER_FLAGS, VERDICTS, Decision, depends_on_item
+from node.evaluate import ANSWER_FLAGS, VERDICTS, Decision, depends_on_item, measure_put
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
 from node.leader.evaluator import Deferred
@@ -67,6 +67,8 @@ def judge_item(
         item = decision.item
     elif not depends_on_item(operation):
         item = operation.item if operation.kind == data_pb2.PUT else None
+    elif operation.flags == data_pb2.MEASURE and operation.kind == data_pb2.PUT and not operation.expressions:
+        item, decision = operation.item, measure_put(pending.newest(key))
     else:
         decision = context.evaluator.decide(operation, pending.newest(key))
         if not is_written(context, operation, key, decision):
