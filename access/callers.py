@@ -45,6 +45,8 @@ class Need:
     action: str
     resource: str
     context: Context = field(default_factory=dict)
+    # Condition keys that could have any value. A condition on one of them holds in a Deny, and fails in an Allow.
+    open_keys: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from access.callers import ROOT_ARN, Context, Need, Principal
+from access.conditions import Condition
 from access.policy import Policy, Statement
 from dynamo.arns import ACCOUNT_ID
 
@@ -180,9 +181,14 @@ class _Evaluation:
             return False
         for condition in statement.conditions:
             self._is_conditional = True
-            if not condition.holds(self._lookup):
+            if not self._holds(statement, condition):
                 return False
         return True
+
+    def _holds(self, statement: Statement, condition: Condition) -> bool:
+        if self._need.open_keys and not self._need.open_keys.isdisjoint(condition.keys):
+            return statement.is_deny
+        return condition.holds(self._lookup)
 
     def _covers_resource(self, statement: Statement) -> bool:
         resources = statement.resources
@@ -213,5 +219,5 @@ class _Evaluation:
     def _why_not(self, statement: Statement) -> str:
         if not self._covers_resource(statement):
             return f"{statement.label} does not cover this resource"
-        failed = next(condition for condition in statement.conditions if not condition.holds(self._lookup))
+        failed = next(condition for condition in statement.conditions if not self._holds(statement, condition))
         return f"{statement.label} requires {failed.describe(self._lookup)}"

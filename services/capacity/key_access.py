@@ -1,6 +1,6 @@
 """Who may see the hot keys of a table or global index.
 
-Invariant: a caller sees no key that its policies would keep it from reading with a Scan.
+Invariant: a caller sees keys only if it may scan them, and if no policy makes that depend on the partition key.
 """
 
 from __future__ import annotations
@@ -19,10 +19,9 @@ def require_keys(authorizer: Authorizer, caller: Caller, table: TableInfo, index
         "dynamodb:select": ("SPECIFIC_ATTRIBUTES",),
         "dynamodb:attributes": table.key_schema.names if index is None else index.key_names,
     }
-    # A real Scan has no partition keys, and so passes every ForAllValues condition on them. A star stands for all keys,
-    # which stops a caller that is restricted to some.
+    # A real Scan has no partition keys, so conditions on them would not stop it. A report can contain any key.
     places = ("first", "second", "third", "fourth")[: 1 if index is None else len(index.partition)]
-    all_keys = dict.fromkeys(("dynamodb:leadingkeys", *(f"dynamodb:{one}partitionkeyvalues" for one in places)), ("*",))
-    authorizer.require(caller, [Need("dynamodb:Scan", arn, context) for context in (conditions, conditions | all_keys)])
+    open_keys = frozenset(("dynamodb:leadingkeys", *(f"dynamodb:{one}partitionkeyvalues" for one in places)))
+    authorizer.require(caller, [Need("dynamodb:Scan", arn, conditions, open_keys)])
     if table.key is not None:
         authorizer.require_key(caller, ["kms:Decrypt"], table.key.arn, table.name)

@@ -133,12 +133,17 @@ def only(key: str, *values: str) -> dict[str, Any]:
 
 BASICS = [statement("Allow", "trizone:DescribeHotKeys"), statement("Allow", "dynamodb:DescribeTable")]
 DECRYPT, SCAN = statement("Allow", "kms:Decrypt"), statement("Allow", "dynamodb:Scan")
+SECRET_KEY = {"dynamodb:LeadingKeys": ["secret-0"]}
+DENY_SECRET = statement("Deny", "dynamodb:*", TABLE_ARN, **{"ForAnyValue:StringEquals": SECRET_KEY})
+ALL_BUT_SECRET = statement("Allow", "dynamodb:*", **{"ForAllValues:StringNotEquals": SECRET_KEY})
 # Each user's further statements, and whether it sees the keys of the table and of the index.
 USERS = {
     "reader": ([SCAN, DECRYPT], [True, True]),
     "monitor": ([DECRYPT], [False, False]),
     "nokms": ([SCAN], [False, False]),
     "tenant": ([only("LeadingKeys", "mine"), DECRYPT], [False, False]),
+    "onedenied": ([SCAN, DECRYPT, DENY_SECRET], [False, True]),
+    "allbutone": ([ALL_BUT_SECRET, DECRYPT], [False, False]),
     "columns": ([only("Attributes", "pk"), DECRYPT], [True, False]),
     "noindex": ([SCAN, DECRYPT, statement("Deny", "dynamodb:Scan", f"{TABLE_ARN}/index/*")], [True, False]),
     "banned": ([SCAN, DECRYPT], [False, True]),
