@@ -23,7 +23,7 @@ from local.tables import FittedTable
 from runtime.texts import printable
 from topology.settings import ClusterSettings, RouterSettings
 
-SAVE_TIMEOUT_S = 3.0
+SAVE_TIMEOUT_S = 6.0
 REPORT_TIMEOUT_S = 60.0
 SINCE_S_MAX = 24 * 3600
 TOP_MAX = 100
@@ -101,10 +101,10 @@ def _ask(folder: ClusterFolder, request: Json, region: str) -> Json:
 
 def _save(settings: ClusterSettings, router: RouterSettings, cluster_id: str) -> bool:
     try:
-        ConsoleApi(settings, router, cluster_id, SAVE_TIMEOUT_S).post("keys", {"save_only": True})
+        response = ConsoleApi(settings, router, cluster_id, SAVE_TIMEOUT_S).post("keys", {"save_only": True})
     except (Unanswered, Refused):
         return False
-    return True
+    return bool(response["saved"])
 
 
 def _show(report: Json) -> None:

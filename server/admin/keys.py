@@ -45,8 +45,7 @@ class KeysBridge(LoopBridge):
             self._free.release()
 
     async def _save(self) -> Json:
-        await save_now(self._cluster)
-        return {}
+        return {"saved": await save_now(self._cluster)}
 
     async def _report(self, caller: Caller, body: Json, region: str) -> Json:
         # Like a client's region, it must not name the region of the hidden tables.

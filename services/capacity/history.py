@@ -21,6 +21,8 @@ from topology.tables import TableInfo
 from wire.levels import CAPACITY_LEVEL
 
 READ_BYTES_MAX: Final = 64 << 20
+# The first save also has to create the hidden table.
+SAVE_NOW_S_MAX: Final = 4.0
 
 _T = TypeVar("_T")
 
@@ -40,9 +42,9 @@ async def read_keys(
     return await _read(cluster, table, index, "keys", (start_ms, end_ms), key_minutes_of)
 
 
-async def save_now(cluster: Cluster) -> None:
-    """Save what this process has counted, so that other processes see it. Gives up quietly after a short time."""
-    await _recorder_of(cluster).save_now()
+async def save_now(cluster: Cluster) -> bool:
+    """Save what this process has counted, so that other processes see it. Returns whether that succeeded in time."""
+    return await _recorder_of(cluster).save_now(SAVE_NOW_S_MAX)
 
 
 def _recorder_of(cluster: Cluster) -> Recorder:

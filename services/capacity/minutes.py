@@ -24,8 +24,8 @@ class Flow:
 
     # As it was configured at the last activity in this minute.
     capacity: Capacity
-    # Whether throttling was on at any time in this minute.
-    is_enforced: bool = False
+    # Bit N is set if second N of the minute had requests while throttling was on.
+    enforced_seconds: int = 0
     # By the second of the minute. Seconds without consumption are missing.
     units: dict[int, float] = field(default_factory=dict)
     # By key range, and then by second.

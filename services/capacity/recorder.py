@@ -35,8 +35,8 @@ READS_IN_FLIGHT_MAX: Final = 4
 # A round of saves ends after this many failures.
 FAILURES_MAX: Final = 16
 RETRY_PAUSE_S_MAX: Final = 60.0
-# How long a reader or a stopping process waits for a save.
-SAVE_NOW_S_MAX: Final = 1.0
+# How long a stopping process waits for its last save.
+LAST_SAVE_S_MAX: Final = 1.0
 SWEEP_INTERVAL_S: Final = 3600.0
 # With more deleted tables than this, a sweep finds their items.
 DELETED_MAX: Final = 10_000
@@ -64,8 +64,8 @@ class _Chore:
             await self.attempt()
             pause_s = max(self._pause_s, min(2 * pause_s, RETRY_PAUSE_S_MAX) if self._has_failed else 0.0)
 
-    async def attempt(self) -> None:
-        """Do the work now."""
+    async def attempt(self) -> bool:
+        """Do the work now, and return whether it succeeded."""
         self._requested.clear()
         try:
             await self._work()
@@ -78,6 +78,7 @@ class _Chore:
             self.request()
         else:
             self._has_failed = False
+        return not self._has_failed
 
 
 class Recorder:
@@ -118,20 +119,21 @@ class Recorder:
     async def stop(self) -> None:
         """Save what is left, if that is possible within a short time."""
         await self._tasks.close()
-        await self.save_now()
+        await self.save_now(LAST_SAVE_S_MAX)
 
-    async def save_now(self) -> None:
-        """Save without waiting for the interval. Gives up after a short time."""
+    async def save_now(self, timeout_s: float) -> bool:
+        """Save without waiting for the interval. Returns False if that fails or takes too long."""
         self.drain()
-        if self._writer and self._is_connected():
-            try:
-                async with asyncio.timeout(SAVE_NOW_S_MAX):
-                    await self._saving.attempt()
-            except TimeoutError:
-                pass
-            finally:
-                if self._unsaved():
-                    self._saving.request()
+        if not self._writer or not self._is_connected():
+            return not self._unsaved()
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await self._saving.attempt()
+        except TimeoutError:
+            return False
+        finally:
+            if self._unsaved():
+                self._saving.request()
 
     def records(self, resource_id: int, kind: Kind, starts: range) -> list[Record]:
         """What this process holds of the minutes that start at these times, whether it is saved or not."""

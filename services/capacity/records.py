@@ -110,8 +110,9 @@ def minutes_of(records: Iterable[Record]) -> list[Minute]:
 
 
 def _flow_of(parts: list[dict[str, Any]], ranges_max: int) -> Flow:
-    flow = Flow(Capacity(*parts[-1]["capacity"]), any(part["is_enforced"] for part in parts))
+    flow = Flow(Capacity(*parts[-1]["capacity"]))
     for part in parts:
+        flow.enforced_seconds |= part["enforced_seconds"]
         add_events(flow, part["events"], part["smallest"], part["largest"])
         _add_seconds(flow.units, part["units"])
         for key_range, seconds in part["range_units"].items():

@@ -160,7 +160,8 @@ def _replay_second(
     event_units = sum(flow.units.values()) / flow.events if units and flow.events else 1.0
     buckets.watch_ranges(time_s, rules.key_range, ranges)
     refused, refused_by = 0.0, dict[Limit, float]()
-    if flow.is_enforced or flow.throttled_events:
+    is_enforced = bool(flow.enforced_seconds >> (time_s % MINUTE_S) & 1)
+    if is_enforced:
         if throttled_units := flow.throttled_units.get(time_s % MINUTE_S, 0.0):
             part = throttled_units / sum(flow.throttled_units.values())
             demand, refused = units + throttled_units, part * flow.throttled_events
@@ -177,7 +178,6 @@ def _replay_second(
                 refused += refused_units / event_units
                 refused_by[cause] = refused_by.get(cause, 0.0) + refused_units / event_units
     buckets.charge(admitted, ranges, max(flow.largest, event_units))
-    is_enforced = flow.is_enforced or bool(flow.throttled_events)
     range_admitted = ranges.get(busiest, 0.0)
     return Second(
         time_s, capacity, rules, is_enforced, units, demand, admitted, busiest, range_admitted, refused, refused_by

@@ -82,18 +82,17 @@ class Tally:
         """An estimate of its memory."""
         return self._numbers_bytes + sum([sketch.size_bytes for sketch in self.sketches.values()])
 
-    def describe(self, table: TableInfo, index: IndexDefinition | None, *, is_enforced: bool) -> None:
+    def describe(self, table: TableInfo, index: IndexDefinition | None) -> None:
         """Record how the table is configured now."""
         if table is not self.table:
             self.table, self.index = table, index
             self.reads.capacity = capacity_of(table, index, is_write=False)
             self.writes.capacity = capacity_of(table, index, is_write=True)
-        if is_enforced:
-            self.reads.is_enforced = self.writes.is_enforced = True
 
-    def add(self, usage: Usage, at_ms: int) -> None:
+    def add(self, usage: Usage, at_ms: int, *, is_enforced: bool) -> None:
         """Add what was counted in the second that contains `at_ms`."""
         flow, second = self.writes if usage.is_write else self.reads, at_ms % MINUTE_MS // 1000
+        flow.enforced_seconds |= is_enforced << second
         add_events(flow, usage.events, usage.smallest, usage.largest)
         self._add_units(flow.units, second, usage.units)
         for key_range, units in nlargest(RANGES_MAX, usage.range_units.items(), key=itemgetter(1)):
@@ -156,8 +155,8 @@ class Tallies:
             tally = self._tallies[usage.resource_id, start_ms] = Tally(table, index, start_ms, self._created)
         else:
             self.size_bytes -= tally.size_bytes
-        tally.describe(table, index, is_enforced=is_enforced)
-        tally.add(usage, at_ms)
+        tally.describe(table, index)
+        tally.add(usage, at_ms, is_enforced=is_enforced)
         self.size_bytes += tally.size_bytes
         if self.size_bytes > self._bytes_max:
             self._shed(self._bytes_max * 3 // 4)

@@ -12,8 +12,8 @@ from jumping_clock import run_jumping
 from dynamo.errors import DynamoError, service_unavailable
 from router.capacity.meter import Meter
 from router.routing.catalog_copy import CatalogCopy
-from services.capacity.history import read_keys, read_minutes
-from services.capacity.recorder import SAVE_NOW_S_MAX, Recorder
+from services.capacity.history import read_keys, read_minutes, save_now
+from services.capacity.recorder import LAST_SAVE_S_MAX, Recorder
 from topology.catalog import bootstrap_catalog
 from topology.settings import load_settings
 from topology.tables import CAPACITY_TABLE, SYSTEM_REGION
@@ -133,7 +133,20 @@ def test_a_stop_saves_what_is_left_but_does_not_wait_for_a_cluster_that_hangs():
             process.write()
             await process.recorder.stop()
         assert (served.stored(), hung.stored()) == (["keys", "numbers"], [])
-        assert asyncio.get_running_loop().time() == pytest.approx(SAVE_NOW_S_MAX)
+        assert asyncio.get_running_loop().time() == pytest.approx(LAST_SAVE_S_MAX)
+
+    run_until_idle(scenario)
+
+
+@pytest.mark.parametrize("trouble", ["refuses", "hangs"])
+def test_a_reader_learns_whether_the_save_that_it_asked_for_succeeded(trouble):
+    async def scenario():
+        process = Process()
+        process.write()
+        setattr(process, trouble, True)
+        assert await save_now(process) is False
+        setattr(process, trouble, False)
+        assert await save_now(process) is True
 
     run_until_idle(scenario)
 

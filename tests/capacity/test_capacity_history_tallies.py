@@ -113,13 +113,14 @@ def test_the_numbers_of_processes_add_up_and_the_latest_capacity_wins():
     second.add(TABLE, None, cheap, START_MS + MINUTE_MS, is_enforced=False)
 
     minute, later = minutes_of(records_of([first, second], "numbers"))
-    assert (minute.start_ms, later.start_ms, later.writes.is_enforced) == (START_MS, START_MS + MINUTE_MS, False)
+    assert (minute.start_ms, later.start_ms, later.writes.enforced_seconds) == (START_MS, START_MS + MINUTE_MS, 0)
     writes, reads = minute.writes, minute.reads
     assert (writes.units, writes.range_units) == ({3: 11.0, 9: 2.0}, {256: {3: 2.0, 9: 2.0}, 512: {3: 9.0}})
     assert (writes.events, writes.smallest, writes.largest) == (3, 2.0, 9.0)
     assert (writes.throttled_events, writes.throttled, writes.throttled_units) == (1, {Limit.PROVISIONED: 1}, {3: 3.0})
     assert writes.throttled_requests == {"PutItem": 1}
-    assert (reads.events, reads.is_enforced, reads.capacity.provisioned, reads.capacity.is_write) == (0, True, 8, False)
+    assert writes.enforced_seconds == 1 << 3
+    assert (reads.events, reads.capacity.provisioned, reads.capacity.is_write) == (0, 8, False)
     keys = key_minutes_of(records_of([first, second], "keys"))[0].keys
     assert keys["writes"] == [HotKey(key_of("a")[:16], {"pk": {"S": "a"}}, 13.0)]
     assert keys["item_throttled"] == [HotKey(key_of("b")[:16], {"pk": {"S": "b"}, "sk": {"S": "a"}}, 1.0)]

@@ -95,8 +95,9 @@ def history(
     for request in sorted(requests):
         number, second = divmod(int(request.time_s), 60)
         start_ms = (CREATED_S + number * 60) * 1000
-        empty = Minute(start_ms, Flow(capacity._replace(is_write=False), is_on), Flow(capacity, is_on))
+        empty = Minute(start_ms, Flow(capacity._replace(is_write=False)), Flow(capacity))
         flow = minutes.setdefault(start_ms, empty).writes
+        flow.enforced_seconds |= is_on << second
         if request in refused:
             flow.throttled_events += 1
             flow.throttled_units[second] = flow.throttled_units.get(second, 0) + request.units
@@ -139,6 +140,14 @@ def estimate(recorded: History) -> Counter[Limit]:
     by_minute = would_throttle(recorded.minutes, SETTINGS, PARTITIONS, CREATED_S * 1000)
     assert not any(reads for reads, _ in by_minute.values())
     return sum((Counter(writes) for _, writes in by_minute.values()), Counter())
+
+
+def test_switching_throttling_on_keeps_the_estimate_for_the_earlier_seconds_of_that_minute() -> None:
+    recorded = history(steady(50, 5) + steady(1, 1, start_s=40), provisioned(10))
+    before = estimate(recorded)
+    recorded.minutes[0].writes.enforced_seconds = 1 << 40
+    assert estimate(recorded) == before
+    assert report(recorded)["finding"]["state"] == "would_throttle"
 
 
 @pytest.mark.parametrize("seed", range(12))
