@@ -26,9 +26,10 @@ def for_tests(
     partitions = {"count": count, "leaders": "one_az" if leaders == "auto" else leaders}
     root_key_file = settings.security.root_key_file or str(directory / "keys" / "root.key")
     capacity = settings.capacity
-    has_interval = is_users_file and "save_interval_ms" in capacity.model_fields_set
+    # Auto scaling waits one save interval after each period.
+    has_timing = is_users_file and bool({"save_interval_ms", "scaling_period_s"} & capacity.model_fields_set)
     # A router reports its own counts without having saved them.
-    if len(settings.routers) == 1 and not (has_interval or adds_dax or settings.dax.nodes):
+    if len(settings.routers) == 1 and not (has_timing or adds_dax or settings.dax.nodes):
         capacity = capacity.model_copy(update={"save_interval_ms": LONE_ROUTER_SAVE_INTERVAL_MS})
     return settings.model_copy(
         update={

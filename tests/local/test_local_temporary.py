@@ -52,7 +52,12 @@ def test_the_place_of_the_leaders_does_not_depend_on_the_number_of_cores(tmp_pat
 
 @pytest.mark.parametrize(
     ("text", "dax", "expected"),
-    [(None, False, 60_000), (None, True, 5000), ("capacity: {save_interval_ms: 200}", False, 200)],
+    [
+        (None, False, 60_000),
+        (None, True, 5000),
+        ("capacity: {save_interval_ms: 200}", False, 200),
+        ("capacity: {scaling_period_s: 1}", False, 5000),
+    ],
 )
 def test_a_lone_router_saves_its_capacity_history_rarely(tmp_path, text, dax, expected):
     assert planned(tmp_path, text, dax=dax).capacity.save_interval_ms == expected
