@@ -7,7 +7,7 @@ attempt may have been applied.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -30,6 +30,8 @@ _PUT: Final = data_pb2.PUT
 _GET_STRONG: Final = data_pb2.GET_STRONG
 _GET_EVENTUAL: Final = data_pb2.GET_EVENTUAL
 _MEASURE: Final = data_pb2.MEASURE
+
+OnLoop = Callable[[Callable[[], None]], None]
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -56,6 +58,7 @@ class Access(NamedTuple):
 
 class Gate:
     def __init__(self, port: SubmitPort, copy: CatalogCopy, meter: Meter, throttle: Throttle | None = None) -> None:
+        self._port = port
         self._submit = port.submit
         self._copy = copy
         self._meter = meter
@@ -64,6 +67,14 @@ class Gate:
     def unthrottled(self, port: SubmitPort) -> Gate:
         """A gate that admits everything to another port. Until an operation completes, it touches no shared state."""
         return Gate(port, self._copy, self._meter)
+
+    def for_thread(self, on_loop: OnLoop) -> Gate:
+        """The same gate for operations that run in a thread. `on_loop` runs a function on the event loop."""
+        return _ThreadGate(self, on_loop)
+
+    def is_throttled(self, table: TableInfo) -> bool:
+        """Whether the table's requests need admission."""
+        return self.accounts_of(table.table_id) is not None
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
         """None if the table is not throttled."""
@@ -235,3 +246,30 @@ class Gate:
         tickets = [part.ticket for part in parts if part.ticket is not None]
         self.count_throttled_request(operation, tickets)
         return throttling_error([reason for ticket in tickets for reason in ticket.reasons])
+
+
+class _ThreadGate(Gate):
+    """Accounts, the meter and the port belong to the event loop, so this hands over whatever would touch them.
+
+    The inherited methods are only called when an operation completes, which happens on the event loop.
+    """
+
+    def __init__(self, gate: Gate, on_loop: OnLoop) -> None:
+        super().__init__(gate._port, gate._copy, gate._meter, gate._throttle)
+        self._gate = gate
+        self._on_loop = on_loop
+
+    def is_throttled(self, table: TableInfo) -> bool:
+        return self._throttle is not None and self._throttle.is_on(table)
+
+    def submit(self, pending: Metered) -> None:
+        self._on_loop(partial(self._gate.submit, pending))
+
+    def submit_page(self, pending: Metered, access: Access) -> None:
+        self._on_loop(partial(self._gate.submit_page, pending, access))
+
+    def count(self, access: Access, units: float, ticket: Ticket | None, *, is_write: bool) -> None:
+        self._on_loop(partial(self._gate.count, access, units, ticket, is_write=is_write))
+
+    def count_throttled_request(self, operation: str, tickets: Sequence[Ticket]) -> None:
+        self._on_loop(partial(self._gate.count_throttled_request, operation, tickets))

@@ -49,6 +49,12 @@ class Throttle:
         accounts = self._tables.get(table_id)
         return accounts if accounts is not None else self._open(table_id, None)
 
+    def is_on(self, table: TableInfo) -> bool:
+        """Whether a table is throttled. Unlike `accounts_of`, it changes nothing, so threads may call it."""
+        catalog = self._copy.catalog
+        switch = Switches(catalog, setting=self._settings.throttling).of(table)
+        return switch is not None and catalog.level >= CAPACITY_LEVEL
+
     def _follow_catalog(self) -> None:
         self._catalog = self._copy.catalog
         switches = Switches(self._catalog, setting=self._settings.throttling)

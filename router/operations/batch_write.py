@@ -79,8 +79,7 @@ class _Target:
         partition_map = self._services.copy.partition_map
         assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
         locate = partition_map.locate
-        is_throttled = self._services.capacity.accounts_of(self.table.table_id) is not None
-        may_share = not (self._flags or self.table.indexes or is_throttled)
+        may_share = not (self._flags or self.table.indexes or self._services.capacity.is_throttled(self.table))
         parts = []
         together: dict[int, list[_Row]] = {}
         for position, (key, (_, record)) in enumerate(zip(keys, writes, strict=True)):

@@ -202,6 +202,7 @@ class Operations:
             return replace(
                 services,
                 port=calls.port(services.port),
+                capacity=services.capacity.for_thread(calls.on_loop),
                 table_counts=calls.counts(services.table_counts),
                 retry=inner.retry,
                 run_guarded=inner.run_guarded,

@@ -220,6 +220,25 @@ def test_a_large_item_is_put_and_read(threaded: Threaded) -> None:
     assert read["Item"]["l"] == {"L": [{"N": "1"}] * 20_000}
 
 
+@pytest.mark.parametrize("operation", ["PutItem", "BatchWriteItem", "Query", "Scan"])
+def test_nothing_of_a_large_request_is_submitted_from_the_thread(threaded: Threaded, operation: str) -> None:
+    values = {":k": {"S": "a"}, ":l": json.loads(ITEM % wide(20_000))["Item"]["l"]}
+    page = {"TableName": "things", "ExpressionAttributeValues": values}
+    body = {
+        "PutItem": ITEM % wide(20_000),
+        "BatchWriteItem": BATCH % ",".join(PUT % (number, wide(4_000)) for number in range(5)),
+        "Query": json.dumps(page | {"KeyConditionExpression": "pk = :k", "FilterExpression": "l = :l"}),
+        "Scan": json.dumps(page | {"FilterExpression": "pk = :k AND l = :l"}),
+    }[operation]
+    threaded.bench.call(operation, body.encode())
+    threaded.take_result()
+    # The thread has finished, but the event loop has not heard of that yet.
+    callback, arguments = threaded.results.get(timeout=60)
+    assert not threaded.bench.submitted
+    callback(*arguments)
+    assert threaded.bench.submitted
+
+
 def test_a_large_batch_is_written_and_what_is_not_comes_back(threaded: Threaded) -> None:
     batch = BATCH % ",".join(PUT % (number, wide(4_000)) for number in range(5))
     assert threaded.call("BatchWriteItem", batch).answer == {"UnprocessedItems": {}}
