@@ -205,7 +205,7 @@ def _at_change_of_capacity(before: Buckets, terms: Terms, now_ms: int) -> Bucket
         (level,) = before.whole.values()
         return replace(before, whole={terms.rules().whole[0].limit.value: level})
     at_ms = min(now_ms, max(before.at_ms, capacity.changed_at_ms))
-    level = capacity.provisioned * settings.initial_s
+    level = float(capacity.provisioned * settings.initial_s)
     if before.provisioned:
         gain = before.provisioned * (at_ms - before.at_ms) / 1000
         level = min(before.provisioned * settings.burst_s, before.whole[Limit.PROVISIONED.value] + gain)

@@ -32,12 +32,24 @@ class _Stored(NamedTuple):
     buckets: Buckets | None
 
 
+def encode_buckets(buckets: Buckets) -> str:
+    """The stored form."""
+    return orjson.dumps(buckets, option=orjson.OPT_NON_STR_KEYS).decode()
+
+
+def decode_buckets(text: str) -> Buckets:
+    """The inverse of `encode_buckets`."""
+    buckets = Buckets(**orjson.loads(text))
+    # JSON has neither integer keys nor tuples, and compiled code checks these types.
+    buckets.ranges = {int(key): level for key, level in buckets.ranges.items()}
+    buckets.recent_peaks = [(ended_ms, rate) for ended_ms, rate in buckets.recent_peaks]
+    return buckets
+
+
 def _parsed(item: Json | None) -> _Stored:
     if item is None:
         return _Stored(0, None)
-    buckets = Buckets(**orjson.loads(item["buckets"]["S"]))
-    buckets.ranges = {int(key): level for key, level in buckets.ranges.items()}
-    return _Stored(int(item["revision"]["N"]), buckets)
+    return _Stored(int(item["revision"]["N"]), decode_buckets(item["buckets"]["S"]))
 
 
 class BucketStore:
@@ -91,7 +103,7 @@ class BucketStore:
 
     async def _replace(self, key: Json, stored: _Stored, buckets: Buckets) -> tuple[bool, _Stored]:
         """Whether it was stored, and what is stored now."""
-        encoded = orjson.dumps(buckets, option=orjson.OPT_NON_STR_KEYS).decode()
+        encoded = encode_buckets(buckets)
         condition: Json = {"ConditionExpression": "attribute_not_exists(revision)"}
         if stored.revision:
             seen = {":seen": {"N": str(stored.revision)}}

@@ -13,6 +13,7 @@ import pytest
 from dynamo.throttling import Limit
 from router.capacity.account import STOCK_TICKS, TICK_MS, WAITING_MAX, Account, Surroundings
 from router.capacity.buckets import NO_RANGE, Draw, Terms, draw
+from services.capacity.bucket_store import decode_buckets, encode_buckets
 from topology.capacity import Capacity
 from topology.capacity_settings import CapacitySettings
 from topology.throttling import Switch
@@ -315,3 +316,13 @@ def test_a_clock_that_was_far_ahead_does_not_stop_the_refill():
     grant = draw(stored, terms, Draw({}, [(NO_RANGE, 1.0)], {}), START_MS)
     assert grant.is_change
     assert admitted_at_once(grant.buckets, terms, START_MS + 3000)[0] == 3
+
+
+def test_stored_buckets_are_read_back_with_the_types_that_compiled_code_expects():
+    terms, asked = terms_of(Capacity(True)), Draw({}, [(3, 1.0)], {})
+    stored = draw(draw(None, terms, asked, START_MS).buckets, terms, asked, START_MS + 60_000).buckets
+    assert stored.recent_peaks
+    assert stored.ranges
+    read = decode_buckets(encode_buckets(stored))
+    assert (read.recent_peaks, read.ranges, read.whole) == (stored.recent_peaks, stored.ranges, stored.whole)
+    assert draw(read, terms, asked, START_MS + 120_000).refusals == [ADMITTED]
