@@ -204,6 +204,29 @@ def test_batches_return_what_is_throttled_as_unprocessed(make_table):
     assert table.names() == {"0", "1", "2"}
 
 
+def test_a_batch_that_is_parsed_in_a_thread_is_throttled_like_any_other(make_table):
+    table = make_table(plain=True)
+    table.freeze(20)
+    # Each item takes 8 units.
+    puts = [{"PutRequest": {"Item": item(number) | {"v": {"L": [{"S": "x"}] * 4000}}}} for number in range(6)]
+    assert table.client.batch_write_item(RequestItems={table.name: puts})["UnprocessedItems"] == {table.name: puts[2:]}
+    assert outcome(table.client.batch_write_item, RequestItems={table.name: puts}) == PROVISIONED
+    assert table.names() == {"0", "1"}
+
+
+def test_a_select_of_several_keys_keeps_what_it_has_read_before_it_is_throttled(make_table):
+    table = make_table(plain=True)
+    for name in "abc":
+        table.put(name)
+    select = {"Statement": f"SELECT * FROM {table.name} WHERE pk IN ['a', 'b', 'c']", "ConsistentRead": True}
+    table.freeze(2)
+    first = table.client.execute_statement(**select)
+    assert outcome(table.client.execute_statement, **select, NextToken=first["NextToken"]) == PROVISIONED
+    table.freeze(2)
+    second = table.client.execute_statement(**select, NextToken=first["NextToken"])
+    assert sorted(found["pk"]["S"] for found in first["Items"] + second["Items"]) == ["a", "b", "c"]
+
+
 def test_a_throttled_transaction_costs_nothing_and_a_committed_one_can_still_be_retried(make_table):
     table = make_table(plain=True)
     table.freeze(5)

@@ -16,6 +16,7 @@ from dynamo.errors import DynamoError, validation
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.partiql import Position, Read, SelectPlan, Write, cut
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN, duplicate_item
+from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
 from router.operations.call import Call, Services
 from router.operations.statements.preparation import Permit
@@ -96,10 +97,11 @@ class SelectRun:
         failed: Callable[[DynamoError], None],
     ) -> None:
         self._services = services
-        self._inner = InnerCall(outer, permit, self._succeeded, failed)
+        self._inner = InnerCall(outer, permit, self._succeeded, self._read_failed)
         self._plan = plan
         self._options = options
         self._done = done
+        self._failed = failed
         self._answer = Answer([])
         self._at = 0
         self._limit_left = options.limit
@@ -132,6 +134,14 @@ class SelectRun:
     def _succeeded(self, body: bytes) -> None:
         # A defect of ours becomes this statement's error and stays away from the stream the answer came on.
         self._services.run_guarded(self._inner, lambda: self._take(body))
+
+    def _read_failed(self, error: DynamoError) -> None:
+        # The earlier reads have been charged. If they were discarded, every retry could fail at the same point.
+        if self._bytes and error.code in THROTTLING_CODES:
+            self._answer.position = Position(self._at, None)
+            self._done(self._answer)
+        else:
+            self._failed(error)
 
     def _take(self, body: bytes) -> None:
         page = orjson.loads(body)
