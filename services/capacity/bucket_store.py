@@ -7,6 +7,7 @@ no unit is handed out twice, whichever router or leader fails.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import fields
 from typing import Final, NamedTuple
 
 import orjson
@@ -34,7 +35,9 @@ class _Stored(NamedTuple):
 
 def encode_buckets(buckets: Buckets) -> str:
     """The stored form."""
-    return orjson.dumps(buckets, option=orjson.OPT_NON_STR_KEYS).decode()
+    # orjson crashes the process if it is given a compiled dataclass.
+    members = {one.name: getattr(buckets, one.name) for one in fields(buckets)}
+    return orjson.dumps(members, option=orjson.OPT_NON_STR_KEYS).decode()
 
 
 def decode_buckets(text: str) -> Buckets:
