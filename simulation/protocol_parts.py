@@ -109,6 +109,7 @@ class Partition:
         self._cluster = SimpleNamespace(
             replicas_of=lambda _partition: ("n1",),
             leader_of=lambda _partition: "n1",
+            backfill_rate=lambda _index_id: None,
             is_known=True,
             is_encrypting=False,
             feed_bytes_max=1 << 20,

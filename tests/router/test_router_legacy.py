@@ -165,7 +165,7 @@ UNITS = [data_pb2.IndexUnits(index_id=101, units=1), data_pb2.IndexUnits(index_i
 )
 def test_indexes_take_their_part_of_a_write(bench: Any, name: str, mode: str, expected: dict[str, Any]) -> None:
     made = bench.call(name, request(name, ReturnConsumedCapacity=mode))
-    assert sent(bench).flags == data_pb2.RETURN_SIZES
+    assert sent(bench).flags & ~data_pb2.MEASURE == data_pb2.RETURN_SIZES
     result = data_pb2.Result(status=data_pb2.OK, old_size=100, new_size=1500, index_units=UNITS)
     bench.submitted.pop().complete(result)
     assert made.answer == {"ConsumedCapacity": expected}
@@ -178,7 +178,7 @@ def test_indexes_take_their_part_of_a_write(bench: Any, name: str, mode: str, ex
 )
 def test_collection_metrics(bench: Any, name: str, collection_bytes: int, bounds: list[float]) -> None:
     made = bench.call(name, request(name, ReturnItemCollectionMetrics="SIZE"))
-    assert sent(bench).flags == data_pb2.RETURN_COLLECTION_SIZE
+    assert sent(bench).flags & ~data_pb2.MEASURE == data_pb2.RETURN_COLLECTION_SIZE
     bench.submitted.pop().complete(data_pb2.Result(status=data_pb2.OK, collection_bytes=collection_bytes))
     assert made.answer == {
         "ItemCollectionMetrics": {"ItemCollectionKey": {"pk": {"S": "a"}}, "SizeEstimateRangeGB": bounds}
@@ -188,7 +188,7 @@ def test_collection_metrics(bench: Any, name: str, collection_bytes: int, bounds
 @pytest.mark.parametrize("name", WRITES)
 def test_a_table_without_local_indexes_has_no_collection_metrics(bench: Any, name: str) -> None:
     made = bench.call(name, request(name, TableName="global_only", ReturnItemCollectionMetrics="SIZE"))
-    assert sent(bench).flags == 0
+    assert sent(bench).flags & ~data_pb2.MEASURE == 0
     bench.submitted.pop().complete(data_pb2.Result(status=data_pb2.OK))
     assert made.answer == {}
 

@@ -48,7 +48,7 @@ def test_an_unexpected_error_is_saved_without_the_half_changed_progress() -> Non
 
     async def saved_progress():
         jobs, tables = OneJob(), NO_TABLES
-        catalog = SimpleNamespace(tables=tables, streams={}, recordings={})
+        catalog = SimpleNamespace(tables=tables, streams={}, recordings={}, listeners=[])
         settings = load_settings("", "cluster.yaml")
         cluster = SimpleNamespace(settings=settings, clock=SystemClock(), copy=catalog, client=None, jobs=jobs)
         running = asyncio.create_task(Worker(Context(cluster, Path(), "r1"), {"export": Kind(crash)}).run())

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from topology.archive_settings import ArchiveSettings, S3Settings
+from topology.capacity_settings import CapacitySettings
 from topology.dax_settings import DaxSettings
 from topology.region_settings import RegionSettings
 from topology.security_settings import KmsSettings
@@ -127,6 +128,7 @@ def test_defaults_are_the_documented_ones() -> None:
         "private_links": (),
         "kms": KmsSettings().model_dump(),
         "dax": DaxSettings().model_dump(),
+        "capacity": CapacitySettings().model_dump(),
         "dynamodb_local": {"shared_db": False, "reject_ping": False},
         "fault_injection": {"enabled": False},
         "logging": {"level": "info"},
