@@ -64,6 +64,7 @@ def test_a_resolved_file_that_lost_its_nodes_is_refused() -> None:
 
 def test_defaults_are_the_documented_ones() -> None:
     settings = load_settings(GOOD, "good")
+    local_key = {"access_key_id": "local", "secret_access_key": "local"}
     assert settings.model_dump(exclude={"nodes", "routers"}) == {
         "cluster": {"name": "trizone"},
         "partitions": {"count": 6, "replicas": 3, "leaders": "auto"},
@@ -115,12 +116,7 @@ def test_defaults_are_the_documented_ones() -> None:
         },
         "functions": (),
         "failure_destinations": (),
-        "kinesis": {
-            "endpoint": "",
-            "access_key_id": "local",
-            "secret_access_key": "local",
-            "record_bytes_max": 1 << 20,
-        },
+        "kinesis": {"endpoint": "", "record_bytes_max": 1 << 20} | local_key,
         "archive": ArchiveSettings().model_dump(),
         "s3": S3Settings().model_dump(),
         "regions": RegionSettings().model_dump(),
