@@ -205,7 +205,7 @@ def backfill_without_the_overlay(patch: Patch) -> None:
     patch.setattr(
         index_leader,
         "next_step",
-        lambda index, rows, _newest, cursor, locate: original(index, rows, lambda _, stored: stored, cursor, locate),
+        lambda index, rows, _newest, *rest: original(index, rows, lambda _, stored: stored, *rest),
     )
 
 
