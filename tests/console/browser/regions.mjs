@@ -39,7 +39,7 @@ async function pause() {
 
 async function useAReplica() {
   await page.goto(`${url}#data`);
-  await page.getByLabel("Region", { exact: true }).selectOption("eu-west-1");
+  await page.getByRole("navigation", { name: "Tables" }).getByLabel("Region").selectOption("eu-west-1");
   await page.getByRole("link", { name: "Music", exact: true }).click();
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByText(/^arn:aws:dynamodb:eu-west-1:\d+:table\/Music$/).waitFor();
@@ -55,7 +55,7 @@ async function useAReplica() {
   await press("Close");
   // A table of the same name can be opened after a change of region.
   await page.getByRole("link", { name: "Music", exact: true }).click();
-  await page.getByLabel("Region", { exact: true }).selectOption("us-west-1");
+  await page.getByRole("navigation", { name: "Tables" }).getByLabel("Region").selectOption("us-west-1");
   await page.getByText("Select a table.").waitFor();
   await page.getByRole("link", { name: "Music", exact: true }).click();
   await page.getByRole("heading", { name: "Music" }).waitFor();
