@@ -13,6 +13,7 @@ from typing import Any, Final
 import orjson
 
 from dynamo.records import record_json
+from dynamo.throttling import THROTTLING_CODES
 from local.credentials import DENIAL_HINT, DENIALS, RouterClient
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import TRIZONE, Commands
@@ -32,7 +33,6 @@ RETRY_S_MAX: Final = 30.0
 THROTTLED_S_MAX: Final = 600.0
 _PAUSE_S_MIN: Final = 0.005
 _PAUSE_S_MAX: Final = 1.0
-_THROTTLED: Final = ("ThrottlingException", "ProvisionedThroughputExceededException", "RequestLimitExceeded")
 
 
 class Rejected(CommandError):
@@ -90,7 +90,7 @@ class DynamoClient:
                 return members
             code = members.get("__type", "").rpartition("#")[2]
             reason = members.get("message") or members.get("Message") or code
-            if response.status < 500 and code not in _THROTTLED:
+            if response.status < 500 and code not in THROTTLING_CODES:
                 raise Rejected(code, reason)
             if "ThrottlingReasons" in members or "throttlingReasons" in members:
                 self._wait_for_capacity(operation, reason)

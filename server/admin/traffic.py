@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
 
+from dynamo.throttling import THROTTLING_CODES
 from router.counts import LATENCY_BOUNDS_S, Counts
 from server.admin import limits
 
 # Operation -> answers by upper bound of their latency (the last: above all), then how many were errors.
 Counters = dict[str, list[int]]
 _BUCKETS = len(LATENCY_BOUNDS_S) + 1
-_THROTTLING_CODES = ("ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException")
 # Throttled requests are the errors of an entry of their own, because routers of older versions accept no other shape.
 _THROTTLED = " (throttled)"
 
@@ -27,7 +27,7 @@ def read_counters(counts: Counts) -> Counters:
     errors: Counter[int] = Counter()
     throttled: Counter[int] = Counter()
     for (metric, code), number in list(counts.errors.items()):
-        (throttled if code in _THROTTLING_CODES else errors)[metric] += number
+        (throttled if code in THROTTLING_CODES else errors)[metric] += number
     read = {counts.operations[metric] + _THROTTLED: [*[0] * _BUCKETS, number] for metric, number in throttled.items()}
     for metric, (name, histogram) in enumerate(zip(counts.operations, counts.latency, strict=True)):
         buckets = list(histogram.counts)
