@@ -27,6 +27,7 @@ from wire.services import (
     ADMIN_ROLL_OVER,
     ADMIN_SET_INDEX_DELAY,
     ADMIN_SET_NODE,
+    ADMIN_SPLIT,
     ADMIN_SWEEP,
     ADMIN_TUNE,
 )
@@ -115,6 +116,15 @@ class Operator:
         )
         if not reply.accepted:
             raise CommandError(f"cannot move partition {partition}: {reply.reason}", hint=self._commands.status)
+
+    def split(self, partition: int, first_hash: bytes) -> int:
+        """Plan a split, and return the id of the new partition. Raises CommandError if the catalog refuses."""
+        failure = f"cannot split partition {partition}"
+        request = pb.SplitRequest(partition=partition, first_hash=first_hash)
+        reply: pb.SplitReply = self._ask_catalog_leader(ADMIN_SPLIT, request, pb.SplitReply, failure)
+        if not reply.accepted:
+            raise CommandError(f"{failure}: {reply.reason}", hint=self._commands.status)
+        return reply.child
 
     def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str, hint: str) -> None:
         """Drain, remove or resume a node. Raises CommandError with `failure` and the reason if the cluster refuses."""

@@ -28,7 +28,7 @@ def read_base_page(rows: Rows, stream_id: int, asked: data_pb2.BaseRead) -> data
     table_id, time = stream.stored.table_id, stream.stored.shards[0].start
     start, end = _range_after(table_id, asked.after)
     if stream.snapshot is not None and time >= asked.time_min:
-        pairs = stream.snapshot(start, end)
+        pairs = stream.snapshot(*rows.lineage.clamp(start, end))
     elif not asked.needs_snapshot and rows.history.written_time >= asked.time_min:
         pairs, time = rows.scan(start, end), rows.history.written_time
     else:

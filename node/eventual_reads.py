@@ -96,8 +96,11 @@ class EventualReads:
         return False
 
     def _answer(self, session: RouterSession, operation: data_pb2.Operation) -> None:
+        lineage = self._state.lineage
         if operation.kind == _RANGE_EVENTUAL:
             self._range_slices.read(self._state, session, operation)
+        elif lineage.splits and lineage.has_moved(operation.key):
+            session.answer(operation.id, data_pb2.MOVED, lineage.moved)
         else:
             item = self._state.get(keyspace.item_key(operation.table_id, operation.key))
             session.answer_read(self._state, operation, item)

@@ -180,6 +180,9 @@ class NodeHost:
             return
         group = self._groups.get(group_id)
         if group is None:
+            self.manager.births.hurry()
+            group = self._groups.get(group_id)
+        if group is None:
             if not self.replicas.may_open(group_id, kind):
                 return
             log.info("replica_opened", partition=group_id, leader=sender, term=message.term)

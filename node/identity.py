@@ -14,9 +14,11 @@ import orjson
 from replication.ports import Family, Store, StoreReader
 from replication.rebuild import mark_cut, mark_rebuilding, read_mark
 from replication.retirement import retired_groups, stored_groups
+from topology.ring import PARTITIONS_MAX
 from wire.levels import LEVEL, STORAGE_FORMATS, storage_format
 
 _KEY = b"identity"
+_ALL_GROUPS = range(PARTITIONS_MAX + 1)
 # What lies in the folder: 2 is records (docs/decisions/0010), 3 the request ids of applied writes beside the outbox
 # (docs/decisions/0018), 4 journal records with checksums (docs/decisions/0017), 5 who belongs to a group, in its log
 # and beside it (docs/decisions/0013), 6 the cluster's level in the catalog and its log (docs/decisions/0027): a program
@@ -53,7 +55,7 @@ def claim(
 
     With `rebuild_nonce` (64 random bits) the node lost what it had: the empty store is marked so that none of its
     replicas votes before it is rebuilt, in the same write as the claim. Nobody knows which replicas had moved here, so
-    every group of the cluster is marked: the mark of one that is not here costs nothing, and one that comes later is
+    every group that can exist is marked: the mark of one that is not here costs nothing, and one that comes later is
     rebuilt then. A store that is marked already is taken as it is. With `cut_nonce` the store forgot the end of what it
     had: it is marked in the same way, and keeps the rest. Raises DataMismatch with what differs and what to do.
     """
@@ -62,10 +64,10 @@ def claim(
     stored = identity_in(store)
     if stored is None:
         if rebuild_nonce is not None:
-            mark_rebuilding(store, sorted(partitions), rebuild_nonce)
+            mark_rebuilding(store, _ALL_GROUPS, rebuild_nonce)
         elif cut_nonce is not None:
             # Nothing of it ever reached the disk, not even whose it is.
-            mark_cut(store, sorted(partitions), {int(group_id) for group_id in hosted}, cut_nonce)
+            mark_cut(store, _ALL_GROUPS, {int(group_id) for group_id in hosted}, cut_nonce)
         store.put(Family.META, _KEY, orjson.dumps(wanted))
         store.write_batch()
         store.sync()
@@ -87,7 +89,7 @@ def claim(
     placed = {group_id for group_id, members in partitions.items() if node_id in members}
     held = (placed - retired_groups(store)) | stored_groups(store)
     if cut_nonce is not None:
-        mark_cut(store, sorted(held | partitions.keys()), held, cut_nonce)
+        mark_cut(store, _ALL_GROUPS, held, cut_nonce)
         store.write_batch()
         store.sync()
     elif rebuild_nonce is not None and all(read_mark(store, group_id) is None for group_id in held):

@@ -11,7 +11,7 @@ it knows: nobody can count on it any more, whatever entries it or others have lo
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
 from replication.membership import Membership
@@ -21,6 +21,10 @@ from wire import catalog_pb2
 
 # What a leader sends to a replica that it believes in.
 _OPENING = frozenset((Kind.APPEND, Kind.HEARTBEAT, Kind.SNAPSHOT_CHUNK))
+# A child may need the vote of a node that skipped its parent's split, before it has ever had a leader.
+_OPENING_A_CHILD = _OPENING | {Kind.PRE_VOTE_REQUEST, Kind.VOTE_REQUEST}
+# For each group on this node, the children that it has applied, with their first voters.
+Children = Mapping[int, Mapping[int, Sequence[str]]]
 
 
 class Placement:
@@ -33,11 +37,13 @@ class Placement:
         # By the newest catalog: the groups that name this node, and the generation of every group.
         self._named: frozenset[int] = frozenset()
         self._generations: dict[int, int] = {}
+        self._parents: dict[int, int] = {}
 
     def take(self, catalog: catalog_pb2.Catalog) -> None:
         """Believe `catalog` from now on."""
         self._named = frozenset(one.id for one in catalog.partitions if names(one, self._node_id))
         self._generations = {one.id: one.generation for one in catalog.partitions if one.replicas}
+        self._parents = {one.id: one.parent for one in catalog.partitions if one.parent}
 
     def at_start(self, stored: AbstractSet[int], retired: AbstractSet[int]) -> dict[int, tuple[str, ...]]:
         """The groups to open when the process begins, in order, with the voters that each begins with.
@@ -52,9 +58,21 @@ class Placement:
         }
         return dict(sorted((first | dict.fromkeys(stored, ())).items()))
 
-    def may_open(self, group_id: int, kind: Kind) -> bool:
+    def may_open(self, group_id: int, kind: Kind, children: Children) -> bool:
         """Whether such a message to a group that is not here brings an empty replica to life."""
-        return kind in _OPENING and group_id in self._named
+        if kind not in (_OPENING if group_id in self._placed else _OPENING_A_CHILD):
+            return False
+        if group_id not in self._generations:
+            return any(self._node_id in applied.get(group_id, ()) for applied in children.values())
+        return group_id in self._named and not self._is_unborn(group_id, children)
+
+    def _is_unborn(self, group_id: int, children: Children) -> bool:
+        """Whether an ancestor on this node still has the group's rows, so that no copy of them may be needed."""
+        while (parent := self._parents.get(group_id)) is not None:
+            if parent in children:
+                return group_id not in children[parent]
+            group_id = parent
+        return False
 
     def unplaced(self, held: Iterable[int]) -> list[int]:
         """Those of the groups held here that the catalog knows and does not name this node for."""

@@ -23,6 +23,7 @@ from node.evaluate import Decision
 from node.ports import Compute
 from node.ranges import RangeReader, Rows, TableGone
 from node.sessions import QUEUED_BYTES_MAX, RouterSession
+from node.splitting.range_rule import is_moved
 from node.storage.errors import StoreError
 from node.stream_pages import read_page
 from runtime.logs import get_logger
@@ -148,6 +149,10 @@ class RangeSlices:
         if session.queued_bytes >= QUEUED_BYTES_MAX or started_s - read.arrived_s > READ_S_MAX:
             session.refuse(operation.id, data_pb2.OVERLOADED)
             return
+        lineage = read.rows.lineage
+        if is_moved(lineage, operation):
+            session.answer(operation.id, data_pb2.MOVED, lineage.moved)
+            return
         try:
             self._go_on(read, int(self._units_left - CALLBACK_UNITS * kept), started_s, kept)
         except TimeoutError:
@@ -177,7 +182,8 @@ class RangeSlices:
         if operation.kind in (data_pb2.BASE_READ, data_pb2.VERSIONS_READ):
             read_rows = read_base_page if operation.kind == data_pb2.BASE_READ else read_versioned_page
             base = read_rows(read.rows, operation.table_id, data_pb2.BaseRead.FromString(operation.item))
-            if base is None:
+            # A replica that has not applied a split yet would return outdated rows of the child too.
+            if base is None or operation.splits > read.rows.lineage.splits:
                 read.session.refuse(operation.id, data_pb2.UNAVAILABLE)
             else:
                 self._units_left -= _UNITS_OF_STREAM_ROW * (1 + len(base.rows.keys))

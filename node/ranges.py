@@ -32,6 +32,7 @@ from dynamo.records import RECORD_HEAD_BYTES, record_json, record_size
 from dynamo.values import Item, encode_item
 from node.evaluation_cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
+from node.machine.lineage import Lineage
 from node.storage import keyspace
 from wire import data_pb2
 
@@ -53,6 +54,7 @@ class Rows(Protocol):
 
     dropped_tables: set[int]
     history: History
+    lineage: Lineage
 
     def get(self, logical_key: bytes) -> bytes | None:
         """The value at a logical key."""

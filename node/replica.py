@@ -141,7 +141,11 @@ class Replica:
     def partition_message(self, sender: str, message: PartitionMessage, now: float) -> None:
         """Take what a replica of another partition says to this one. The partition wants a turn."""
         if message.kind is PartitionKind.FEED:
-            self._incoming_feeds.arrived(sender, message)
+            is_splitting = self.leadership is not None and self.leadership.split.is_proposed
+            self._incoming_feeds.arrived(sender, message, is_splitting)
+        elif message.kind is PartitionKind.DELIVERY_QUERY:
+            if self.state.has_delivered_for(message.partition):
+                self._cluster.send(sender, message.partition, PartitionMessage(PartitionKind.DELIVERED, 0))
         elif message.kind is PartitionKind.OPERATION:
             operation = self._partners.take(sender, message)
             self.arrive(self._partners, operation, operation.kind)
@@ -149,6 +153,8 @@ class Replica:
             return
         elif message.kind is PartitionKind.RESULT:
             self.leadership.recovery.answered(message, now)
+        elif message.kind is PartitionKind.DELIVERED:
+            self.leadership.indexing.parent_delivered()
         else:
             self.leadership.indexing.feed_answered(sender, message, now)
 
@@ -156,9 +162,11 @@ class Replica:
     @property
     def has_arrivals(self) -> bool:
         """Whether work waits for a turn."""
+        leadership, writes = self.leadership, self._writes
+        if leadership is not None and leadership.split.is_proposed:
+            return bool(self._reads)
         if self._reads or self._own_entries:
             return True
-        leadership, writes = self.leadership, self._writes
         if leadership is None:
             return bool(writes)
         # Full: a proposal ends within a turn, which asks again behind it.
@@ -168,7 +176,7 @@ class Replica:
     def has_work(self) -> bool:
         """Whether there is anything that a turn may further, now or later."""
         state = self.state
-        is_busy = self.has_arrivals or self.transfer.is_under_way
+        is_busy = self.has_arrivals or self.transfer.is_under_way or state.lineage.waits_for_parent
         return is_busy or bool(state.outbox or state.unfinished_backfills or state.transactions.unfinished)
 
     @property
@@ -180,7 +188,9 @@ class Replica:
         leadership = self.leadership
         if leadership is None:
             return at
-        return min(at, leadership.indexing.next_event_at, leadership.recovery.next_event_at)
+        return min(
+            at, leadership.indexing.next_event_at, leadership.recovery.next_event_at, leadership.split.next_event_at
+        )
 
     # ------------------------------------------------------------------ for people
     @property
@@ -229,9 +239,13 @@ class Replica:
         if writes:
             for session, operation, _ in writes.note_time(now):
                 session.refuse(operation.id, data_pb2.OVERLOADED)
-        if self._own_entries or writes.may_go or (leadership.indexing.wants_step() and not writes.is_full):
-            own, self._own_entries = self._own_entries, []
-            leadership.propose(own, now)
+        split = leadership.split
+        if not split.is_proposed:
+            if self._own_entries or writes.may_go or (leadership.indexing.wants_step() and not writes.is_full):
+                own, self._own_entries = self._own_entries, []
+                leadership.propose(own, now)
+            if split.wanted is not None:
+                split.advance(now)
         if self._reads:
             self._read_arrived()
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from node.identity import raise_format
 from node.replicas import NodeParts, Replicas
 from node.routers import Routers
+from node.splitting.births import ChildBirths
 from node.syncs import Syncs
 from replication.raft import RaftReplica
 from replication.shared_appends import SharedAppends
@@ -35,10 +36,12 @@ class ReplicaManager:
         # The peers whose streams are up, in the order in which they connected.
         self.connected_peers: dict[str, None] = {}
         self.on_catalog_changed: Callable[[], None] = lambda: None
+        self.births = ChildBirths(parts, replicas, self.open)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
         """Open a replica from the store, or create an empty one."""
-        group = self._replicas.open(group_id, first_voters).group
+        replica = self._replicas.open(group_id, first_voters)
+        group, replica.state.births = replica.group, self.births
         self._routers.tell_replicas((group,))
         self._enable_shared_appends(group)
         for peer in self.connected_peers:

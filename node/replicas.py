@@ -21,6 +21,7 @@ from node.placement import Placement
 from node.ports import Compute, HostSettings
 from node.range_slices import RangeSlices
 from node.replica import Replica
+from node.storage.shared_prefixes import SharedPrefixes
 from node.transaction_statistics import TransactionStatistics
 from replication.group import ReplicaParts
 from replication.journal import GroupJournal
@@ -62,6 +63,7 @@ class Replicas(dict[int, Replica]):
     def __init__(self, parts: NodeParts) -> None:
         super().__init__()
         self._parts = parts
+        self._shared_prefixes = SharedPrefixes(parts.store)
         self._placement = Placement(parts.settings.node_id, parts.settings.partitions)
         # The same by their Raft groups: replication knows nothing else of a replica.
         self.groups: dict[int, RaftReplica] = {}
@@ -95,7 +97,11 @@ class Replicas(dict[int, Replica]):
 
     def may_open(self, group_id: int, kind: Kind) -> bool:
         """Whether such a message to a group that is not here brings an empty replica to life."""
-        return self._placement.may_open(group_id, kind)
+        children = {
+            one: {split.child: split.voters[:] for split in replica.state.lineage.record.children}
+            for one, replica in self.items()
+        }
+        return self._placement.may_open(group_id, kind, children)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> Replica:
         """Begin with a group, from what the store holds of it."""
@@ -134,7 +140,7 @@ class Replicas(dict[int, Replica]):
     def _state_of(self, group_id: int) -> PartitionState:
         parts = self._parts
         if group_id != CATALOG_PARTITION:
-            return PartitionState(parts.store, group_id, parts.hybrid_clock)
+            return PartitionState(parts.store, group_id, parts.hybrid_clock, self._shared_prefixes)
         parts.catalog.replicated = state = CatalogPartitionState(
             parts.store, group_id, parts.hybrid_clock, parts.catalog.note_change
         )

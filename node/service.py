@@ -25,6 +25,7 @@ from node.machine.history import History
 from node.membership.service import MembershipService
 from node.membership.sizes import Size
 from node.sessions import QUEUED_BYTES_MAX, RouterSession
+from node.splitting.service import SplitService
 from runtime import compiled
 from runtime.clock import Clock
 from runtime.logs import get_logger
@@ -81,6 +82,7 @@ class NodeService:
         self._started_at = clock.monotonic()
         self._settings_json = settings_json
         self.membership = MembershipService(host, cluster_id, self._commit)
+        self.splitting = SplitService(host, self._commit)
 
     def handlers(self) -> list[grpc.GenericRpcHandler]:
         """What to register with the server."""
@@ -100,6 +102,7 @@ class NodeService:
                     services.ADMIN_TUNE: (catalog_pb2.Tuning.FromString, self.tune),
                     services.ADMIN_ROLL_OVER: (catalog_pb2.RollOverStream.FromString, self.roll_over),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, self.move),
+                    services.ADMIN_SPLIT: (data_pb2.SplitRequest.FromString, self.splitting.split),
                     services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, self.membership.set_node),
                     services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, self.membership.join),
                     services.ADMIN_FINISH_UPGRADE: (data_pb2.FinishUpgradeRequest.FromString, self.finish_upgrade),

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from mypy_extensions import mypyc_attr
 
 from node.evaluate import OK, Decision
+from node.machine.lineage import Lineage
 from node.ranges import Page
 from node.storage import keyspace
 from runtime.memory import LARGE_BYTES_MIN, Budget
@@ -37,6 +38,7 @@ class Rows(Protocol):
     """What an item is read from (node.machine.state)."""
 
     dropped_tables: set[int]
+    lineage: Lineage
 
     def get(self, logical_key: bytes) -> bytes | None:
         """The value at a logical key."""
@@ -175,6 +177,8 @@ class RouterSession:
             rows, operation_id, table_id, key, since = self._held.popleft()
             if now - since > HELD_S_MAX:
                 self.refuse(operation_id, data_pb2.OVERLOADED)
+            elif rows.lineage.has_moved(key):
+                self.answer(operation_id, data_pb2.MOVED, rows.lineage.moved)
             elif table_id in rows.dropped_tables:
                 self.refuse(operation_id, data_pb2.TABLE_GONE)
             else:

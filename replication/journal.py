@@ -58,6 +58,16 @@ MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
 _NO_CUT: Final = 1 << 62
 
 
+def put_base(store: Store, group_id: int, index: int, term: int) -> None:
+    key = base_key(group_id)
+    store.put(Family.META, key, seal(key, _BASE.pack(index, term)))
+
+
+def put_hard_state(store: Store, group_id: int, term: int, vote: str | None) -> None:
+    key = hard_state_key(group_id)
+    store.put(Family.META, key, seal(key, _TERM.pack(term) + (vote or "").encode()))
+
+
 class GroupJournal(Journal):
     """Entries of one group in memory and, through the shared batch, in the store."""
 
@@ -110,10 +120,6 @@ class GroupJournal(Journal):
             if command[0] == MEMBERSHIP:
                 self._take_membership(command, index)
 
-    def _put_base(self, index: int, term: int) -> None:
-        key = base_key(self._group_id)
-        self._store.put(Family.META, key, seal(key, _BASE.pack(index, term)))
-
     def _note_ends(self) -> None:
         self.first_index = self.entries[0][1]
         _, self.last_index, self.last_term = self.entries[-1]
@@ -127,6 +133,10 @@ class GroupJournal(Journal):
     def has_all_it_had(self) -> bool:
         """Whether the log is as new as that of a replica that left this node before this one came."""
         return (self.last_term, self.last_index) >= self._floor
+
+    def had_before(self, index: int) -> bool:
+        """Whether a replica that left this node before this one came had a log that reached `index`."""
+        return self._floor[1] >= index
 
     def ends_with(self, index: int, term: int) -> bool:
         """Whether this is the newest entry."""
@@ -227,7 +237,7 @@ class GroupJournal(Journal):
         _, index, term = self.entries[entryTo]
         start, end = LOG_KEY.pack(self._group_id, 0), LOG_KEY.pack(self._group_id, index + 1)
         self._store.delete_range(Family.LOG, start, end)
-        self._put_base(index, term)
+        put_base(self._store, self._group_id, index, term)
         self._fold_memberships(self.membership_at(index))
         self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[1 : entryTo + 1])
         self.entries[: entryTo + 1] = [(b"\x01", index, term)]
@@ -243,7 +253,7 @@ class GroupJournal(Journal):
             self.entries[0] = (b"\x01", index, term)
             self._note_ends()
             self.payload_bytes = 0
-            self._put_base(index, term)
+            put_base(self._store, self._group_id, index, term)
             self._fold_memberships(membership)
             self.durable_index = index
         self._host.journal_changed(self._group_id)
@@ -271,8 +281,7 @@ class GroupJournal(Journal):
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         """Collect the hard state; messages that show it are held until it is synced."""
         self._term, self._vote = term, votedForNodeId
-        key = hard_state_key(self._group_id)
-        self._store.put(Family.META, key, seal(key, _TERM.pack(term) + (votedForNodeId or "").encode()))
+        put_hard_state(self._store, self._group_id, term, votedForNodeId)
         self._host.journal_changed(self._group_id)
 
     def getCurrentTerm(self) -> int:

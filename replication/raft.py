@@ -23,6 +23,7 @@ from replication.messages import Kind, Message
 from replication.outcomes import Outcome
 from replication.progress import may_hold, period_start
 from replication.read_barrier import SHORT_LEASE_S, lease_end
+from replication.records import REGULAR
 from replication.syncobj import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
 from runtime.logs import get_logger
 
@@ -289,6 +290,34 @@ class RaftReplica(LeadingReplica):
     def snapshot_progress(self) -> dict[str, tuple[int, int]]:
         """The bytes sent and the pairs read of each snapshot in progress, by follower."""
         return self._senders.progress()
+
+    # ------------------------------------------------------------------ entries that create a group
+
+    def announce_commit(self) -> None:
+        """On the leader: tell every follower now what is committed."""
+        for peer, progress in self._progress.items():
+            self._tell_of_commit(self._nodes[peer], progress)
+
+    def campaign_now(self) -> None:
+        """Stand for election without waiting or asking. Only for a group that has just been created."""
+        self.enter()
+        if self.may_lead:
+            self._campaign(forced=True)
+
+    def apply_now(self, start: bytes) -> bool:
+        """Apply everything committed, even if it is delayed, if an unapplied payload has this start. True: it does."""
+        command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
+        if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
+            return False
+        self.show_late_commits(math.inf)
+        self.advance()
+        return True
+
+    def apply_through(self, index: int, term: int) -> None:
+        """Apply the log up to an entry that is known to be committed, if the log has it."""
+        if self.applied_index < index <= self.journal.last_index and self.journal.term_at(index) == term:
+            self.hear_of_commit(index)
+            self.apply_committed()
 
     # ------------------------------------------------------------------ links
     def peer_connected(self, peer: str) -> None:

@@ -86,6 +86,7 @@ class NodeServices:
                 {
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, service.report),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, service.move),
+                    services.ADMIN_SPLIT: (data_pb2.SplitRequest.FromString, service.splitting.split),
                     services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, service.status),
                     services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, service.membership.set_node),
                     services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, service.membership.join),

@@ -11,10 +11,22 @@ from collections.abc import Callable
 
 from google.protobuf.message import DecodeError
 
-from topology import encryption, members, moves, nodes, reset, stream_changes, table_changes, throttling, tunables
+from topology import (
+    encryption,
+    members,
+    moves,
+    nodes,
+    reset,
+    splits,
+    stream_changes,
+    table_changes,
+    throttling,
+    tunables,
+)
+from topology.completeness import is_complete
 from topology.placement import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
 from topology.region_links import with_link
-from topology.ring import HASH_BYTES, PartitionRing, initial_boundaries
+from topology.ring import HASH_BYTES, initial_boundaries
 from topology.settings import ClusterSettings
 from topology.tables import JOBS_TABLE, SYSTEM_REGION
 from wire import catalog_pb2 as pb
@@ -107,6 +119,8 @@ class CatalogState:
                 return self._place(said.partition, lambda one: moves.with_replicas(one, said, self._frame.nodes))
             case "add_node" | "change_node" | "set_preferred_leaders":
                 return self._change_nodes(command)
+            case "split_partition" | "set_split":
+                return self._split(command)
             case "request_encryption":
                 self._frame.encryption.request.CopyFrom(command.request_encryption)
                 return self._done(has_changed=True)
@@ -178,7 +192,7 @@ class CatalogState:
     def _bootstrap(self, catalog: pb.Catalog) -> pb.CatalogResult:
         if self.version != 0:
             return self._result(pb.CATALOG_ALREADY_BOOTSTRAPPED)
-        if not _is_complete(catalog):
+        if not is_complete(catalog):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
         forgotten_id = self._frame.next_table_id
         self._load(catalog)
@@ -429,6 +443,12 @@ class CatalogState:
         except nodes.Refused as refusal:
             return self._result(pb.CATALOG_NODE_REFUSED, reason=str(refusal))
 
+    def _split(self, command: pb.CatalogCommand) -> pb.CatalogResult:
+        try:
+            return self._done(has_changed=splits.apply(self._frame, command))
+        except splits.Refused as refusal:
+            return self._result(pb.CATALOG_SPLIT_REFUSED, reason=str(refusal))
+
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
         """Put `changed` in the place of `table`; the same message means that nothing changed."""
         if changed is not table:
@@ -437,29 +457,6 @@ class CatalogState:
             throttling.follow_tables(self._frame, self._by_id)
             self._changed()
         return self._result(pb.CATALOG_OK, changed)
-
-
-def _is_complete(catalog: pb.Catalog) -> bool:
-    """Has the catalog group, a ring without gaps, replicas that are nodes, and tables with an identity?"""
-    node_ids = {node.id for node in catalog.nodes}
-    groups = [partition for partition in catalog.partitions if partition.id == CATALOG_PARTITION]
-    if not catalog.cluster_id or len(groups) != 1:
-        return False
-    for partition in catalog.partitions:
-        replicas = list(partition.replicas)
-        if not replicas or len(set(replicas)) != len(replicas) or not node_ids.issuperset(replicas):
-            return False
-        if partition.preferred_leader not in replicas:
-            return False
-    names = {(table.region, table.name) for table in catalog.tables}
-    ids = {table.table_id for table in catalog.tables}
-    if 0 in ids or len(names) != len(catalog.tables) or len(ids) != len(catalog.tables):
-        return False
-    try:
-        ring_of(catalog)
-    except ValueError:
-        return False
-    return True
 
 
 def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
@@ -492,9 +489,3 @@ def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
         # All processes of a new cluster run this program.
         level=LEVEL,
     )
-
-
-def ring_of(catalog: pb.Catalog) -> PartitionRing:
-    """The ring of the data partitions. Raises ValueError when they do not cover it."""
-    slices = sorted((part.first_hash, part.id) for part in catalog.partitions if part.id != CATALOG_PARTITION)
-    return PartitionRing([first_hash for first_hash, _ in slices], [number for _, number in slices])

@@ -80,6 +80,13 @@ class NodeState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     NODE_DRAINING: _ClassVar[NodeState]
     NODE_LEAVING: _ClassVar[NodeState]
 
+class SplitReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SPLIT_BY_COMMAND: _ClassVar[SplitReason]
+    SPLIT_BY_SIZE: _ClassVar[SplitReason]
+    SPLIT_BY_LOAD: _ClassVar[SplitReason]
+    SPLIT_BY_THROTTLING: _ClassVar[SplitReason]
+
 class Tunable(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TUNABLE_UNSPECIFIED: _ClassVar[Tunable]
@@ -115,6 +122,7 @@ class CatalogOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CATALOG_PARTITION_NOT_FOUND: _ClassVar[CatalogOutcome]
     CATALOG_REPLICAS_REFUSED: _ClassVar[CatalogOutcome]
     CATALOG_NODE_REFUSED: _ClassVar[CatalogOutcome]
+    CATALOG_SPLIT_REFUSED: _ClassVar[CatalogOutcome]
 TABLE_STATE_UNSPECIFIED: TableState
 TABLE_CREATING: TableState
 TABLE_ACTIVE: TableState
@@ -158,6 +166,10 @@ NODE_ACTIVE: NodeState
 NODE_JOINING: NodeState
 NODE_DRAINING: NodeState
 NODE_LEAVING: NodeState
+SPLIT_BY_COMMAND: SplitReason
+SPLIT_BY_SIZE: SplitReason
+SPLIT_BY_LOAD: SplitReason
+SPLIT_BY_THROTTLING: SplitReason
 TUNABLE_UNSPECIFIED: Tunable
 REPLICA_DELAY_MS: Tunable
 INDEX_WAIT_MS: Tunable
@@ -185,6 +197,7 @@ CATALOG_CONFLICT: CatalogOutcome
 CATALOG_PARTITION_NOT_FOUND: CatalogOutcome
 CATALOG_REPLICAS_REFUSED: CatalogOutcome
 CATALOG_NODE_REFUSED: CatalogOutcome
+CATALOG_SPLIT_REFUSED: CatalogOutcome
 
 class KeyAttribute(_message.Message):
     __slots__ = ("name", "type")
@@ -463,20 +476,38 @@ class Node(_message.Message):
     def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ..., full: bool = ...) -> None: ...
 
 class Partition(_message.Message):
-    __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas")
+    __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas", "parent", "split", "created_at_ms", "reason")
     ID_FIELD_NUMBER: _ClassVar[int]
     FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     PREFERRED_LEADER_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     TARGET_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     id: int
     first_hash: bytes
     replicas: _containers.RepeatedScalarFieldContainer[str]
     preferred_leader: str
     generation: int
     target_replicas: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ...) -> None: ...
+    parent: int
+    split: SplitPlan
+    created_at_ms: int
+    reason: SplitReason
+    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., split: _Optional[_Union[SplitPlan, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., reason: _Optional[_Union[SplitReason, str]] = ...) -> None: ...
+
+class SplitPlan(_message.Message):
+    __slots__ = ("child", "first_hash", "reason")
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    child: int
+    first_hash: bytes
+    reason: SplitReason
+    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
     __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id", "throttling")
@@ -744,6 +775,32 @@ class SetReplicas(_message.Message):
     generation: int
     def __init__(self, partition: _Optional[int] = ..., replicas: _Optional[_Iterable[str]] = ..., generation: _Optional[int] = ...) -> None: ...
 
+class SplitPartition(_message.Message):
+    __slots__ = ("partition", "first_hash", "reason", "count_max")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    COUNT_MAX_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    first_hash: bytes
+    reason: SplitReason
+    count_max: int
+    def __init__(self, partition: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., count_max: _Optional[int] = ...) -> None: ...
+
+class SetSplit(_message.Message):
+    __slots__ = ("parent", "child", "first_hash", "replicas", "created_at_ms")
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    parent: int
+    child: int
+    first_hash: bytes
+    replicas: _containers.RepeatedScalarFieldContainer[str]
+    created_at_ms: int
+    def __init__(self, parent: _Optional[int] = ..., child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
+
 class AddNode(_message.Message):
     __slots__ = ("node",)
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -830,7 +887,7 @@ class Reset(_message.Message):
     def __init__(self, number: _Optional[int] = ..., keeps_backups: bool = ...) -> None: ...
 
 class CatalogCommand(_message.Message):
-    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive", "reset", "set_throttling")
+    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive", "reset", "set_throttling", "split_partition", "set_split")
     BOOTSTRAP_FIELD_NUMBER: _ClassVar[int]
     CREATE_TABLE_FIELD_NUMBER: _ClassVar[int]
     DELETE_TABLE_FIELD_NUMBER: _ClassVar[int]
@@ -860,6 +917,8 @@ class CatalogCommand(_message.Message):
     END_PLAINTEXT_ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
     SET_THROTTLING_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    SET_SPLIT_FIELD_NUMBER: _ClassVar[int]
     bootstrap: Bootstrap
     create_table: CreateTable
     delete_table: DeleteTable
@@ -889,7 +948,9 @@ class CatalogCommand(_message.Message):
     end_plaintext_archive: EndPlaintextArchive
     reset: Reset
     set_throttling: SetThrottling
-    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[SetThrottling, _Mapping]] = ...) -> None: ...
+    split_partition: SplitPartition
+    set_split: SetSplit
+    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[SetThrottling, _Mapping]] = ..., split_partition: _Optional[_Union[SplitPartition, _Mapping]] = ..., set_split: _Optional[_Union[SetSplit, _Mapping]] = ...) -> None: ...
 
 class CatalogResult(_message.Message):
     __slots__ = ("outcome", "table", "version", "reason")

@@ -95,6 +95,8 @@ class ResultStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     HISTORY_FULL: _ClassVar[ResultStatus]
     REPLICATED_CONFLICT: _ClassVar[ResultStatus]
     THROTTLED: _ClassVar[ResultStatus]
+    MOVED: _ClassVar[ResultStatus]
+    ASK_PARENT: _ClassVar[ResultStatus]
 OPERATION_KIND_UNSPECIFIED: OperationKind
 GET_STRONG: OperationKind
 GET_EVENTUAL: OperationKind
@@ -165,6 +167,8 @@ TRANSACTION_CONFLICT: ResultStatus
 HISTORY_FULL: ResultStatus
 REPLICATED_CONFLICT: ResultStatus
 THROTTLED: ResultStatus
+MOVED: ResultStatus
+ASK_PARENT: ResultStatus
 
 class RangeRead(_message.Message):
     __slots__ = ("index_id", "start", "end", "backward", "limit", "bytes_max", "count_only", "key_names", "projected", "fetch")
@@ -257,7 +261,7 @@ class Shard(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ..., last_position: _Optional[int] = ..., last_place: _Optional[int] = ...) -> None: ...
 
 class StreamShards(_message.Message):
-    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed", "gap_end", "stored_index")
+    __slots__ = ("table_id", "view", "shards", "rollovers", "trimmed_position", "trimmed_changes", "trimmed_bytes", "trimmed_shard_start", "last_position", "clock", "epoch", "horizon", "forgotten_key", "is_sealed", "gap_end", "stored_index", "parent_partition", "parent_shard_start", "parent_position")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -274,6 +278,9 @@ class StreamShards(_message.Message):
     IS_SEALED_FIELD_NUMBER: _ClassVar[int]
     GAP_END_FIELD_NUMBER: _ClassVar[int]
     STORED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PARENT_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    PARENT_SHARD_START_FIELD_NUMBER: _ClassVar[int]
+    PARENT_POSITION_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     view: _catalog_pb2.StreamView
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
@@ -290,7 +297,10 @@ class StreamShards(_message.Message):
     is_sealed: bool
     gap_end: int
     stored_index: int
-    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ..., stored_index: _Optional[int] = ...) -> None: ...
+    parent_partition: int
+    parent_shard_start: int
+    parent_position: int
+    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ..., stored_index: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_shard_start: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
 
 class StreamRead(_message.Message):
     __slots__ = ("shard_ms", "position", "place", "skips_trimmed", "limit", "until")
@@ -427,7 +437,7 @@ class Shipment(_message.Message):
     def __init__(self, table_name: _Optional[str] = ..., sender_id: _Optional[int] = ..., receiver_id: _Optional[int] = ..., rows: _Optional[_Union[VersionedRows, _Mapping]] = ..., clock: _Optional[int] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "partition", "kind", "table_id", "key", "item", "expressions", "flags", "request_id", "range", "term", "is_repeat", "issued_at", "owner", "exhausted_indexes")
+    __slots__ = ("id", "partition", "kind", "table_id", "key", "item", "expressions", "flags", "request_id", "range", "term", "is_repeat", "issued_at", "owner", "exhausted_indexes", "splits", "moved_from")
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -443,6 +453,8 @@ class Operation(_message.Message):
     ISSUED_AT_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     EXHAUSTED_INDEXES_FIELD_NUMBER: _ClassVar[int]
+    SPLITS_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FROM_FIELD_NUMBER: _ClassVar[int]
     id: int
     partition: int
     kind: OperationKind
@@ -458,7 +470,25 @@ class Operation(_message.Message):
     issued_at: int
     owner: RequestOwner
     exhausted_indexes: _containers.RepeatedCompositeFieldContainer[ExhaustedIndex]
-    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: bool = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ..., exhausted_indexes: _Optional[_Iterable[_Union[ExhaustedIndex, _Mapping]]] = ...) -> None: ...
+    splits: int
+    moved_from: int
+    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: bool = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ..., exhausted_indexes: _Optional[_Iterable[_Union[ExhaustedIndex, _Mapping]]] = ..., splits: _Optional[int] = ..., moved_from: _Optional[int] = ...) -> None: ...
+
+class Moved(_message.Message):
+    __slots__ = ("children", "parent")
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    children: _containers.RepeatedCompositeFieldContainer[ChildRange]
+    parent: int
+    def __init__(self, children: _Optional[_Iterable[_Union[ChildRange, _Mapping]]] = ..., parent: _Optional[int] = ...) -> None: ...
+
+class ChildRange(_message.Message):
+    __slots__ = ("partition", "first_hash")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    first_hash: bytes
+    def __init__(self, partition: _Optional[int] = ..., first_hash: _Optional[bytes] = ...) -> None: ...
 
 class ExhaustedIndex(_message.Message):
     __slots__ = ("index_id", "key_ranges", "slices")
@@ -786,7 +816,7 @@ class StreamProgress(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., partition: _Optional[int] = ..., state: _Optional[_Union[_catalog_pb2.StreamState, str]] = ...) -> None: ...
 
 class NodeReport(_message.Message):
-    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables")
+    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits")
     class PartitionBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -811,6 +841,7 @@ class NodeReport(_message.Message):
     ROOT_KEY_ID_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTING_FIELD_NUMBER: _ClassVar[int]
     PURGED_TABLES_FIELD_NUMBER: _ClassVar[int]
+    SPLITS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     catalog_version: int
     routers: _containers.RepeatedCompositeFieldContainer[RouterVersion]
@@ -828,7 +859,8 @@ class NodeReport(_message.Message):
     root_key_id: str
     encrypting: _containers.RepeatedCompositeFieldContainer[EncryptionProgress]
     purged_tables: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ...) -> None: ...
+    splits: _containers.RepeatedCompositeFieldContainer[_catalog_pb2.SetSplit]
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ...) -> None: ...
 
 class EncryptionProgress(_message.Message):
     __slots__ = ("table_id", "partition")
@@ -899,6 +931,26 @@ class MoveReply(_message.Message):
     leader: str
     reason: str
     def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class SplitRequest(_message.Message):
+    __slots__ = ("partition", "first_hash")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    first_hash: bytes
+    def __init__(self, partition: _Optional[int] = ..., first_hash: _Optional[bytes] = ...) -> None: ...
+
+class SplitReply(_message.Message):
+    __slots__ = ("accepted", "leader", "reason", "child")
+    ACCEPTED_FIELD_NUMBER: _ClassVar[int]
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    accepted: bool
+    leader: str
+    reason: str
+    child: int
+    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., child: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
     __slots__ = ("node", "cluster_id", "level")

@@ -48,6 +48,8 @@ ENCRYPTION_LEVEL = 9
 RESET_LEVEL = 9
 # Consumption is recorded, tables can be throttled, and auto scaling changes capacity.
 CAPACITY_LEVEL = 9
+# Partitions can split.
+SPLITS_LEVEL = 9
 
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.
@@ -58,6 +60,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | {"add_node": MEMBERSHIP_LEVEL, "change_node": MEMBERSHIP_LEVEL, "set_preferred_leaders": MEMBERSHIP_LEVEL}
     | dict.fromkeys(("request_encryption", "confirm_encryption", "advance_encryption"), ENCRYPTION_LEVEL)
     | {"reset": RESET_LEVEL, "set_throttling": CAPACITY_LEVEL}
+    | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL}
 )
 
 # From here on nodes take what replication.shared_appends sends.

@@ -198,6 +198,50 @@ class IndexFeed(_message.Message):
     index_changes: _containers.RepeatedCompositeFieldContainer[IndexChange]
     def __init__(self, source: _Optional[int] = ..., index_changes: _Optional[_Iterable[_Union[IndexChange, _Mapping]]] = ...) -> None: ...
 
+class TargetSplit(_message.Message):
+    __slots__ = ("target", "children")
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    target: int
+    children: _containers.RepeatedCompositeFieldContainer[_data_pb2.ChildRange]
+    def __init__(self, target: _Optional[int] = ..., children: _Optional[_Iterable[_Union[_data_pb2.ChildRange, _Mapping]]] = ...) -> None: ...
+
+class Split(_message.Message):
+    __slots__ = ("child", "first_hash", "end", "parent_first_hash", "voters", "term", "index", "hybrid_time")
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    VOTERS_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
+    child: int
+    first_hash: bytes
+    end: bytes
+    parent_first_hash: bytes
+    voters: _containers.RepeatedScalarFieldContainer[str]
+    term: int
+    index: int
+    hybrid_time: int
+    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent_first_hash: _Optional[bytes] = ..., voters: _Optional[_Iterable[str]] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., hybrid_time: _Optional[int] = ...) -> None: ...
+
+class LineageRecord(_message.Message):
+    __slots__ = ("first_hash", "end", "parent", "birth_time", "waits_for_parent", "children")
+    FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    BIRTH_TIME_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FOR_PARENT_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    first_hash: bytes
+    end: bytes
+    parent: int
+    birth_time: int
+    waits_for_parent: bool
+    children: _containers.RepeatedCompositeFieldContainer[Split]
+    def __init__(self, first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent: _Optional[int] = ..., birth_time: _Optional[int] = ..., waits_for_parent: bool = ..., children: _Optional[_Iterable[_Union[Split, _Mapping]]] = ...) -> None: ...
+
 class DropTable(_message.Message):
     __slots__ = ("table_id",)
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -243,7 +287,7 @@ class StreamCommand(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: bool = ..., trim: _Optional[int] = ..., drop: bool = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seal: bool = ..., pause: bool = ..., resume: bool = ..., shard_start: _Optional[int] = ...) -> None: ...
 
 class LogEntry(_message.Message):
-    __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands", "encrypt_tables")
+    __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands", "encrypt_tables", "split", "target_splits", "parent_delivered")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
     MUTATIONS_FIELD_NUMBER: _ClassVar[int]
@@ -257,6 +301,9 @@ class LogEntry(_message.Message):
     IS_PLAIN_FIELD_NUMBER: _ClassVar[int]
     STREAM_COMMANDS_FIELD_NUMBER: _ClassVar[int]
     ENCRYPT_TABLES_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_FIELD_NUMBER: _ClassVar[int]
+    TARGET_SPLITS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_DELIVERED_FIELD_NUMBER: _ClassVar[int]
     version: int
     hybrid_time: int
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
@@ -270,4 +317,7 @@ class LogEntry(_message.Message):
     is_plain: bool
     stream_commands: _containers.RepeatedCompositeFieldContainer[StreamCommand]
     encrypt_tables: _containers.RepeatedCompositeFieldContainer[EncryptTable]
-    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: bool = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ...) -> None: ...
+    split: Split
+    target_splits: _containers.RepeatedCompositeFieldContainer[TargetSplit]
+    parent_delivered: bool
+    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: bool = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., target_splits: _Optional[_Iterable[_Union[TargetSplit, _Mapping]]] = ..., parent_delivered: bool = ...) -> None: ...

@@ -32,32 +32,36 @@ class Meaning(NamedTuple):
     is_judged: bool = False
     # Others wait for it: it goes first.
     is_urgent: bool = False
+    # It belongs to the partition that owns `Operation.key`, and follows that key when the partition splits.
+    is_keyed: bool = False
+    # It concerns the whole partition, so it states in `Operation.splits` which range it means.
+    is_whole: bool = False
 
 
 MEANINGS: Final[Mapping[int, Meaning]] = MappingProxyType(
     {
-        pb.GET_STRONG: Meaning(is_read=True),
-        pb.GET_EVENTUAL: Meaning(is_read=True, is_eventual=True),
+        pb.GET_STRONG: Meaning(is_read=True, is_keyed=True),
+        pb.GET_EVENTUAL: Meaning(is_read=True, is_eventual=True, is_keyed=True),
         pb.RANGE_STRONG: Meaning(is_read=True, is_range=True),
         pb.RANGE_EVENTUAL: Meaning(is_read=True, is_range=True, is_eventual=True),
         pb.CATALOG_READ: Meaning(is_read=True),
         pb.READ_COLOCATED: Meaning(is_read=True),
         pb.STREAM_READ: Meaning(is_read=True, is_range=True, is_eventual=True),
-        pb.STREAM_SHARDS: Meaning(is_read=True),
-        pb.RECORDING_STATE: Meaning(is_read=True),
-        pb.BASE_READ: Meaning(is_read=True, is_range=True, is_eventual=True),
-        pb.RECORDING_MARK: Meaning(),
-        pb.VERSIONS_READ: Meaning(is_read=True, is_range=True, is_eventual=True),
-        pb.MERGE: Meaning(is_idempotent=True),
-        pb.JOURNAL: Meaning(is_idempotent=True),
+        pb.STREAM_SHARDS: Meaning(is_read=True, is_whole=True),
+        pb.RECORDING_STATE: Meaning(is_read=True, is_whole=True),
+        pb.BASE_READ: Meaning(is_read=True, is_range=True, is_eventual=True, is_whole=True),
+        pb.RECORDING_MARK: Meaning(is_whole=True),
+        pb.VERSIONS_READ: Meaning(is_read=True, is_range=True, is_eventual=True, is_whole=True),
+        pb.MERGE: Meaning(is_idempotent=True, is_whole=True),
+        pb.JOURNAL: Meaning(is_idempotent=True, is_keyed=True),
         pb.TRY_WRITES: Meaning(is_idempotent=True),
         pb.LOAD_ROWS: Meaning(),
-        pb.LOAD_ITEM: Meaning(),
-        pb.PUT: Meaning(is_remembered=True),
-        pb.UPDATE: Meaning(is_remembered=True, sees_item=True),
-        pb.DELETE: Meaning(is_remembered=True),
+        pb.LOAD_ITEM: Meaning(is_keyed=True),
+        pb.PUT: Meaning(is_remembered=True, is_keyed=True),
+        pb.UPDATE: Meaning(is_remembered=True, sees_item=True, is_keyed=True),
+        pb.DELETE: Meaning(is_remembered=True, is_keyed=True),
         pb.WRITE_ROWS: Meaning(is_remembered=True),
-        pb.EXPIRE: Meaning(sees_item=True),
+        pb.EXPIRE: Meaning(sees_item=True, is_keyed=True),
         pb.CATALOG_COMMAND: Meaning(),
         pb.TRANSACT: Meaning(is_idempotent=True),
         pb.TRANSACTION_END: Meaning(is_idempotent=True, is_urgent=True),
@@ -85,5 +89,7 @@ IDEMPOTENT: Final = _kinds(lambda meaning: meaning.is_idempotent)
 RANGE_READS: Final = _kinds(lambda meaning: meaning.is_range)
 REMEMBERED: Final = _kinds(lambda meaning: meaning.is_remembered)
 SEEING: Final = _kinds(lambda meaning: meaning.sees_item)
+KEYED: Final = _kinds(lambda meaning: meaning.is_keyed)
+OF_WHOLE_PARTITION: Final = _kinds(lambda meaning: meaning.is_whole)
 # Reads of one item.
 GETS: Final = READS - RANGE_READS - JUDGED - {pb.CATALOG_READ, pb.READ_COLOCATED, pb.STREAM_SHARDS, pb.RECORDING_STATE}

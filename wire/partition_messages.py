@@ -23,6 +23,11 @@ class PartitionKind(enum.IntEnum):
     # this term and `body` is a serialized Operation; then, with the same term, the serialized Result.
     OPERATION = 30
     RESULT = 31
+    # The response to a FEED with keys that `partition` has given away in a split. `body` is a serialized Moved.
+    FEED_MOVED = 34
+    # `partition` asks its parent whether the index changes from before their split are delivered. Only a yes is sent.
+    DELIVERY_QUERY = 35
+    DELIVERED = 36
 
 
 _KINDS = {int(kind): kind for kind in PartitionKind}

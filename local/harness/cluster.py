@@ -24,6 +24,7 @@ import yaml
 
 from access.signing import Credentials
 from local import membership
+from local.admin import Operator
 from local.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.folder import ClusterFolder, read_settings
 from local.harness.forks import shared_fork_server
@@ -53,7 +54,9 @@ from runtime.clock import SystemClock
 from runtime.files import write_whole
 from topology.catalog import bootstrap_catalog
 from topology.certificates import operator_certificates
+from topology.moves import find
 from topology.settings import ClusterSettings
+from topology.splits import middle_of
 from wire import catalog_pb2, data_pb2
 
 WHOLE_TIMEOUT_S = 30.0
@@ -250,6 +253,16 @@ class LocalCluster:
     def remove_node(self, node_id: str) -> None:
         """Start to drain and remove a node, which then exits. Raises CommandError if the cluster refuses."""
         membership.remove_node(Surveyor(self._folder), node_id, self.supervisor)
+
+    def split(self, partition: int, first_hash: bytes = b"") -> int:
+        """Split a partition, by default in the middle. Returns the child's id once the catalog has it."""
+        layout = self.layout()
+        certificates = operator_certificates(self.settings)
+        with Operator(self.settings.nodes, certificates=certificates) as operator:
+            child = operator.split(partition, first_hash or middle_of(layout, partition))
+        what = f"partition {partition} has split"
+        wait_until(lambda: find(self.layout(), child) is not None, timeout_s=SETTLED_TIMEOUT_S, what=what)
+        return child
 
     def layout(self) -> catalog_pb2.Catalog:
         """The cluster's nodes and partitions. This also updates `settings`."""

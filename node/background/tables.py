@@ -37,9 +37,11 @@ from node.host import NodeHost
 from node.machine.state import PartitionState
 from node.membership.duties import MembershipDuties
 from node.membership.sizes import NO_DISK, Disk
+from node.splitting.duties import split_commands, start_splits, unrecorded
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
+from topology.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import LEVEL
@@ -80,7 +82,7 @@ class TableDaemon:
         self._reported_at = -REPORT_INTERVAL_S
         # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
         self.confirmed_at = -math.inf
-        host.manager.on_catalog_changed = encryption.on_progress = self.changed
+        host.manager.on_catalog_changed = encryption.on_progress = host.manager.births.on_birth = self.changed
 
     def changed(self) -> None:
         """Something that reports speak of changed: do not wait for the interval."""
@@ -102,7 +104,7 @@ class TableDaemon:
                 before, quiescence_seen = quiescence_seen, self._host.quiescence.number
                 # Else everything is as it was when it was reported last.
                 is_waiting = bool(self._unsettled) or self._streams.has_streams or self.membership.is_changing
-                is_waiting = is_waiting or self._is_root_key_requested
+                is_waiting = is_waiting or self._is_root_key_requested or self._has_split_plans
                 is_news = was_woken or not before or before != quiescence_seen or is_waiting
                 if is_news:
                     self._propose_entries()
@@ -133,6 +135,10 @@ class TableDaemon:
         catalog = self._host.catalog
         return catalog is not None and catalog.encryption.HasField("request")
 
+    @property
+    def _has_split_plans(self) -> bool:
+        return self._host.catalog is not None and has_plans(self._host.catalog)
+
     # ------------------------------------------------------------------ on every node
     def _led_partitions(self) -> list[tuple[int, PartitionState]]:
         partitions, led = self._host.replicas, self._host.led_groups()
@@ -146,6 +152,7 @@ class TableDaemon:
         now = self._clock.monotonic()
         self._proposed = {known: at for known, at in self._proposed.items() if now - at < REPORT_TIMEOUT_S}
         self._streams.begin_look(catalog)
+        start_splits(self._host, catalog, now)
         for group_id, state in self._led_partitions():
             # These go first, because the definition of an index has attribute names.
             for entry in steps.entries_for(self._unsettled, state.encryption.tables):
@@ -174,7 +181,14 @@ class TableDaemon:
             report.routers.add(
                 router_id=session.router_id, catalog_version=session.catalog_version, level=session.level
             )
+        for group_id, replica in host.replicas.items():
+            if replica.state.lineage.splits:
+                report.splits.extend(unrecorded(host.catalog, group_id, replica.state.lineage))
+        # Until the catalog has its child, a parent's progress would be taken for that of both.
+        silent = {split.parent for split in report.splits}
         for group_id, state in self._led_partitions():
+            if group_id in silent:
+                continue
             add_progress(report, self._unsettled, group_id, state)
             steps.add_progress(report, self._unsettled, group_id, state.encryption.tables)
             self._streams.add_progress(report, group_id, state.history)
@@ -182,7 +196,7 @@ class TableDaemon:
         self.encryption.add_to(report)
         for partition in movable(host.catalog):
             group = host.replicas.groups.get(partition.id)
-            if group is not None and group.is_ready_leader:
+            if group is not None and group.is_ready_leader and partition.id not in silent:
                 replicas = settled(group.membership, partition, is_committed=group.is_membership_committed)
                 if replicas is not None:
                     report.settled.append(replicas)
@@ -243,7 +257,8 @@ class TableDaemon:
         catalog = self._host.catalog
         if catalog is not None:
             now = self._clock.monotonic()
-            commands = commands_for(catalog, self._unsettled, self._book, now)
+            commands = list(split_commands(catalog, self._book.alive(now)))
+            commands += commands_for(catalog, self._unsettled, self._book, now)
             commands += replica_commands(catalog, self._book.settled)
             commands += self._streams.commands(self._book.alive(now))
             if self._upgrade.is_due(catalog, self._book.alive(now), now):

@@ -51,4 +51,4 @@ def range_of(name: bytes) -> tuple[Family, bytes, bytes]:
     """The family of an area, its first key and its end."""
     if len(name) == 1:
         return Family(name[0]), b"", END
-    return Family.DATA, name, (int.from_bytes(name, "big") + 1).to_bytes(len(name), "big")
+    return Family.DATA, name, keyspace.after(name)

@@ -68,7 +68,7 @@ class EncryptedStore(DecryptingReader):
         if family is _DATA:
             if keyspace.is_encryption_mark(key):
                 cipher = cipher or self._start()
-                self._add_table(cipher, keyspace.marked_rows(key), value[0])
+                self._add_table(cipher, keyspace.marked_rows(key, value), value[0])
             if cipher is not None and (area := self._next_areas.get(key[:_HEAD])) is not None:
                 end = partition_key_end(area.layout, key) if key < area.done_to else -1
                 key, value = cipher.encrypt_row(key, end, value)
@@ -86,7 +86,7 @@ class EncryptedStore(DecryptingReader):
         self._inner.delete(family, key)
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """A range of DATA must consist of whole tables."""
+        """A range of DATA must consist of whole tables, or of whole ring hashes within one table."""
         if family is _DATA:
             self._cleared.append((start, end))
             for name in [name for name in self._next_areas if len(name) == _HEAD and start <= name < end]:

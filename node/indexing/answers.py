@@ -18,6 +18,7 @@ from node.machine.indexes import SEQUENCE_PLACE_BITS, Waiting
 class _Held:
     """The answers of one log entry."""
 
+    index: int
     answer: Callable[[], None]
     # By target partition, the last of its changes.
     needed: dict[int, int]
@@ -44,8 +45,18 @@ class HeldAnswers:
             if waiting[-1].sequence >> SEQUENCE_PLACE_BITS == index
         }
         if needed:
-            self._held.append(_Held(answer, needed))
+            self._held.append(_Held(index, answer, needed))
         return bool(needed)
+
+    def readdress(self, outbox: Mapping[int, deque[Waiting]]) -> None:
+        """A target has split, so some changes now wait for its children."""
+        needed: dict[int, dict[int, int]] = {one.index: {} for one in self._held}
+        for target, waiting in outbox.items():
+            for record in waiting:
+                if (last := needed.get(record.sequence >> SEQUENCE_PLACE_BITS)) is not None:
+                    last[target] = record.sequence
+        for one in self._held:
+            one.needed = needed[one.index]
 
     def release(self, now: float, wait_s: float, applied_by: Callable[[int], int]) -> None:
         """Let go what need not wait any more; `applied_by` tells up to which change a target has applied."""

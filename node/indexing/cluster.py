@@ -11,9 +11,9 @@ from typing import Protocol
 
 from node.indexing.backfill_pace import backfill_rates
 from topology.capacity_settings import CapacitySettings
-from topology.catalog import ring_of
 from topology.moves import holders
 from topology.ring import PartitionRing
+from topology.splits import founding_ring, ring_of
 from topology.tunables import in_force
 from wire import catalog_pb2
 from wire.partition_messages import PartitionMessage
@@ -33,7 +33,11 @@ class ClusterView(Protocol):
     """What a partition asks about the others, and how it reaches them."""
 
     def locate(self, hash16: bytes) -> int:
-        """The partition that owns a 16-byte hash. Raises CatalogUnknown."""
+        """The founding partition of a 16-byte hash, to which its changes are addressed. Raises CatalogUnknown."""
+        ...
+
+    def owner_of(self, hash16: bytes) -> int:
+        """The partition that owns a 16-byte hash now, according to the catalog. Raises CatalogUnknown."""
         ...
 
     def replicas_of(self, partition: int) -> tuple[str, ...]:
@@ -108,6 +112,7 @@ class CatalogCluster:
         # The ring, the replicas and the delay are computed once for each catalog version.
         self._version = 0
         self._ring: PartitionRing | None = None
+        self._founding_ring: PartitionRing | None = None
         self._index_delay_ms = 0
         self._loading: set[int] | None = None
         self._capacity = capacity or CapacitySettings()
@@ -121,14 +126,21 @@ class CatalogCluster:
         self._version = catalog.version
         self._index_delay_ms = catalog.index_delay_ms
         self._index_wait_ms = in_force(catalog, "index_wait_ms", self._index_wait_setting_ms)
-        self._ring = ring_of(catalog)
+        self._ring, self._founding_ring = ring_of(catalog), founding_ring(catalog)
         self._loading = None
         self._backfill_rates = None
         replicas = {one.id: holders(one) for one in catalog.partitions if one.replicas}
         self._replicas = {**self._first_replicas, **replicas}
 
     def locate(self, hash16: bytes) -> int:
-        """The partition that owns a 16-byte hash. Raises CatalogUnknown."""
+        """The founding partition of a 16-byte hash, to which its changes are addressed. Raises CatalogUnknown."""
+        self._refresh()
+        if self._founding_ring is None:
+            raise CatalogUnknown
+        return self._founding_ring.locate(hash16)
+
+    def owner_of(self, hash16: bytes) -> int:
+        """The partition that owns a 16-byte hash now, according to the catalog. Raises CatalogUnknown."""
         self._refresh()
         if self._ring is None:
             raise CatalogUnknown
@@ -137,7 +149,8 @@ class CatalogCluster:
     def replicas_of(self, partition: int) -> tuple[str, ...]:
         """Ids of the nodes that hold a partition, and last those that come to hold it: they may lead it already."""
         self._refresh()
-        return self._replicas[partition]
+        # A child that is not in this catalog yet starts on the nodes of its parent, whichever that is.
+        return self._replicas.get(partition) or tuple(sorted({one for ids in self._replicas.values() for one in ids}))
 
     def is_loading(self, table_id: int) -> bool:
         """Whether a restore or an import fills the table."""

@@ -38,13 +38,20 @@ class IncomingFeeds:
         """Whether any feed is on its way into this partition."""
         return bool(self._feeds)
 
-    def arrived(self, sender: str, message: PartitionMessage) -> None:
-        """A FEED of another partition's leader, or of this one's. The partition wants a turn."""
+    def arrived(self, sender: str, message: PartitionMessage, is_splitting: bool) -> None:
+        """A FEED of another partition's leader, or of this one's. The partition wants a turn.
+
+        While a Split entry is in flight (`is_splitting`), it is not known which range the feed would meet.
+        """
         feed = log_pb2.IndexFeed.FromString(message.body)
-        source = feed.source
+        source, lineage = feed.source, self._state.lineage
         if feed.index_changes[-1].sequence <= self._state.feed_position(source):
             self._answer(sender, source, accepted=True)
-        elif self._group.is_ready_leader:
+        elif lineage.splits and any(lineage.has_moved(change.key) for change in feed.index_changes):
+            # All of it is refused: a position beyond a change that was left out would make the source drop that change.
+            moved = PartitionMessage(PartitionKind.FEED_MOVED, 0, partition=self._state.group_id, body=lineage.moved)
+            self._cluster.send(sender, source, moved)
+        elif self._group.is_ready_leader and not is_splitting:
             self._feed_number = number = self._feed_number + 1
             self._feeds[number] = message.body
             self._leave_out_proposed(feed)

@@ -42,11 +42,13 @@ def judge_indexed(
     locate: Locate,
     is_overloaded: bool,
     is_behind: bool = False,
+    owner_of: Locate | None = None,
 ) -> tuple[Decision, Effects | None]:
     """Judge a write against the item's record `old`; effects when there is something to store.
 
     `is_overloaded`: the outbox takes no more, so that only writes without global indexes are possible. `is_behind`: it
-    holds so much that a write which adds megabytes has to wait until that is delivered.
+    holds so much that a write which adds megabytes has to wait until that is delivered. `locate` and `owner_of` are
+    those of node.indexing.cluster, and differ only after a split.
     """
     if is_overloaded or is_behind:
         copies = sum(index.kind is IndexKind.GLOBAL for index in indexes)
@@ -74,7 +76,7 @@ def judge_indexed(
         return Decision(data_pb2.COLLECTION_TOO_LARGE), None
     except CatalogUnknown:
         return Decision(data_pb2.UNAVAILABLE), None
-    if operation.flags and (throttled := _throttled_indexes(operation, effects, locate)):
+    if operation.flags and (throttled := _throttled_indexes(operation, effects, owner_of or locate)):
         return Decision(data_pb2.THROTTLED, index_units=throttled), None
     decision.index_units, decision.collection_bytes = tuple(effects.units), _reported(operation, effects)
     return decision, effects

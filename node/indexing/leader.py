@@ -23,7 +23,7 @@ from node.storage import keyspace
 from node.storage.errors import StoreError
 from replication.raft import RaftReplica
 from runtime.logs import get_logger
-from wire import log_pb2
+from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage
 
 log = get_logger()
@@ -38,6 +38,9 @@ BACKFILL_OUTBOX_RECORDS_MAX = 5_000
 BACKFILL_OUTBOX_BYTES_MAX = 32 * 1024 * 1024
 # How long an index is left alone whose step failed; doubled with each failure in a row.
 STEP_RETRY_MIN_S, STEP_RETRY_MAX_S = 0.5, 60.0
+
+# Between two questions of a new partition to its parent; doubled each time.
+ASK_PARENT_MIN_S, ASK_PARENT_MAX_S = 0.02, 0.32
 
 # Let an entry go with the partition's next turn.
 ProposeOwn = Callable[[log_pb2.LogEntry, Ended | None], None]
@@ -74,6 +77,10 @@ class IndexLeader:
         # Index id -> when its next step may be tried; infinite until the turn of the failure ends.
         self._retry_at: dict[int, float] = {}
         self._debts = BackfillDebts(cluster.backfill_rate)
+        # When a new partition next asks its parent whether it may send its outbox.
+        self._ask_parent_at = 0.0 if state.lineage.waits_for_parent else math.inf
+        self._ask_parent_s = ASK_PARENT_MIN_S
+        self._target_splits = state.feed_targets.splits
 
     @property
     def is_overloaded(self) -> bool:
@@ -85,7 +92,7 @@ class IndexLeader:
     def next_event_at(self) -> float:
         """When time alone makes this want a turn."""
         feeder_at = self._feeder.next_event_at if self._feeder is not None else math.inf
-        at = min(feeder_at, self._debts.next_event_at)
+        at = min(feeder_at, self._debts.next_event_at, self._ask_parent_at)
         return min([at, *self._retry_at.values()]) if self._retry_at else at
 
     def turn_begins(self, now: float) -> None:
@@ -105,6 +112,11 @@ class IndexLeader:
         may_step = self._retry_steps(now) if self._retry_at else False
         if self._debts.units and self._debts.repay(now):
             may_step = True
+        if self._state.lineage.waits_for_parent:
+            # An older change of an item, still in the parent's outbox, would overwrite a newer one from here.
+            if now >= self._ask_parent_at:
+                self._ask_parent(now)
+            return may_step
         if self._state.outbox:
             return self._feed(now) or may_step
         if self._feeder is not None:
@@ -114,11 +126,25 @@ class IndexLeader:
 
     def release_answers(self, answers: HeldAnswers, now: float) -> None:
         """Let go the answers whose changes are applied by their targets, or that waited long enough."""
+        if self._target_splits != self._state.feed_targets.splits:
+            self._target_splits = self._state.feed_targets.splits
+            answers.readdress(self._state.outbox)
         feeder = self._feeder
-        if feeder is None:
-            answers.release_all()
-        else:
-            answers.release(now, self._cluster.index_wait_s, feeder.applied_by)
+        answers.release(now, self._cluster.index_wait_s, feeder.applied_by if feeder is not None else lambda _: 0)
+
+    def _ask_parent(self, now: float) -> None:
+        self._ask_parent_at = now + self._ask_parent_s
+        self._ask_parent_s = min(ASK_PARENT_MAX_S, 2 * self._ask_parent_s)
+        parent = self._state.lineage.parent
+        query = PartitionMessage(PartitionKind.DELIVERY_QUERY, self._group.term, partition=self._state.group_id)
+        for node_id in self._cluster.replicas_of(parent):
+            self._cluster.send(node_id, parent, query)
+
+    def parent_delivered(self) -> None:
+        """The parent has delivered all changes from before the split."""
+        if self._ask_parent_at != math.inf:
+            self._ask_parent_at = math.inf
+            self._propose_own(log_pb2.LogEntry(parent_delivered=True), None)
 
     def _feed(self, now: float) -> bool:
         feeder = self._feeder
@@ -151,10 +177,16 @@ class IndexLeader:
         return feed
 
     def feed_answered(self, sender: str, message: PartitionMessage, now: float) -> None:
-        """A FEED_DONE from a replica of the target."""
+        """A FEED_DONE or FEED_MOVED from a replica of the target."""
         if self._feeder is None:
             return
-        if message.is_accepted:
+        if message.kind is PartitionKind.FEED_MOVED:
+            children = data_pb2.Moved.FromString(message.body).children
+            split = log_pb2.TargetSplit(target=message.partition, children=children)
+            if self._state.feed_targets.is_news(split):
+                self._propose_own(log_pb2.LogEntry(target_splits=[split]), None)
+            self._feeder.refused(message.partition, sender, sender, now)
+        elif message.is_accepted:
             self._feeder.accepted(message.partition, sender, message.sequence, now)
         else:
             self._feeder.refused(message.partition, sender, message.body.decode(), now)

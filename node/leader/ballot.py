@@ -108,6 +108,7 @@ class Ballot:
             context.evaluator,
             newest=self._draft.newest,
             locate=context.cluster.locate,
+            owner_of=context.cluster.owner_of,
             is_overloaded=context.indexing.is_overloaded,
             is_behind=context.indexing.is_behind,
         )

@@ -58,6 +58,7 @@ def judge_item(
             context.evaluator,
             newest=pending.newest,
             locate=context.cluster.locate,
+            owner_of=context.cluster.owner_of,
             is_overloaded=context.indexing.is_overloaded,
             is_behind=context.indexing.is_behind,
         )

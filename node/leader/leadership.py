@@ -34,6 +34,8 @@ from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.ports import Compute
 from node.sessions import RouterSession
+from node.splitting.leader import SplitLeader
+from node.splitting.range_rule import is_moved, must_ask_parent
 from node.storage.errors import StoreError
 from node.transaction_statistics import TransactionStatistics
 from replication.raft import RaftReplica
@@ -105,6 +107,7 @@ class Leadership:
         "pending",
         "proposals",
         "recovery",
+        "split",
     )
 
     def __init__(self, parts: LeaderParts) -> None:
@@ -120,6 +123,7 @@ class Leadership:
         self.move = MoveProgress()
         transactions = Transactions(state, self.pending, parts.statistics)
         self.recovery = Recovery(state, transactions, parts.cluster, group, parts.wall_ms)
+        self.split = SplitLeader(group, self.proposals, transactions, parts.hybrid_clock)
         self._wake = parts.wake
         # In this turn.
         self._has_deferred = False
@@ -140,7 +144,7 @@ class Leadership:
     def look(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Answer the first round of a read of several partitions at once: its second round proves what it saw."""
         request = data_pb2.Transaction.FromString(operation.item)
-        if len(request.partitions) == 1:
+        if len(request.partitions) == 1 or is_moved(self._state.lineage, operation):
             return False
         answer = read_together(self._context, request, self._hybrid_clock.next())
         session.answer(operation.id, data_pb2.OK, answer.SerializeToString())
@@ -189,7 +193,8 @@ class Leadership:
     def _judge_batch(self, proposal: Proposal, batch: Batch, now: float) -> Proposal:
         """Judge until the log has no room; the rest waits."""
         context, term, dropped_tables = self._context, self._term, self._state.dropped_tables
-        known = self._evaluator.known
+        known, lineage = self._evaluator.known, self._state.lineage
+        has_split = lineage.splits > 0
         for position, (session, operation, size) in enumerate(batch.writes):
             if proposal.size >= PROPOSAL_BYTES_MAX:
                 proposal = self._next_if_full(proposal, now)
@@ -203,6 +208,8 @@ class Leadership:
                 is_special = (meant_for and meant_for != term) or operation.is_repeat or operation.owner
                 if is_special and self._needs_no_judging(proposal, session, operation):
                     pass
+                elif has_split and is_moved(lineage, operation):
+                    self._redirect(session, operation, data_pb2.MOVED, lineage.moved)
                 elif dropped_tables and operation.table_id in dropped_tables:
                     proposal.readers.append((session, operation.id, Decision(data_pb2.TABLE_GONE)))
                 else:
@@ -288,7 +295,19 @@ class Leadership:
         if forgotten and operation.issued_at <= forgotten:
             self._refuse(session, operation, data_pb2.FORGOTTEN)
             return True
+        lineage = self._state.lineage
+        if lineage.parent and must_ask_parent(lineage, operation):
+            body = data_pb2.Moved(parent=lineage.parent).SerializeToString()
+            self._redirect(session, operation, data_pb2.ASK_PARENT, body)
+            return True
         return False
+
+    def _redirect(
+        self, session: RouterSession, operation: data_pb2.Operation, status: data_pb2.ResultStatus, body: bytes
+    ) -> None:
+        """Send a write to a relative. This follows from applied entries, so it needs no proof of leadership."""
+        self._writes.operations -= 1
+        session.answer(operation.id, status, body)
 
     def _refuse(self, session: RouterSession, operation: data_pb2.Operation, status: data_pb2.ResultStatus) -> None:
         """Answer a write that is not proposed."""

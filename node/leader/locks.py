@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from node.storage import keyspace
+
 # Reads whose second round does not come, since their router is gone.
 WATCH_MS_MAX: Final = 5000
 WATCHES_MAX: Final = 8192
@@ -77,6 +79,11 @@ class Locks:
         for key in keys:
             self.guards.setdefault(key, _Guard()).watches.add(read_id)
         return time
+
+    def end_watches_from(self, first_hash: bytes) -> None:
+        """Tell the reads that watch an item from this hash on that it has changed."""
+        for key in [key for key in self.guards if keyspace.without_table(key) >= first_hash]:
+            self.is_held(key)
 
     def watched_by(self, read_id: bytes) -> list[bytes]:
         """The keys that a read watches; none when one has changed."""

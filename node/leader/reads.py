@@ -18,6 +18,7 @@ from node.leader.recordings import recording_state
 from node.machine.state import PartitionState
 from node.range_slices import RangeSlices
 from node.sessions import RouterSession
+from node.splitting.range_rule import is_moved
 from node.storage import keyspace
 from replication.messages import Kind, Message
 from replication.raft import RaftReplica
@@ -44,10 +45,14 @@ def read_when_confirmed(
             return
         # The index was the commit index of an earlier turn: that turn's batch is written, so the store shows it.
         dropped_tables, strong_tables = state.dropped_tables, state.history.strong_tables
+        lineage = state.lineage
+        has_split = lineage.splits > 0
         for session, operation, _ in reads:
             kind, table_id = operation.kind, operation.table_id
             if kind == data_pb2.CATALOG_READ:
                 session.answer(operation.id, OK, state.get_catalog())
+            elif has_split and is_moved(lineage, operation):
+                session.answer(operation.id, data_pb2.MOVED, lineage.moved)
             elif table_id in dropped_tables:
                 session.refuse(operation.id, data_pb2.TABLE_GONE)
             elif table_id in strong_tables and not operation.flags & data_pb2.BEHIND_JOURNAL:

@@ -18,6 +18,7 @@ from node.leader.proposals import Proposal
 from node.leader.transactions import keys_of
 from node.leader.write_context import Judge, WriteContext, add_effects, settled_effects
 from node.sessions import RouterSession
+from node.splitting.range_rule import has_moved_part
 from node.storage import keyspace
 from topology.transactions import ID_BYTES
 from wire import data_pb2, log_pb2
@@ -37,6 +38,15 @@ def judge_transaction(
     if transactions.is_forgotten(transaction_id):
         forgotten = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_FORGOTTEN).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=forgotten)))
+        return
+    lineage, partition = context.state.lineage, context.state.group_id
+    if lineage.splits and has_moved_part(request, partition, lineage.end):
+        # As final as a no: the partition has not voted, and will never have these keys again.
+        proposal.readers.append((session, operation.id, Decision(data_pb2.MOVED, returned=lineage.moved)))
+        return
+    closed_from = transactions.closed_from
+    if closed_from and len(request.partitions) > 1 and has_moved_part(request, partition, closed_from):
+        proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
         return
     refused = transactions.token_answer(request, time)
     if refused is not None:

@@ -49,7 +49,7 @@ def keys_of(items: Iterable[log_pb2.Mutation | log_pb2.ItemKey]) -> list[bytes]:
 
 
 class Transactions:
-    __slots__ = ("_claims", "_open_bytes", "_pending", "_state", "locks", "open", "opened", "statistics")
+    __slots__ = ("_claims", "_open_bytes", "_pending", "_state", "closed_from", "locks", "open", "opened", "statistics")
 
     def __init__(self, state: PartitionState, pending: PendingValues, statistics: TransactionStatistics) -> None:
         self._state = state
@@ -63,6 +63,8 @@ class Transactions:
         self._claims: dict[bytes, bytes] = {}
         # Ids that node.leader.recovery has not seen yet.
         self.opened: list[bytes] = []
+        # While a split waits: no new transaction may lock anything from this hash on.
+        self.closed_from = b""
         for row in state.transactions.unfinished.values():
             if row.vote.answer.vote == data_pb2.VOTE_YES:
                 self._open(row.vote, row.vote.ByteSize())
@@ -71,6 +73,15 @@ class Transactions:
     def has_room(self) -> bool:
         """Whether another one may lock items here."""
         return len(self.open) < OPEN_MAX and self._open_bytes < OPEN_BYTES_MAX
+
+    def open_from(self, first_hash: bytes) -> list[bytes]:
+        """The ids of the open transactions that have an item or a token from this hash on."""
+        return [
+            transaction_id
+            for transaction_id, opened in self.open.items()
+            if (opened.keeps_token and opened.vote.token.key >= first_hash)
+            or any(keyspace.without_table(key) >= first_hash for key in opened.keys)
+        ]
 
     def answer(self, transaction_id: bytes) -> bytes | None:
         """What this partition has said of a transaction, perhaps in an entry under way; None: nothing, or forgotten."""

@@ -26,6 +26,8 @@ class EntryApplier:
     def __init__(self, generation: Generation, history: History) -> None:
         self._store = generation.store
         self._prefix = generation.prefix
+        self._lineage = generation.lineage
+        self._rows_prefix = generation.lineage.rows_prefix
         self._dropped_tables = generation.dropped_tables
         self._index_records = generation.indexes
         self._marks = generation.encryption
@@ -73,11 +75,11 @@ class EntryApplier:
                 if not table_id:
                     sequence = self._apply_transaction(mutation, sequence)
                     continue
-                head, head_table = prefix + keyspace.item_key(table_id, b""), table_id
+                head, head_table = self._rows_prefix + keyspace.item_key(table_id, b""), table_id
             self._apply_write(table_id, head, mutation)
             # If the table has no indexes left, any index changes in the write belong to dropped indexes.
             if table_id in indexed:
-                indexes.write_rows(prefix, mutation.local_writes)
+                indexes.write_rows(self._rows_prefix, mutation.local_writes)
                 sequence = indexes.put_in_outbox(prefix, mutation.index_changes, sequence, self._hybrid_time)
         if met_table >= 0:
             self.written_index = index
@@ -138,19 +140,18 @@ class EntryApplier:
             # The table was dropped after the vote. The result is the same as if the drop had followed the commit.
             if table_id in self._dropped_tables:
                 continue
-            key = prefix + keyspace.item_key(table_id, write.key)
+            key = self._rows_prefix + keyspace.item_key(table_id, write.key)
             commit_time = mutation.end.time if table_id in self._history.told else 0
             self._write(table_id, key, b"" if write.deleted else write.item, commit_time=commit_time)
             if effects is not None and table_id in indexes.definitions:
-                indexes.write_rows(prefix, effects.local_writes)
+                indexes.write_rows(self._rows_prefix, effects.local_writes)
                 sequence = indexes.put_in_outbox(prefix, effects.index_changes, sequence, self._hybrid_time)
         return sequence
 
     def _drop(self, entry: log_pb2.LogEntry) -> None:
         store, prefix = self._store, self._prefix
         for drop in entry.drop_tables:
-            start, end = keyspace.table_range(drop.table_id)
-            store.delete_range(Family.DATA, prefix + start, prefix + end)
+            store.delete_range(Family.DATA, *self._lineage.stored_range(keyspace.item_key(drop.table_id, b"")))
             store.put(Family.DATA, prefix + keyspace.dropped_table_key(drop.table_id), b"")
             self._dropped_tables.add(drop.table_id)
             self._index_records.drop(prefix, drop.table_id)
@@ -168,3 +169,8 @@ class EntryApplier:
             indexes.trim(prefix, trim)
         for feed in entry.feeds:
             indexes.feed(prefix, feed)
+        for target_split in entry.target_splits:
+            indexes.split_target(prefix, target_split)
+        if entry.parent_delivered:
+            self._lineage.record.waits_for_parent = False
+            self._lineage.save()

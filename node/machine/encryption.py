@@ -20,9 +20,10 @@ _OWN_RECORDS_ID: Final = 0
 class EncryptionMarks:
     """A mark is `layout(1) is_final(1)`, under the id of a table, an index or the outbox of a global table."""
 
-    def __init__(self, store: Store, prefix: bytes) -> None:
+    def __init__(self, store: Store, prefix: bytes, rows_prefix: bytes) -> None:
         self._store = store
         self._prefix = prefix
+        self._other_prefix = b"" if rows_prefix == prefix else rows_prefix
         self._layouts: dict[int, int] = {}
         # By id, whether the mark is final (EncryptTable.is_final).
         self.tables: dict[int, bool] = {}
@@ -70,9 +71,8 @@ class EncryptionMarks:
     def _mark(self, rows_id: int, layout: int, *, is_final: bool) -> None:
         if rows_id not in self.tables or (is_final and not self.tables[rows_id]):
             self._layouts[rows_id], self.tables[rows_id] = layout, is_final
-            self._store.put(
-                Family.DATA, self._prefix + keyspace.encryption_mark_key(rows_id), bytes([layout, is_final])
-            )
+            mark = bytes([layout, is_final]) + (b"" if rows_id == _OWN_RECORDS_ID else self._other_prefix)
+            self._store.put(Family.DATA, self._prefix + keyspace.encryption_mark_key(rows_id), mark)
 
     def drop(self, rows_id: int) -> None:
         """The rows with this id have been deleted."""

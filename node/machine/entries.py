@@ -21,9 +21,12 @@ TRANSACTION_ENTRY_VERSION: Final = 4
 STREAM_ENTRY_VERSION: Final = 5
 # From this entry on, the log is encrypted. An older program would store it in plaintext.
 ENCRYPTION_ENTRY_VERSION: Final = 6
-READABLE_VERSIONS: Final = tuple(range(UNREMEMBERED_VERSION, ENCRYPTION_ENTRY_VERSION + 1))
+# The entry is a split. An older program would keep serving the range that has moved.
+SPLIT_ENTRY_VERSION: Final = 7
+READABLE_VERSIONS: Final = tuple(range(UNREMEMBERED_VERSION, SPLIT_ENTRY_VERSION + 1))
 # The version is the first field of a serialized entry.
 _ENCRYPTION_ENTRY_START: Final = log_pb2.LogEntry(version=ENCRYPTION_ENTRY_VERSION).SerializeToString()
+SPLIT_ENTRY_START: Final = log_pb2.LogEntry(version=SPLIT_ENTRY_VERSION).SerializeToString()
 # The largest entry that an archive stream stores as a single row.
 _DEFERRABLE_BYTES_MAX: Final = 64 * 1024
 

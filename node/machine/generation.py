@@ -13,9 +13,11 @@ from typing import Final
 
 from node.machine.encryption import EncryptionMarks
 from node.machine.indexes import IndexRecords, Waiting, waiting_in
+from node.machine.lineage import Lineage
 from node.machine.requests import Remembered, RequestMemory, remembered_in
 from node.machine.transactions import TransactionRecords
 from node.storage import keyspace
+from node.storage.shared_rows import Section, delete_share, share_of, tables_section, tokens_section
 from replication.ports import Family, Store
 
 # The column families that hold replicated state, in the order of their logical keys. All use the same prefix.
@@ -25,17 +27,19 @@ STATE_FAMILIES: Final = (Family.DATA, Family.HISTORY, Family.OUTBOX)
 class Generation:
     """One complete copy of a partition's state. Its caches are empty until `load` or `load_stored` is called."""
 
-    def __init__(self, store: Store, group_id: int, number: int) -> None:
+    def __init__(self, store: Store, group_id: int, number: int, shared_prefix: bytes = b"") -> None:
+        """`shared_prefix`: as in node.storage.shared_prefixes."""
         self.store = store
         self.group_id = group_id
         self.number = number
         self.prefix = keyspace.prefix(group_id, number)
         # The ids of tables and indexes whose rows have been deleted.
         self.dropped_tables: set[int] = set()
-        self.encryption = EncryptionMarks(store, self.prefix)
-        self.indexes = IndexRecords(store, self.dropped_tables, self.encryption)
+        self.lineage = Lineage(store, self.prefix, shared_prefix)
+        self.encryption = EncryptionMarks(store, self.prefix, self.lineage.rows_prefix)
+        self.indexes = IndexRecords(store, self.dropped_tables, self.encryption, self.lineage)
         self.requests = RequestMemory(store)
-        self.transactions = TransactionRecords(store, group_id)
+        self.transactions = TransactionRecords(store, group_id, self.lineage)
 
     def load(
         self,
@@ -48,6 +52,7 @@ class Generation:
         self.dropped_tables.update(
             [int.from_bytes(key[-8:], "big") for key in own if key.startswith(keyspace.DROPPED_TABLE)]
         )
+        self.lineage.load(own)
         self.encryption.load(own)
         self.indexes.load(own)
         self.indexes.load_outbox(outbox)
@@ -56,13 +61,17 @@ class Generation:
 
     def load_stored(self) -> dict[bytes, bytes]:
         """Fill the caches from the store, and return the partition's own records."""
-        prefix = self.prefix
-        start, end = keyspace.table_range(0)
-        own = {key[len(prefix) :]: value for key, value in self.store.scan(Family.DATA, prefix + start, prefix + end)}
+        own = self.stored_records()
         outbox = [waiting_in(key, value) for key, value in self._scan_outbox_family(keyspace.OUTBOX)]
         requests = [remembered_in(key, value) for key, value in self._scan_outbox_family(keyspace.REQUESTS)]
         self.load(own, outbox, requests, self._scan_outbox_family(keyspace.TRANSACTIONS))
         return own
+
+    def stored_records(self) -> dict[bytes, bytes]:
+        """The partition's own records (table 0) by logical key, in order."""
+        start = self.prefix + keyspace.OWN_RECORDS
+        pairs = self.store.scan(Family.DATA, start, keyspace.after(start))
+        return {key[keyspace.PREFIX_BYTES :]: value for key, value in pairs}
 
     def _scan_outbox_family(self, table: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The records of a table in the OUTBOX column family, by logical key."""
@@ -78,22 +87,44 @@ class Generation:
         start, end = keyspace.generation_range(self.group_id, self.number)
         # The scans are opened here, so they show this moment regardless of when they are read.
         items, history, outbox = [self.store.scan(family, start, end) for family in STATE_FAMILIES]
+        if self.lineage.is_shared:
+            items = chain(self._replicated_records(), self._share(tables_section(self.lineage.rows_prefix)))
+            rest = self.store.scan(Family.OUTBOX, self.prefix + keyspace.TRANSACTIONS, end)
+            outbox = chain(self._share(tokens_section(self.lineage.rows_prefix)), rest)
         return _snapshot_pairs(hybrid_time, len(start), chain(items, heapq.merge(history, deferred), outbox))
 
-    def delete(self) -> None:
-        """Add the deletion of this generation to the batch."""
-        start, end = keyspace.generation_range(self.group_id, self.number)
-        for family in STATE_FAMILIES:
-            self.store.delete_range(family, start, end)
+    def _replicated_records(self) -> list[tuple[bytes, bytes]]:
+        pairs = [(self.prefix + key, value) for key, value in self.stored_records().items()]
+        return [
+            (key, value[: keyspace.MARK_BYTES] if keyspace.is_encryption_mark(key) else value) for key, value in pairs
+        ]
 
-    def delete_others(self) -> None:
-        """Delete the partition's other generations, such as a snapshot that was being staged when the node crashed."""
-        start, end = keyspace.group_range(self.group_id)
-        own_start, own_end = keyspace.generation_range(self.group_id, self.number)
-        for family in STATE_FAMILIES:
-            for low, high in ((start, own_start), (own_end, end)):
-                if next(self.store.scan(family, low, high), None) is not None:
-                    self.store.delete_range(family, low, high)
+    def _share(self, section: Section) -> Iterator[tuple[bytes, bytes]]:
+        return share_of(self.store.freeze(section.family), section, self.lineage.first_hash, self.lineage.end)
+
+    def delete(self) -> None:
+        """Add the deletion of this generation to the batch. No other partition may be using the prefix of its rows."""
+        for prefix in sorted({self.prefix, self.lineage.rows_prefix}):
+            for family in STATE_FAMILIES:
+                self.store.delete_range(family, prefix, keyspace.after(prefix))
+
+    def delete_own_share(self) -> None:
+        """The same, if other partitions still use that prefix. The batch must not contain rows of this one."""
+        store, prefix, lineage = self.store, self.prefix, self.lineage
+        delete_share(store, lineage.rows_prefix, lineage.first_hash, lineage.end)
+        store.delete_range(Family.DATA, prefix, prefix + keyspace.after(keyspace.OWN_RECORDS))
+        store.delete_range(Family.HISTORY, prefix, keyspace.after(prefix))
+        store.delete_range(Family.OUTBOX, prefix + keyspace.TRANSACTIONS, keyspace.after(prefix))
+
+
+def ranges_around(group_id: int, kept: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    """The key ranges of all generations of a group, except those with the `kept` prefixes."""
+    start, end = keyspace.group_range(group_id)
+    for prefix in sorted(set(kept)):
+        if start < prefix:
+            yield start, prefix
+        start = keyspace.after(prefix)
+    yield start, end
 
 
 def _snapshot_pairs(

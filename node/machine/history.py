@@ -16,6 +16,7 @@ from typing import Final
 
 from dynamo.records import same_item
 from node.machine.deferred_rows import DeferringRecords
+from node.machine.lineage import Lineage
 from node.machine.region_outbox import RegionOutbox
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
@@ -40,8 +41,9 @@ BY_LOAD: Final = 3
 class History:
     """The streams of one generation of a replica's state."""
 
-    def __init__(self, store: Store, prefix: bytes) -> None:
+    def __init__(self, store: Store, prefix: bytes, lineage: Lineage) -> None:
         self._store = store
+        self._lineage = lineage
         self._prefix = prefix
         self.streams: dict[int, StreamRecords] = {}
         # By table id, those that are open and do not pause.
@@ -199,17 +201,23 @@ class History:
             self._changed[stream.stream_id] = stream
             stream.save()
 
+    def split(self, partition: int, hybrid_time: int, log_index: int) -> dict[int, data_pb2.StreamShards]:
+        """This partition splits. Returns what its child starts with, by stream id."""
+        return {one: stream.split(partition, hybrid_time, log_index) for one, stream in sorted(self.streams.items())}
+
     def _take_snapshot(self, stream: StreamRecords) -> None:
         holders = [one for one in self.streams.values() if one.snapshot is not None or one is stream]
         if len({(one.stored.shards[0].start >> 16) // _SNAPSHOT_MOMENT_MS for one in holders}) <= _SNAPSHOT_MOMENTS_MAX:
-            scan, prefix = self._store.freeze(_DATA), self._prefix
+            scan, prefix = self._store.freeze(_DATA), self._lineage.rows_prefix
             stream.snapshot = lambda start, end: scan(prefix + start, prefix + end)
 
     def _add(self, stream_id: int, stored: data_pb2.StreamShards) -> StreamRecords:
-        view = stored.view
-        kind = RegionOutbox if view.member_id else DeferringRecords if view.defers_rows else StreamRecords
-        stream = self.streams[stream_id] = kind(self._store, self._prefix, stream_id, stored)
-        return stream
+        if stored.view.member_id:
+            self.streams[stream_id] = RegionOutbox(self._store, self._prefix, stream_id, stored, self._lineage)
+        else:
+            kind = DeferringRecords if stored.view.defers_rows else StreamRecords
+            self.streams[stream_id] = kind(self._store, self._prefix, stream_id, stored)
+        return self.streams[stream_id]
 
     def _list(self, stream: StreamRecords) -> None:
         """Let `recording` have the stream exactly if it records."""

@@ -13,9 +13,12 @@ from typing import Final, NamedTuple
 
 from dynamo.indexes import IndexDefinition
 from node.machine.encryption import EncryptionMarks
+from node.machine.feed_targets import FeedTargets
+from node.machine.lineage import Lineage
 from node.storage import keyspace
 from replication.ports import Family, Store
 from runtime.logs import get_logger
+from topology.ring import HASH_BYTES
 from topology.tables import definition_of, key_schema_of
 from wire import catalog_pb2, log_pb2
 
@@ -33,16 +36,19 @@ class Waiting(NamedTuple):
     sequence: int
     written_ms: int  # wall time that the leader stamped the entry with
     size: int = 0  # of the stored record, in bytes
+    ring_hash: bytes = b""  # of the index entry
 
 
 class IndexRecords:
     """The index side of a partition's state."""
 
-    def __init__(self, store: Store, dropped: set[int], marks: EncryptionMarks) -> None:
+    def __init__(self, store: Store, dropped: set[int], marks: EncryptionMarks, lineage: Lineage) -> None:
         """`dropped`: ids of tables and indexes that are gone, kept by the owner."""
         self._store = store
         self._dropped = dropped
         self._marks = marks
+        self._lineage = lineage
+        self.targets = FeedTargets()
         self._table_of: dict[int, int] = {}
         # Table id -> the indexes that writes of it maintain.
         self.definitions: dict[int, tuple[IndexDefinition, ...]] = {}
@@ -66,6 +72,8 @@ class IndexRecords:
                 self._note_backfill(int.from_bytes(key[-8:], "big"), log_pb2.Backfill.FromString(value))
             elif key.startswith(keyspace.FEED):
                 self.feed_positions[int.from_bytes(key[-4:], "big")] = int.from_bytes(value, "big")
+            elif key.startswith(keyspace.TARGET_SPLIT):
+                self.targets.learn(log_pb2.TargetSplit.FromString(value))
 
     def load_outbox(self, records: Iterable[tuple[int, Waiting]]) -> None:
         """Note what a stored outbox holds, in the order of its keys: targets and what waits for them."""
@@ -73,12 +81,24 @@ class IndexRecords:
             self._note_waiting(target, record)
 
     def _note_waiting(self, target: int, record: Waiting) -> None:
+        self._enqueue(target, record)
+        self.outbox_count += 1
+        self.outbox_bytes += record.size
+
+    def _enqueue(self, target: int, record: Waiting) -> None:
+        if self.targets.splits:
+            target = self.targets.owner(target, record.ring_hash)
         waiting = self.outbox.get(target)
         if waiting is None:
             waiting = self.outbox[target] = deque()
         waiting.append(record)
-        self.outbox_count += 1
-        self.outbox_bytes += record.size
+
+    def split_target(self, prefix: bytes, split: log_pb2.TargetSplit) -> None:
+        """Divide what waits for a target among it and its children. The stored records keep their keys."""
+        if self.targets.learn(split):
+            self._store.put(_DATA, prefix + keyspace.target_split_key(split.target), split.SerializeToString())
+            for record in self.outbox.pop(split.target, deque()):
+                self._enqueue(split.target, record)
 
     # ------------------------------------------------------------------ indexes coming and going
     def begin(self, prefix: bytes, begin: log_pb2.BeginIndex) -> None:
@@ -141,8 +161,13 @@ class IndexRecords:
         backfill = self.backfills.get(index_id)
         if backfill is None:
             return True
-        oldest = min([waiting[0].sequence for waiting in self.outbox.values() if waiting], default=None)
-        return backfill.done and (oldest is None or oldest > backfill.done_sequence)
+        return backfill.done and self.has_delivered(backfill.done_sequence)
+
+    def has_delivered(self, sequence: int) -> bool:
+        """Whether all changes up to this one are in their indexes, including those from before this partition began."""
+        return not self._lineage.waits_for_parent and all(
+            waiting[0].sequence > sequence for waiting in self.outbox.values()
+        )
 
     # ------------------------------------------------------------------ effects of entries
     def write_rows(self, prefix: bytes, writes: Iterable[log_pb2.LocalWrite]) -> None:
@@ -172,7 +197,8 @@ class IndexRecords:
                 key = keyspace.outbox_key(change.target, sequence)
                 value = stamp + change.SerializeToString()
                 self._store.put(_OUTBOX, prefix + key, value)
-                self._note_waiting(change.target, Waiting(sequence, hybrid_time >> 16, len(value)))
+                record = Waiting(sequence, hybrid_time >> 16, len(value), change.key[:HASH_BYTES])
+                self._note_waiting(change.target, record)
             sequence += 1
         return sequence
 
@@ -203,10 +229,10 @@ class IndexRecords:
         waiting = self.outbox.get(target)
         if waiting is None:
             return
-        gone = set(trim.sequences)
+        gone, founder = set(trim.sequences), self.targets.founder_of(target)
         while waiting and waiting[0].sequence in gone:
             record = waiting.popleft()
-            self._store.delete(_OUTBOX, prefix + keyspace.outbox_key(target, record.sequence))
+            self._store.delete(_OUTBOX, prefix + keyspace.outbox_key(founder, record.sequence))
             self.outbox_count -= 1
             self.outbox_bytes -= record.size
         if not waiting:
@@ -224,7 +250,7 @@ class IndexRecords:
                 continue
             if change.is_encrypted:
                 self._marks.mark_values(change.index_id)
-            key = prefix + keyspace.item_key(change.index_id, change.key)
+            key = self._lineage.rows_prefix + keyspace.item_key(change.index_id, change.key)
             if change.deleted:
                 store.delete(_DATA, key)
             else:
@@ -238,7 +264,8 @@ def waiting_in(logical_key: bytes, value: bytes) -> tuple[int, Waiting]:
     """The target of a record of the outbox, and what is kept of the record in memory."""
     target, sequence = keyspace.outbox_place(logical_key)
     hybrid_time = int.from_bytes(value[:HYBRID_TIME_BYTES], "big")
-    return target, Waiting(sequence, hybrid_time >> 16, len(value))
+    ring_hash = log_pb2.IndexChange.FromString(change_in(value)).key[:HASH_BYTES]
+    return target, Waiting(sequence, hybrid_time >> 16, len(value), ring_hash)
 
 
 def change_in(outbox_value: bytes) -> bytes:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from node.machine.lineage import Lineage
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
 from replication.ports import Family, Store
@@ -23,23 +24,24 @@ FORGOTTEN_A_STEP: Final = 512
 class RegionOutbox(StreamRecords):
     """As of what is applied."""
 
-    def __init__(self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards) -> None:
+    def __init__(
+        self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards, lineage: Lineage
+    ) -> None:
         super().__init__(store, prefix, stream_id, stored)
         self.member_id = stored.view.member_id
-        self.last_position = max(self.last_position, stored.clock)
         self.needs_old_item = False
         self._has_new = True
         # Not replicated: a leader raises it when it judges, or a merge could slip in behind the one that fences it.
         self.epoch = stored.epoch
-        start, end = keyspace.table_range(stream_id)
-        self._versions_start, self._versions_end = prefix + start, prefix + end
+        self._lineage = lineage
+        self._versions_head = lineage.rows_prefix + keyspace.item_key(stream_id, b"")
         # Not replicated: versions that were dropped since node.background.compaction has been over them.
         self.forgotten_count = 0
 
     @property
     def versions_range(self) -> tuple[bytes, bytes]:
         """Where they lie in the store."""
-        return self._versions_start, self._versions_end
+        return self._lineage.stored_range(keyspace.item_key(self.stream_id, b""))
 
     @property
     def implied_version(self) -> bytes:
@@ -56,7 +58,7 @@ class RegionOutbox(StreamRecords):
 
     def put_version(self, key: bytes, version: bytes) -> None:
         """Collect the version of an item."""
-        self._store.put(_DATA, self._versions_start + key, version)
+        self._store.put(_DATA, self._versions_head + key, version)
 
     def observe(self, clock: int, epoch: int, hybrid_time: int) -> None:
         """Take what a merge says in the entry of `hybrid_time`."""
@@ -71,13 +73,14 @@ class RegionOutbox(StreamRecords):
 
     def forget(self, horizon: int) -> None:
         """Drop some more of the versions up to a time. All that is applied must be written."""
-        stored, head = self.stored, self._versions_start
+        stored, head = self.stored, self._versions_head
         if horizon > stored.horizon:
             stored.horizon, stored.forgotten_key = horizon, b"\x00"
         first, stored.forgotten_key = stored.forgotten_key, b""
         if not first:
             return
-        for count, (key, version) in enumerate(self._store.scan(_DATA, head + first, self._versions_end)):
+        start, end = self.versions_range
+        for count, (key, version) in enumerate(self._store.scan(_DATA, min(max(start, head + first), end), end)):
             if count == FORGOTTEN_A_STEP:
                 stored.forgotten_key = key[len(head) :]
                 return
@@ -88,4 +91,4 @@ class RegionOutbox(StreamRecords):
     def drop(self) -> None:
         """Collect the deletion of everything."""
         super().drop()
-        self._store.delete_range(_DATA, self._versions_start, self._versions_end)
+        self._store.delete_range(_DATA, *self.versions_range)

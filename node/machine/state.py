@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, Protocol
 
 from dynamo.indexes import IndexDefinition
 from node.machine.applier import EntryApplier
@@ -16,16 +16,19 @@ from node.machine.deferred_rows import defer_again
 from node.machine.entries import (
     ENCRYPTION_ENTRY_VERSION,
     READABLE_VERSIONS,
+    SPLIT_ENTRY_VERSION,
     STREAM_ENTRY_VERSION,
     SkippedMutations,
     UnreadableEntry,
     is_deferrable,
 )
-from node.machine.generation import STATE_FAMILIES, Generation
+from node.machine.generation import STATE_FAMILIES, Generation, ranges_around
 from node.machine.history import History
-from node.machine.indexes import Waiting, change_in
+from node.machine.indexes import SEQUENCE_PLACE_BITS, Waiting, change_in
 from node.machine.installer import Installer
+from node.machine.splits import split_state
 from node.storage import keyspace
+from node.storage.shared_prefixes import SharedPrefixes
 from replication.ports import Family, Store
 from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
@@ -35,31 +38,62 @@ _DATA: Final = Family.DATA
 _META: Final = Family.META
 
 
+class Births(Protocol):
+    """Creates the Raft groups of a partition's children on this node (node.splitting.births)."""
+
+    def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
+        """Add the start of the child's log to the batch. False: this node does not get the child in this way."""
+        ...
+
+    def finish(self, parent_id: int, split: log_pb2.Split) -> None:
+        """That batch has been written."""
+        ...
+
+    def catch_up(self, parent_id: int, split: log_pb2.Split) -> None:
+        """A snapshot that is about to be installed shows this split. Apply it first, if the log has it."""
+        ...
+
+
 class PartitionState:
     """One replica's copy of a partition. Reads see the state as of the store's last `write_batch`."""
 
-    def __init__(self, store: Store, group_id: int, hybrid_clock: HybridClock) -> None:
+    def __init__(
+        self, store: Store, group_id: int, hybrid_clock: HybridClock, shared: SharedPrefixes | None = None
+    ) -> None:
+        """All states on one store must be given the same `shared`, if any of them can split."""
         self._store = store
+        self._shared = shared = shared or SharedPrefixes(store)
+        self.births: Births | None = None
         self.group_id = group_id
         self._hybrid_clock = hybrid_clock
         # All states on this store. A batch that is written in the middle of a turn must be complete for each of them.
         self.sharing_batch: Callable[[], list[PartitionState]] = lambda: [self]
         self._applied_key = keyspace.applied_key(group_id)
-        applied = keyspace.decode_applied(store.get(Family.META, self._applied_key))
+        record = store.get(Family.META, self._applied_key)
+        applied = keyspace.decode_applied(record)
         self._index = self._recorded_index = applied.applied_index
         self._hybrid_time = applied.hybrid_time
         # The size of the entries applied since this object was created. Not replicated.
         self.applied_bytes = 0
-        generation = Generation(store, group_id, applied.generation)
+        # A child may still keep its rows under the prefix of an earlier replica of this partition.
+        number = applied.generation if record is not None else shared.free_generation(group_id, applied.generation)
+        generation = Generation(store, group_id, number, shared.by_group.get(group_id, b""))
         # After a snapshot is installed, reads use the old generation until the batch with the switch is written.
-        self._read_prefix = generation.prefix
-        self.history = History(store, generation.prefix)
+        self._read_prefix, self._read_rows_prefix = generation.prefix, generation.lineage.rows_prefix
+        self.history = History(store, generation.prefix, generation.lineage)
         self.history.batch_written(self._hybrid_time)
         defer_again(self.history.deferring, store, group_id, self._index, is_deferrable)
         hybrid_clock.observe(self._hybrid_time)
-        generation.delete_others()
+        self._delete_leftovers(generation)
         self._use_generation(generation, generation.load_stored())
         self._applier = self._new_applier()
+
+    def _delete_leftovers(self, current: Generation) -> None:
+        """Delete the generations that nobody uses, such as a snapshot that was being staged when the node crashed."""
+        for start, end in ranges_around(self.group_id, [current.prefix, *self._shared.in_range_of(self.group_id)]):
+            for family in STATE_FAMILIES:
+                if next(self._store.scan(family, start, end), None) is not None:
+                    self._store.delete_range(family, start, end)
 
     def _use_generation(self, generation: Generation, _own: dict[bytes, bytes], /) -> None:
         """Make a loaded generation the current one. The catalog's subclass also needs the partition's own records."""
@@ -68,6 +102,8 @@ class PartitionState:
         self._requests = generation.requests
         self._index_records = records = generation.indexes
         # The following are read several times per turn. Other modules must not modify them.
+        self.lineage = generation.lineage
+        self.feed_targets = records.targets
         self.transactions = generation.transactions
         self.dropped_tables = generation.dropped_tables
         self.encryption = generation.encryption
@@ -101,11 +137,7 @@ class PartitionState:
             raise UnreadableEntry(f"partition {self.group_id} index {index}: unsupported entry version {version}")
         if version >= STREAM_ENTRY_VERSION or self._read_prefix is not self._prefix:
             # The history reads from the store, so an installed snapshot and earlier entries must be written first.
-            for state in self.sharing_batch():
-                state.flush()
-            self._store.write_batch()
-            for state in self.sharing_batch():
-                state.batch_written()
+            self._write_batch()
             were_strong = set(self.history.strong_tables)
             for command in entry.stream_commands:
                 self.history.apply(command, entry.hybrid_time)
@@ -123,7 +155,29 @@ class PartitionState:
         result = self._applier.apply(entry, index, self._hybrid_time)
         skipped = result.gone | result.repeated if isinstance(result, SkippedMutations) else _NO_PLACES
         self.history.end_entry(self._hybrid_time, index, skipped)
+        if version == SPLIT_ENTRY_VERSION:
+            self._split(entry.split)
         return result
+
+    def _write_batch(self) -> None:
+        """Write the batch before the end of the turn."""
+        for state in self.sharing_batch():
+            state.flush()
+        self._store.write_batch()
+        for state in self.sharing_batch():
+            state.batch_written()
+
+    def _split(self, split: log_pb2.Split) -> None:
+        """Reads must never see the new range with the old store, so this writes its own batch."""
+        if not self.lineage.can_split_at(split.first_hash):
+            return
+        split.index, split.hybrid_time = self._index, self._hybrid_time
+        births = self.births
+        creates_child = births is not None and births.begin(self.group_id, split)
+        split_state(self._generation, self.history, self._shared, split, creates_child=creates_child)
+        self._write_batch()
+        if births is not None and creates_child:
+            births.finish(self.group_id, split)
 
     def _mark_encrypted(self, entry: log_pb2.LogEntry) -> None:
         """Mark the tables that the entry encrypts, and all other rows that belong to an encrypted table."""
@@ -176,17 +230,33 @@ class PartitionState:
 
     def delete(self) -> None:
         """Add the deletion of all generations to the batch. The state must not be used afterwards."""
-        start, end = keyspace.group_range(self.group_id)
-        for family in STATE_FAMILIES:
-            self._store.delete_range(family, start, end)
+        if self.lineage.is_shared:
+            self._delete_generation()
+        for start, end in ranges_around(self.group_id, self._shared.in_range_of(self.group_id)):
+            for family in STATE_FAMILIES:
+                self._store.delete_range(family, start, end)
         self._store.delete(Family.META, self._applied_key)
+
+    def _delete_generation(self) -> None:
+        if self.lineage.is_shared:
+            # A share is found by scanning the store.
+            self.flush()
+            self._write_batch()
+            if self._shared.remove(self.group_id):
+                self._generation.delete_own_share()
+                return
+        self._generation.delete()
 
     def begin_install(self) -> Installer:
         """Start staging a snapshot as the next generation."""
-        return Installer(Generation(self._store, self.group_id, self.generation + 1), self._switch_generation)
+        number = self._shared.free_generation(self.group_id, self.generation + 1)
+        return Installer(Generation(self._store, self.group_id, number), self._switch_generation)
 
     def _switch_generation(self, staged: Generation, own: dict[bytes, bytes], index: int, hybrid_time: int) -> None:
-        self._generation.delete()
+        if self.births is not None:
+            for split in staged.lineage.record.children:
+                self.births.catch_up(self.group_id, split)
+        self._delete_generation()
         self._use_generation(staged, own)
         self._index, self._hybrid_time = index, hybrid_time
         self._hybrid_clock.observe(hybrid_time)
@@ -200,13 +270,16 @@ class PartitionState:
     # ------------------------------------------------------------------ reads
     def get(self, logical_key: bytes) -> bytes | None:
         """The item stored at a logical key."""
-        return self._store.get(_DATA, self._read_prefix + logical_key)
+        return self._store.get(_DATA, self._read_rows_prefix + logical_key)
 
     def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """The pairs whose logical keys are in [start, end). The keys returned are physical: a caller that needs the
-        logical key strips the first keyspace.PREFIX_BYTES."""
+        """This partition's pairs whose logical keys are in [start, end), which is within one table.
+
+        The keys returned are physical: a caller that needs the logical key strips the first keyspace.PREFIX_BYTES.
+        """
+        start, end = self.lineage.clamp(start, end)
         scan = self._store.scan_back if backward else self._store.scan
-        return scan(_DATA, self._read_prefix + start, self._read_prefix + end)
+        return scan(_DATA, self._read_rows_prefix + start, self._read_rows_prefix + end)
 
     def get_catalog(self) -> bytes:
         """The serialized catalog. Empty on every partition except the catalog partition."""
@@ -215,8 +288,8 @@ class PartitionState:
     def batch_written(self) -> None:
         """Called after the batch is written, which makes the applied entries readable."""
         if self._read_prefix is not self._prefix:
-            self._read_prefix = self._prefix
-            self.history = History(self._store, self._prefix)
+            self._read_prefix, self._read_rows_prefix = self._prefix, self.lineage.rows_prefix
+            self.history = History(self._store, self._prefix, self.lineage)
             self._applier = self._new_applier()
         self.history.batch_written(self._hybrid_time)
 
@@ -243,13 +316,19 @@ class PartitionState:
         """Whether every item is in the index and no change from its backfill is left in the outbox."""
         return self._index_records.is_backfilled(index_id)
 
+    def has_delivered_for(self, child: int) -> bool:
+        """Whether all index changes from before the split that created `child` are in their indexes."""
+        split = self.lineage.split_of(child)
+        return split is not None and self._index_records.has_delivered(split.index << SEQUENCE_PLACE_BITS)
+
     def feed_position(self, source: int) -> int:
         """The last sequence number applied here from the outbox of partition `source`."""
         return self._index_records.feed_positions.get(source, 0)
 
     def waiting_change(self, target: int, sequence: int) -> bytes:
         """A serialized IndexChange from the outbox. Raises KeyError if there is none."""
-        value = self._store.get(Family.OUTBOX, self._read_prefix + keyspace.outbox_key(target, sequence))
+        key = keyspace.outbox_key(self.feed_targets.founder_of(target), sequence)
+        value = self._store.get(Family.OUTBOX, self._read_prefix + key)
         if value is None:
             raise KeyError(f"partition {self.group_id}: the outbox has no record {sequence} for partition {target}")
         return change_in(value)
@@ -278,4 +357,4 @@ class PartitionState:
 
     def token(self, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:
         """The transaction that a token stands for at `hybrid_time`."""
-        return self.transactions.token(self._read_prefix, key, hybrid_time)
+        return self.transactions.token(self._read_rows_prefix, key, hybrid_time)

@@ -55,7 +55,7 @@ class StreamRecords:
             self._written_bytes = keyspace.STREAM_ROW_HEAD.unpack_from(last[1])[2]
             self.oldest = self._stored_position_behind(stored.trimmed_position)
         bounds = [max(shard.start, shard.end) for shard in stored.shards]
-        self.last_position = max([self.newest, stored.trimmed_position, *bounds])
+        self.last_position = max([self.newest, stored.trimmed_position, stored.clock, *bounds])
 
     def _key(self, position: int) -> bytes:
         return self._prefix + keyspace.stream_row_key(self.stream_id, position)
@@ -132,6 +132,30 @@ class StreamRecords:
         """End the open shard, if there is one."""
         if self.is_open:
             self.stored.shards[-1].end = self._next_position(hybrid_time)
+
+    def split(self, partition: int, hybrid_time: int, log_index: int) -> data_pb2.StreamShards:
+        """This partition splits. Returns the record that its child starts with, which has no rows and no trim marks."""
+        stored = self.stored
+        child = data_pb2.StreamShards(table_id=stored.table_id, view=stored.view, rollovers=stored.rollovers)
+        if not self.is_open:
+            return child
+        child.parent_partition = partition
+        if not (self.for_archive or stored.view.member_id):
+            child.parent_shard_start = stored.shards[-1].start
+            self.open_shard(hybrid_time)
+            self.save()
+            child.shards.add(start=stored.shards[-1].start)
+            return child
+        # These have a single shard, whose start is the time of their base.
+        child.shards.add(start=stored.shards[0].start)
+        child.parent_position = self.newest or stored.trimmed_position
+        # Positions can be ahead of the hybrid time, and the child's must be later than all of them.
+        child.clock = self.last_position
+        child.epoch, child.horizon, child.forgotten_key = stored.epoch, stored.horizon, stored.forgotten_key
+        child.is_sealed, child.gap_end = stored.is_sealed, stored.gap_end
+        if stored.view.defers_rows:
+            child.stored_index = log_index
+        return child
 
     def pause(self) -> None:
         """Record nothing more. Once only: the late word of a deposed worker must not tear a second gap."""

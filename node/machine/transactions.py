@@ -10,9 +10,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
+from node.machine.lineage import Lineage
 from node.storage import keyspace
+from node.storage.shared_rows import heads_in, tokens_section
 from replication.ports import Family, Store
 from topology.requests import REQUEST_MEMORY_MS
 from topology.transactions import TOKEN_MS, begun_of
@@ -44,8 +47,9 @@ class Row:
 
 
 class TransactionRecords:
-    def __init__(self, store: Store, group_id: int) -> None:
+    def __init__(self, store: Store, group_id: int, lineage: Lineage) -> None:
         self._store = store
+        self._lineage = lineage
         self._group_id = group_id
         # Ids of all that have a row in the store.
         self.known: set[bytes] = set()
@@ -53,7 +57,8 @@ class TransactionRecords:
         self.unfinished: dict[bytes, Row] = {}
         # Those that are, by the entries that closed them.
         self._closed: deque[tuple[int, list[bytes]]] = deque()
-        self._newest_bucket = 0
+        # The buckets that got a token since this state was loaded, and have not been deleted.
+        self._buckets: set[int] = set()
         # Of transactions begun before this hybrid time nothing is known but what their rows say.
         self.forgotten_time = 0
 
@@ -102,7 +107,7 @@ class TransactionRecords:
             return []
         self._strip(row.vote)
         if said == data_pb2.VOTE_APPLIED:
-            self._keep_token(prefix, vote, hybrid_time)
+            self._keep_token(vote, hybrid_time)
         self._close(prefix, transaction_id, row, hybrid_time)
         return [(write, write) for write in vote.writes[:]]
 
@@ -122,7 +127,7 @@ class TransactionRecords:
             self._close(prefix, end.id, row, hybrid_time)
             return []
         answer.vote = data_pb2.VOTE_APPLIED
-        self._keep_token(prefix, vote, hybrid_time)
+        self._keep_token(vote, hybrid_time)
         self._put(prefix, row)
         return [(write, effects[place] if place < len(effects) else None) for place, write in enumerate(writes)]
 
@@ -157,17 +162,26 @@ class TransactionRecords:
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN_TRANSACTIONS, self.forgotten_time.to_bytes(8, "big"))
 
     # ------------------------------------------------------------------ tokens
-    def _keep_token(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> None:
+    def _keep_token(self, vote: log_pb2.TransactionVote, hybrid_time: int) -> None:
         if not vote.HasField("token") or vote.partitions[0] != self._group_id:
             return
         claim, bucket = vote.token, (hybrid_time >> 16) // BUCKET_MS
-        if bucket != self._newest_bucket:
-            self._newest_bucket = bucket
-            oldest = max(0, bucket - _BUCKETS + 1)
-            start, end = keyspace.token_key(0, b""), keyspace.token_key(oldest, b"")
-            self._store.delete_range(_OUTBOX, prefix + start, prefix + end)
+        if bucket not in self._buckets:
+            self._delete_buckets(max(0, bucket - _BUCKETS + 1))
+            self._buckets.add(bucket)
         row = log_pb2.TokenRow(digest=claim.digest, id=vote.id, time=vote.answer.time, partitions=vote.partitions)
-        self._store.put(_OUTBOX, prefix + keyspace.token_key(bucket, claim.key), row.SerializeToString())
+        key = self._lineage.rows_prefix + keyspace.token_key(bucket, claim.key)
+        self._store.put(_OUTBOX, key, row.SerializeToString())
+
+    def _delete_buckets(self, oldest_kept: int) -> None:
+        store, lineage = self._store, self._lineage
+        section = tokens_section(lineage.rows_prefix)
+        # The store does not show the buckets that are only in the batch.
+        stored = {keyspace.last_number(head) for head in heads_in(partial(store.scan, _OUTBOX), section)}
+        for bucket in sorted(stored | self._buckets):
+            if bucket < oldest_kept:
+                self._buckets.discard(bucket)
+                store.delete_range(_OUTBOX, *lineage.stored_range(keyspace.token_key(bucket, b"")))
 
     # ------------------------------------------------------------------ reading, as of the last write_batch
     def token(self, prefix: bytes, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:

@@ -12,6 +12,9 @@ and changes (wire.changes); bytes are those of all its rows up to this one. Vers
 changes (node.machine.deferred_rows). Under stream 0, by id, the shards of each.
 The versions of a global table's items lie in DATA, under the id of its outbox, which is a stream.
 
+After a split, the child's rows (all keys that start with a ring hash, tokens included) stay under the parent's prefix,
+and META `u group(4)` names that prefix for both (node.storage.shared_prefixes).
+
 Invariant: logical keys are equal on all replicas, but for rows that may be deferred; physical prefixes need not be.
 """
 
@@ -30,6 +33,7 @@ PREFIX_BYTES: Final = _PREFIX.size
 ITEM_HEAD_BYTES: Final = PREFIX_BYTES + _TABLE.size
 _APPLIED: Final = struct.Struct("<BQQI")
 APPLIED_VERSION: Final = 1
+FIRST_GENERATION: Final = 1
 
 # Records of the machine itself live under table 0, which no table ever gets.
 OWN_RECORDS: Final = _TABLE.pack(0)
@@ -40,11 +44,15 @@ _MARK_KEY_BYTES: Final[int] = PREFIX_BYTES + len(ENCRYPTION_MARK) + _TABLE.size
 OPAQUE_ROWS: Final = 0
 BYTES_KEYED_ROWS: Final = 1
 NUMBER_KEYED_ROWS: Final = 2
+# The replicated part of a mark. If the marked rows are under another prefix than the mark, that prefix follows.
+MARK_BYTES: Final = 2
 DROPPED_TABLE: Final = OWN_RECORDS + b"dropped"
 CATALOG: Final = OWN_RECORDS + b"catalog"
 INDEX: Final = OWN_RECORDS + b"index"
 BACKFILL: Final = OWN_RECORDS + b"backfill"
 FEED: Final = OWN_RECORDS + b"feed"
+LINEAGE: Final = OWN_RECORDS + b"lineage"
+TARGET_SPLIT: Final = OWN_RECORDS + b"target"
 _LAST_TABLE: Final = (1 << 64) - 1
 OUTBOX: Final = _TABLE.pack(_LAST_TABLE)
 REQUESTS: Final = _TABLE.pack(_LAST_TABLE - 1)
@@ -88,9 +96,19 @@ def generation_range(group_id: int, generation: int) -> tuple[bytes, bytes]:
     return _PREFIX.pack(group_id, generation), _PREFIX.pack(group_id, generation + 1)
 
 
+def after(head: bytes) -> bytes:
+    """The end of the keys that start with `head`."""
+    return (int.from_bytes(head, "big") + 1).to_bytes(len(head), "big")
+
+
 def item_key(table_id: int, key: bytes) -> bytes:
     """The logical key of an item."""
     return _TABLE.pack(table_id) + key
+
+
+def without_table(logical_key: bytes) -> bytes:
+    """The item key in a logical key. It starts with the ring hash."""
+    return logical_key[_TABLE.size :]
 
 
 def table_ids_of(item_keys: list[bytes]) -> set[int]:
@@ -118,9 +136,9 @@ def is_encryption_mark(key: bytes) -> bool:
     return len(key) == _MARK_KEY_BYTES and key.startswith(ENCRYPTION_MARK, PREFIX_BYTES)
 
 
-def marked_rows(mark_key: bytes) -> bytes:
+def marked_rows(mark_key: bytes, mark: bytes) -> bytes:
     """What the keys in DATA that this mark refers to begin with."""
-    return mark_key[:PREFIX_BYTES] + mark_key[-_TABLE.size :]
+    return (mark[MARK_BYTES:] or mark_key[:PREFIX_BYTES]) + mark_key[-_TABLE.size :]
 
 
 def index_key(index_id: int) -> bytes:
@@ -136,6 +154,11 @@ def backfill_key(index_id: int) -> bytes:
 def feed_key(source: int) -> bytes:
     """The logical key of the last change applied that another partition's outbox sent."""
     return FEED + source.to_bytes(4, "big")
+
+
+def target_split_key(target: int) -> bytes:
+    """The logical key of the known children of a partition that index changes are sent to."""
+    return TARGET_SPLIT + target.to_bytes(4, "big")
 
 
 def outbox_key(target: int, sequence: int) -> bytes:
@@ -204,7 +227,7 @@ def encode_applied(applied: tuple[int, int, int]) -> bytes:
 def decode_applied(record: bytes | None) -> Applied:
     """Read the applied record; a new replica starts at the first entry."""
     if record is None:
-        return Applied(1, 0, 1)
+        return Applied(1, 0, FIRST_GENERATION)
     version, index, hybrid_time, generation = _APPLIED.unpack(record)
     if version != APPLIED_VERSION:
         raise ValueError(f"unsupported applied record version {version}; expected {APPLIED_VERSION}")

@@ -15,6 +15,7 @@ from topology.streams import StreamInfo, streams_of
 from topology.tables import NO_TABLES, TableInfo, TablesByName, tables_of
 from topology.tunables import in_force
 from wire import catalog_pb2 as pb
+from wire import data_pb2
 
 
 @dataclass(slots=True)
@@ -46,6 +47,8 @@ class CatalogCopy:
         # Called after every change.
         self.listeners: list[Callable[[], None]] = []
         self._watches: list[_Watch] = []
+        # The children that nodes have named and the catalog lacks, in the order in which they became known.
+        self._heard_children: list[pb.Partition] = []
 
     @property
     def version(self) -> int:
@@ -64,7 +67,7 @@ class CatalogCopy:
         """
         if catalog.version <= self.version:
             return False
-        partition_map = PartitionMap(catalog)
+        partition_map = self._map_of(catalog)
         self.tables = tables_of(catalog, self.tables)
         self.catalog = catalog
         self.strong_tables = {
@@ -82,6 +85,30 @@ class CatalogCopy:
         for listener in self.listeners:
             listener()
         return True
+
+    def learn_split(self, parent: int, moved: data_pb2.Moved) -> bool:
+        """Add the children that a partition has named to the map, ahead of the catalog. True: the map has changed."""
+        known = self.partition_map
+        if known is None or known.splits.get(parent, len(moved.children)) >= len(moved.children):
+            return False
+        self._heard_children += [
+            pb.Partition(id=one.partition, first_hash=one.first_hash, parent=parent, replicas=known.replicas[parent])
+            for one in moved.children[known.splits[parent] :]
+        ]
+        self.partition_map = self._map_of(self.catalog)
+        for listener in self.listeners:
+            listener()
+        return True
+
+    def _map_of(self, catalog: pb.Catalog) -> PartitionMap:
+        if not self._heard_children:
+            return PartitionMap(catalog)
+        recorded = {one.id for one in catalog.partitions}
+        self._heard_children = [one for one in self._heard_children if one.id not in recorded]
+        extended = pb.Catalog()
+        extended.CopyFrom(catalog)
+        extended.partitions.extend(self._heard_children)
+        return PartitionMap(extended)
 
     def watch(
         self, is_met: Callable[[TablesByName], bool], callback: Callable[[bool], None], deadline_s: float

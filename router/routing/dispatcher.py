@@ -96,6 +96,7 @@ class Dispatcher:
             next_id=self._ids.__next__,
             replica_delay_ms=settings.replication.replica_delay_ms,
         )
+        self.state.on_split = self._learn_split
 
     # --- life ---------------------------------------------------------------------------------------------------
 
@@ -266,6 +267,10 @@ class Dispatcher:
                 state.result(node_id, result, now_s)
         finally:
             self.answering = ""
+
+    def _learn_split(self, parent: int, moved: data_pb2.Moved) -> None:
+        if self._copy.learn_split(parent, moved) and self._copy.partition_map is not None:
+            self.state.map_changed(self._copy.partition_map, self._now_s())
 
     def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
         """Put a catalog into the copy if it is newer, then tell every node: tables turn ACTIVE on that word."""

@@ -1,4 +1,4 @@
-"""Which partition owns a key, and where its replicas are: one immutable value for each catalog version.
+"""Which partition owns a key, and where its replicas are: one immutable value for each catalog version and split.
 
 Called by router.operations (locate, hot path) and router.routing.state. Pure. Invariant: made from one catalog only, so
 that a key is never routed by half an old and half a new map.
@@ -6,10 +6,11 @@ that a key is never routed by half an old and half a new map.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from topology.catalog import ring_of
+from topology.splits import ring_of
 from topology.tunables import told
 from wire import catalog_pb2 as pb
 
@@ -33,8 +34,10 @@ class PartitionMap:
         "azs",
         "count",
         "locate",
+        "parents",
         "preferred_leaders",
         "replicas",
+        "splits",
         "version",
     )
 
@@ -47,6 +50,11 @@ class PartitionMap:
         # Of data partitions.
         self.count = len(ring.ids)
         self.version = catalog.version
+        # For each partition that was split from another, that one.
+        self.parents: Mapping[int, int] = {one.id: one.parent for one in catalog.partitions if one.parent}
+        # For each data partition, how many children it has, as Operation.splits states it. Parents come first.
+        children = Counter(self.parents.values())
+        self.splits: Mapping[int, int] = {partition: children[partition] for partition in sorted(ring.ids)}
         # What a command said; None: nothing, and cluster.yaml holds.
         self._replica_delay_ms = told(catalog, "replica_delay_ms")
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}

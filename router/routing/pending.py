@@ -13,9 +13,23 @@ from typing import Final, cast
 from mypy_extensions import mypyc_attr
 
 from wire import data_pb2 as pb
-from wire.operation_kinds import EVENTUAL_READS, GETS, IDEMPOTENT, READS, REMEMBERED
+from wire.operation_kinds import EVENTUAL_READS, GETS, IDEMPOTENT, KEYED, READS, REMEMBERED
 
 _NONE_TRIED: Final[frozenset[str]] = frozenset()
+# The results with which an operation completes.
+FINAL_STATUSES: Final = frozenset(
+    {
+        pb.OK,
+        pb.CONDITION_FAILED,
+        pb.VALIDATION_FAILED,
+        pb.TABLE_GONE,
+        pb.COLLECTION_TOO_LARGE,
+        pb.TABLE_INDEXED,
+        pb.TRANSACTION_CONFLICT,
+        pb.HISTORY_FULL,
+        pb.THROTTLED,
+    }
+)
 
 
 class Failure(Enum):
@@ -24,6 +38,7 @@ class Failure(Enum):
     UNKNOWN = auto()  # a write that may have happened or may still happen
     NOT_DONE = auto()  # nothing happened: no leader, no replica or no quorum until the deadline
     OVERLOADED = auto()  # nothing happened: a named queue limit was reached
+    MOVED = auto()  # nothing happened: the partition has split, and the router's map now shows that
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -51,6 +66,7 @@ class Pending:
         "item",
         "key",
         "kind",
+        "moved_from",
         "node",
         "overloaded",
         "owner",
@@ -61,6 +77,7 @@ class Pending:
         "range",
         "request_id",
         "sent",
+        "splits",
         "table_id",
         "term",
         "tried",
@@ -85,6 +102,9 @@ class Pending:
         self.term = 0
         self.is_repeat = False
         self.issued_at = 0
+        # For a whole partition: PartitionMap.splits of the map that the caller goes by.
+        self.splits = 0
+        self.moved_from = 0
         # On the router's monotonic clock; 0.0 until it is submitted: then it has the usual time.
         self.deadline_s = 0.0
         # Another read of the same request and table has been answered: a journal need not be asked again.
@@ -135,6 +155,23 @@ class Pending:
             self.issued_at = self.entries_after
             self.entries_after = min(self.entries_after, node_time)
 
+    def follow(self, moved: pb.Moved, new_id: int) -> bool:
+        """Its partition has not applied it, and never will. Readdress it; False: only its maker can do that.
+
+        It goes one generation at a time, because each may have applied a client's write that another router sent.
+        """
+        self.in_doubt = self.is_repeat = self.sent = False
+        self.id, self.term, self.tried = new_id, 0, _NONE_TRIED
+        if moved.parent:
+            self.partition = moved.parent
+            return True
+        if self.kind in KEYED:
+            for child in moved.children:
+                if self.key >= child.first_hash:
+                    self.moved_from, self.partition = self.partition, child.partition
+                    return True
+        return False
+
     def write_to(self, add: Callable[..., pb.Operation]) -> None:
         """Put the operation into a frame; `add` is that of its operations."""
         if self.kind in GETS and not self.flags:
@@ -164,6 +201,10 @@ class Pending:
                 written.exhausted_indexes.extend(self.exhausted_indexes)
         if self.owner:
             written.owner = cast(pb.RequestOwner, self.owner)
+            if self.moved_from:
+                written.moved_from = self.moved_from
+        if self.splits:
+            written.splits = self.splits
         if self.is_repeat:
             written.is_repeat = True
         if self.issued_at:

@@ -17,30 +17,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, Protocol
+from typing import Protocol
 
 from router import limits
 from router.routing.partition_map import PartitionMap, read_order
-from router.routing.pending import Failure, Pending
+from router.routing.pending import FINAL_STATUSES, Failure, Pending
 from router.routing.route import Route
 from router.routing.silent_nodes import SilentNodes
 from runtime.memory import LARGE_BYTES_MIN
 from topology.placement import CATALOG_PARTITION
 from wire import data_pb2 as pb
-
-_FINAL: Final = frozenset(
-    {
-        pb.OK,
-        pb.CONDITION_FAILED,
-        pb.VALIDATION_FAILED,
-        pb.TABLE_GONE,
-        pb.COLLECTION_TOO_LARGE,
-        pb.TABLE_INDEXED,
-        pb.TRANSACTION_CONFLICT,
-        pb.HISTORY_FULL,
-        pb.THROTTLED,
-    }
-)
 
 
 class Stream(Protocol):
@@ -82,6 +68,8 @@ class RoutingState:
         self._delayed: list[tuple[float, Pending]] = []
         self._waiting = 0
         self._scanned_at_s = 0.0
+        # Told of a partition's children before any operation follows them.
+        self.on_split: Callable[[int, pb.Moved], None] = lambda _partition, _moved: None
         self.retries = 0
         self.repeats = 0
         self.late_results = 0
@@ -161,7 +149,7 @@ class RoutingState:
             self.late_results += 1
             return
         status = result.status
-        if status in _FINAL:
+        if status in FINAL_STATUSES:
             if pending.attempts > 1:
                 self._learn(node_id, pending, now_s)
             pending.done = True
@@ -170,6 +158,14 @@ class RoutingState:
         pending.node = ""
         if status == pb.UNKNOWN and not pending.is_read:
             self._doubt(pending, now_s)
+            return
+        if status in (pb.MOVED, pb.ASK_PARENT):
+            moved = pb.Moved.FromString(result.item)
+            self.on_split(pending.partition, moved)
+            if pending.follow(moved, self._next_id()):
+                self._again(pending, now_s)
+            else:
+                self._give_up(pending, Failure.MOVED)
             return
         if status == pb.FORGOTTEN:
             # Of a client's write this may be the first sending, too late: then it has not happened.

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Awaitable, Callable
 
 from archive.stores import Stores
+from dynamo.errors import DynamoError
 from router.access.authorizer import Authorizer
 from router.operations.call import Call
 from router.operations.catalog_command import submit_command
 from router.operations.change_table import Plan, change_table
 from router.operations.items import failure_error, result_error
 from router.operations.registry import Operations, Reader
-from router.operations.streams.partitions import data_partitions
 from router.operations.tables import SYSTEM_REGION
 from router.regions.link import RegionCall as RegionCall
 from router.regions.link import Regions
+from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure, Pending
 from runtime.root_key import RootKey
 from runtime.steady_clock import SteadyClock
@@ -36,6 +38,14 @@ def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
     return call
 
 
+class PartitionMoved(DynamoError):
+    """A partition has split since the caller looked at the map, which now shows the split. Nothing happened."""
+
+    def __init__(self) -> None:
+        error = failure_error(Failure.MOVED)
+        super().__init__(error.code, error.message, status=error.status)
+
+
 class _AwaitedOperation(Pending):
     __slots__ = ("call",)
 
@@ -48,7 +58,7 @@ class _AwaitedOperation(Pending):
             self.call.fail(result_error(result))
 
     def give_up(self, failure: Failure) -> None:
-        self.call.fail(failure_error(failure))
+        self.call.fail(PartitionMoved() if failure is Failure.MOVED else failure_error(failure))
 
 
 class Cluster:
@@ -123,20 +133,39 @@ class Cluster:
         key: bytes = b"",
         issued_at: int = 0,
         prefers_leader: bool = False,
+        splits: int = 0,
     ) -> asyncio.Future[bytes]:
-        """Send an operation to a partition; the `item` of its result."""
+        """Send an operation to a partition; the `item` of its result. Raises PartitionMoved.
+
+        An operation for a whole partition needs `splits`, from the map by which the caller chose its partitions.
+        """
         operation = _AwaitedOperation(kind, partition, table_id, key)
         operation.item, operation.issued_at, operation.prefers_leader = item, issued_at, prefers_leader
-        operation.avoids_leader = not prefers_leader
+        operation.avoids_leader, operation.splits = not prefers_leader, splits
         operation.call = confirmed_call()
         self.services.port.submit(operation)
         return operation.call.answer
 
+    @property
+    def partition_map(self) -> PartitionMap:
+        """The newest map. There is one as soon as any table is known."""
+        partition_map = self.copy.partition_map
+        assert partition_map is not None, "a table and the map come from the same catalog"
+        return partition_map
+
+    async def ask_all(self, kind: int, table_id: int, item: bytes = b"", *, issued_at: int = 0) -> dict[int, bytes]:
+        """Send a repeatable operation to every partition. The answers cover the ring once, with parents first."""
+        while True:
+            splits = self.partition_map.splits
+            asked = [self.ask(kind, one, table_id, item, issued_at=issued_at, splits=splits[one]) for one in splits]
+            # Each further round follows a split, and the number of partitions is limited.
+            with contextlib.suppress(PartitionMoved):
+                return dict(zip(splits, await asyncio.gather(*asked), strict=True))
+
     async def recording_states(self, stream_id: int) -> dict[int, data_pb2.RecordingState]:
         """By partition, as their leaders say it."""
-        partitions = data_partitions(self.services)
-        answers = await asyncio.gather(*[self.ask(data_pb2.RECORDING_STATE, one, stream_id) for one in partitions])
-        return dict(zip(partitions, map(data_pb2.RecordingState.FromString, answers), strict=True))
+        answers = await self.ask_all(data_pb2.RECORDING_STATE, stream_id)
+        return {partition: data_pb2.RecordingState.FromString(answer) for partition, answer in answers.items()}
 
 
 # An operation that a feature implements as a coroutine; returns the response.

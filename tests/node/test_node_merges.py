@@ -14,6 +14,7 @@ from node.background.compaction import FORGOTTEN_COUNT_MIN, compact_versions
 from node.background.stream_lifecycle import trim_of_outboxes, trims_for_room
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
+from node.machine.lineage import Lineage
 from node.machine.region_outbox import FORGOTTEN_A_STEP
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
@@ -206,7 +207,7 @@ def test_versions_go_up_to_the_horizon_and_a_late_write_brings_nothing_back(regi
 
 def test_dropped_versions_leave_nothing_that_scans_have_to_step_over(tmp_path: Path) -> None:
     with closing(RocksStore(tmp_path)) as store:
-        history = History(store, keyspace.prefix(PARTITION, 0))
+        history = History(store, keyspace.prefix(PARTITION, 0), Lineage(store, keyspace.prefix(PARTITION, 0)))
         history.apply(log_pb2.StreamCommand(stream_id=OUTBOX, open={"view": {"member_id": OWN}}), 1)
         (outbox,) = history.outboxes.values()
         for number in range(FORGOTTEN_COUNT_MIN + 1):

@@ -224,9 +224,9 @@ def test_a_group_that_left_and_is_stored_again_does_not_begin_with_the_voters_of
 @pytest.mark.parametrize("kind", list(Kind))
 def test_only_a_leader_brings_a_replica_and_only_where_the_catalog_wants_one(kind: Kind) -> None:
     is_leaders = kind in (Kind.APPEND, Kind.HEARTBEAT, Kind.SNAPSHOT_CHUNK)
-    assert not Placement("n4", PLACED).may_open(1, kind), "no catalog is known"
+    assert not Placement("n4", PLACED).may_open(1, kind, {}), "no catalog is known"
     for partition, may in ((placed(), False), (placed(target="124"), True), (placed("124"), True)):
-        assert placement(partition, node="n4").may_open(1, kind) is (may and is_leaders)
+        assert placement(partition, node="n4").may_open(1, kind, {}) is (may and is_leaders)
 
 
 @pytest.mark.parametrize(

@@ -412,6 +412,10 @@ class Slices:
 
     # -- node.ranges.Rows
     @property
+    def lineage(self):
+        return self.shelf.state.lineage
+
+    @property
     def dropped_tables(self) -> set[int]:
         return self.shelf.state.dropped_tables
 

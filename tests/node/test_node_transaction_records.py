@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from node.machine.lineage import Lineage
 from node.machine.transactions import WINDOW_MS, TransactionRecords
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -25,7 +26,7 @@ class Partition:
 
     def __init__(self) -> None:
         self.store = MemoryStore()
-        self.records = TransactionRecords(self.store, 1)
+        self.records = TransactionRecords(self.store, 1, Lineage(self.store, PREFIX))
         self.now_ms = 1_000_000
 
     def apply(self, **record: object) -> list[str]:
@@ -56,7 +57,7 @@ class Partition:
 
     def restart(self) -> None:
         """Begin anew from what is stored."""
-        self.records = TransactionRecords(self.store, 1)
+        self.records = TransactionRecords(self.store, 1, Lineage(self.store, PREFIX))
         start, end = PREFIX + keyspace.TRANSACTIONS, PREFIX + keyspace.TRANSACTIONS + b"\xff" * 20
         stored = self.store.scan(Family.OUTBOX, start, end)
         self.records.load((key[len(PREFIX) :], value) for key, value in stored)

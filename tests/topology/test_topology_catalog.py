@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from topology.catalog import CatalogState, bootstrap_catalog, ring_of
+from topology.catalog import CatalogState, bootstrap_catalog
 from topology.settings import ClusterSettings, load_settings
+from topology.splits import ring_of
 from topology.tunables import Name, in_force
 from wire import catalog_pb2 as pb
 

@@ -1,0 +1,42 @@
+"""The splits of other partitions that this one has logged, which decide where its index changes go. Pure.
+
+Owned by node.machine.indexes. A change is addressed to, and stored under, the founding partition of its key. Invariant:
+the waiting changes for one key are always in the same queue, whatever the catalog of the leader says.
+"""
+
+from __future__ import annotations
+
+from wire import log_pb2
+
+
+class FeedTargets:
+    def __init__(self) -> None:
+        # The children of each target as (first hash, id), from the highest hash down.
+        self._children: dict[int, list[tuple[bytes, int]]] = {}
+        self._parents: dict[int, int] = {}
+        # How many splits are known.
+        self.splits = 0
+
+    def is_news(self, split: log_pb2.TargetSplit) -> bool:
+        return len(split.children) > len(self._children.get(split.target, []))
+
+    def learn(self, split: log_pb2.TargetSplit) -> bool:
+        """Take note of a target's children. Returns whether there is a new one."""
+        if not self.is_news(split):
+            return False
+        self._children[split.target] = [(child.first_hash, child.partition) for child in split.children]
+        self._parents.update({child.partition: split.target for child in split.children})
+        self.splits = len(self._parents)
+        return True
+
+    def owner(self, target: int, ring_hash: bytes) -> int:
+        """The target, or the descendant of it that has this hash."""
+        for first_hash, child in self._children.get(target, []):
+            if ring_hash >= first_hash:
+                return self.owner(child, ring_hash)
+        return target
+
+    def founder_of(self, target: int) -> int:
+        while target in self._parents:
+            target = self._parents[target]
+        return target

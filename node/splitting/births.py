@@ -1,0 +1,60 @@
+"""Starts the replica of a child on the node that applies its parent's Split entry.
+
+Implements node.machine.state.Births. Invariant: every voter whose log has the entry applies it, even if it is sent a
+snapshot, so a majority of the child's replicas start with its rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from node.machine.entries import SPLIT_ENTRY_START
+from node.replicas import NodeParts, Replicas
+from replication.birth import begin_group, can_begin
+from replication.raft import RaftReplica
+from runtime.logs import get_logger
+from wire import log_pb2
+
+log = get_logger()
+
+
+class ChildBirths:
+    def __init__(
+        self, parts: NodeParts, replicas: Replicas, open_group: Callable[[int, tuple[str, ...]], RaftReplica]
+    ) -> None:
+        self._parts = parts
+        self._replicas = replicas
+        self._open_group = open_group
+        self.on_birth: Callable[[], None] = lambda: None
+
+    def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
+        store, journal = self._parts.store, self._replicas.groups[parent_id].journal
+        # A replica that joined later may still get the entry, if the log has not been truncated.
+        if self._parts.settings.node_id not in split.voters or not can_begin(store, split.child, journal, split.index):
+            return False
+        begin_group(store, split.child, journal, split.index, split.term, split.voters)
+        return True
+
+    def finish(self, parent_id: int, split: log_pb2.Split) -> None:
+        group = self._open_group(split.child, ())
+        parent, child = self._replicas[parent_id], self._replicas[split.child]
+        for stream_id, stream in parent.state.history.streams.items():
+            child.state.history.streams[stream_id].snapshot = stream.snapshot
+        self._parts.host.journal_changed(split.child)
+        self._parts.host.wake(split.child)
+        log.info("partition_split", partition=parent_id, child=split.child, index=split.index)
+        if parent.group.is_leader:
+            # In this order, so that the followers have the child when they are asked for their votes.
+            parent.group.announce_commit()
+            group.campaign_now()
+        self.on_birth()
+
+    def catch_up(self, parent_id: int, split: log_pb2.Split) -> None:
+        self._replicas.groups[parent_id].apply_through(split.index, split.term)
+
+    def hurry(self) -> None:
+        """Apply the committed splits now, because a message has arrived for a group that is not here."""
+        for group_id, replica in list(self._replicas.items()):
+            if replica.group.apply_now(SPLIT_ENTRY_START):
+                replica.state.flush()
+                self._parts.host.wake(group_id)

@@ -1,0 +1,69 @@
+"""A node's routine part in splits: it starts those that the catalog plans, and reports those that have happened.
+
+Driven by node.background.tables. Invariant: everything is derived from the catalog and from applied entries, so a new
+leader continues where the old one stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from node.host import NodeHost
+from node.machine.lineage import Lineage
+from topology import splits
+from topology.moves import find
+from wire import catalog_pb2, data_pb2, log_pb2
+
+
+def next_split(
+    catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
+) -> log_pb2.Split | None:
+    """The first split of a partition that the catalog has and its log lacks."""
+    # The catalog has such a child only if all replicas have lost the end of their logs (replication.reviving).
+    wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
+    for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:
+        if child and lineage.can_split_at(first_hash):
+            end = lineage.end if lineage.first_hash else splits.founding_ring(catalog).range_of(partition.id)[1]
+            return log_pb2.Split(child=child, first_hash=first_hash, end=end, parent_first_hash=partition.first_hash)
+    return None
+
+
+def unrecorded(catalog: catalog_pb2.Catalog | None, partition_id: int, lineage: Lineage) -> list[catalog_pb2.SetSplit]:
+    """The splits of a partition that the catalog does not have yet."""
+    return [
+        catalog_pb2.SetSplit(
+            parent=partition_id,
+            child=split.child,
+            first_hash=split.first_hash,
+            replicas=split.voters,
+            created_at_ms=split.hybrid_time >> 16,
+        )
+        for split in lineage.record.children
+        if catalog is None or find(catalog, split.child) is None
+    ]
+
+
+def split_commands(
+    catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport]
+) -> Iterator[catalog_pb2.CatalogCommand]:
+    """What the catalog's leader proposes for the splits that nodes have reported."""
+    reported = {split.child: split for report in reports for split in report.splits}
+    for child, split in sorted(reported.items()):
+        if find(catalog, child) is None:
+            yield catalog_pb2.CatalogCommand(set_split=split)
+
+
+def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> None:
+    """Start the planned splits of the partitions that this node leads."""
+    parents = {partition.parent for partition in catalog.partitions}
+    for partition in splits.data_partitions(catalog):
+        replica = host.replicas.get(partition.id)
+        if (
+            replica is not None
+            and replica.leadership is not None
+            and (partition.split.child or partition.id in parents)
+        ):
+            split = next_split(catalog, partition, replica.state.lineage)
+            if split is not None:
+                replica.leadership.split.start(split, now)
+                host.wake(partition.id)

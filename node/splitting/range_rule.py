@@ -1,0 +1,50 @@
+"""Decides whether an operation concerns hashes that a split has given away. Pure.
+
+Invariant: an operation is checked when it is evaluated, not when it arrives, because it may wait across a split. Only
+a partition that has children needs the check. Operations that have a transaction id as their key are never refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from node.machine.lineage import Lineage
+from wire import data_pb2, journal_pb2
+from wire.operation_kinds import KEYED, OF_WHOLE_PARTITION
+
+
+def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
+    """Whether the operation must be answered with MOVED. A TRANSACT is checked later, by `has_moved_part`."""
+    if not lineage.splits:
+        return False
+    kind = operation.kind
+    if kind in KEYED:
+        return lineage.has_moved(operation.key)
+    if kind in OF_WHOLE_PARTITION:
+        return operation.splits < lineage.splits
+    if kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL):
+        return not b"" < operation.range.end <= lineage.end
+    return any(lineage.has_moved(key) for key in _keys_in(operation))
+
+
+def _keys_in(operation: data_pb2.Operation) -> Iterable[bytes]:
+    kind = operation.kind
+    if kind in (data_pb2.WRITE_ROWS, data_pb2.LOAD_ROWS):
+        return data_pb2.Rows.FromString(operation.item).keys
+    if kind == data_pb2.TRY_WRITES:
+        return [write.key for write in journal_pb2.Trial.FromString(operation.item).writes]
+    if kind == data_pb2.READ_TOGETHER:
+        return [action.key for action in data_pb2.Transaction.FromString(operation.item).actions]
+    return ()
+
+
+def has_moved_part(request: data_pb2.Transaction, partition: int, end: bytes) -> bool:
+    """Whether a partition's part of a transaction has an item or a token from the hash `end` on."""
+    keeps_token = request.HasField("token") and request.partitions[0] == partition
+    return (keeps_token and request.token.key >= end) or any(action.key >= end for action in request.actions)
+
+
+def must_ask_parent(lineage: Lineage, operation: data_pb2.Operation) -> bool:
+    """Whether the parent may have applied a client's write, which another router sent there before the split."""
+    is_older = operation.issued_at < lineage.record.birth_time
+    return is_older and operation.owner != data_pb2.ROUTER and operation.moved_from != lineage.parent

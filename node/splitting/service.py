@@ -1,0 +1,49 @@
+"""Admin.Split, the call behind `trizone partition split`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from node.host import NodeHost
+from node.membership.service import Context
+from topology import splits
+from topology.nodes import layout_of
+from topology.placement import CATALOG_PARTITION
+from topology.ring import PARTITIONS_MAX
+from wire import catalog_pb2, data_pb2
+
+
+class SplitService:
+    def __init__(
+        self, host: NodeHost, commit: Callable[[catalog_pb2.CatalogCommand, Context], Awaitable[None]]
+    ) -> None:
+        """`commit` has the catalog's group commit a command, or aborts the call."""
+        self._host = host
+        self._commit = commit
+
+    async def split(self, request: data_pb2.SplitRequest, context: Context) -> data_pb2.SplitReply:
+        """Plan a split. A request can be repeated safely only if it has a `first_hash`."""
+        catalog, group = self._host.catalog, self._host.replicas.groups.get(CATALOG_PARTITION)
+        if catalog is None or group is None or not group.is_ready_leader:
+            return data_pb2.SplitReply(leader=(group.leader_id if group is not None else None) or "")
+        plan = catalog_pb2.SplitPartition(
+            partition=request.partition, first_hash=request.first_hash, count_max=PARTITIONS_MAX
+        )
+        if not plan.first_hash and request.partition in splits.ring_of(catalog).ids:
+            plan.first_hash = splits.middle_of(catalog, request.partition)
+        command = catalog_pb2.CatalogCommand(split_partition=plan)
+        if not (reason := _refusal(catalog, command)):
+            await self._commit(command, context)
+            catalog = self._host.catalog or catalog
+            # A concurrent command may have come first.
+            reason = _refusal(catalog, command)
+        child = 0 if reason else splits.child_at(catalog, plan.partition, plan.first_hash)
+        return data_pb2.SplitReply(accepted=bool(child), reason=reason, child=child)
+
+
+def _refusal(catalog: catalog_pb2.Catalog, command: catalog_pb2.CatalogCommand) -> str:
+    try:
+        splits.apply(layout_of(catalog), command)
+    except splits.Refused as error:
+        return str(error)
+    return ""

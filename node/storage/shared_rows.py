@@ -1,0 +1,60 @@
+"""Reads and deletes one partition's share of the rows under a prefix that several partitions use.
+
+Such rows have a *head*, followed by a ring hash. The head is the prefix and a table id, or the prefix and a time bucket
+of tokens. A share is therefore one key range for each head. An empty `end` stands for the end of the ring.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import NamedTuple
+
+from node.storage import keyspace
+from replication.ports import Family, FrozenScan, Store
+
+
+class Section(NamedTuple):
+    """The keys of one column family that have a ring hash after a head of `head_bytes`."""
+
+    family: Family
+    start: bytes
+    end: bytes
+    head_bytes: int
+
+
+def tables_section(prefix: bytes) -> Section:
+    """Items, index entries, collection sizes and versions."""
+    return Section(Family.DATA, prefix + keyspace.item_key(1, b""), keyspace.after(prefix), keyspace.ITEM_HEAD_BYTES)
+
+
+def tokens_section(prefix: bytes) -> Section:
+    start = prefix + keyspace.token_key(0, b"")
+    return Section(Family.OUTBOX, start, prefix + keyspace.after(keyspace.TOKENS), len(start))
+
+
+def span(head: bytes, first_hash: bytes, end: bytes) -> tuple[bytes, bytes]:
+    """The keys under one head whose hashes are in a range."""
+    return head + first_hash, head + end if end else keyspace.after(head)
+
+
+def heads_in(scan: FrozenScan, section: Section) -> Iterator[bytes]:
+    """The heads that have rows of any partition. It takes one seek for each."""
+    position = section.start
+    while (first := next(scan(position, section.end), None)) is not None:
+        head = first[0][: section.head_bytes]
+        yield head
+        position = keyspace.after(head)
+
+
+def share_of(scan: FrozenScan, section: Section, first_hash: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """The pairs of a section whose hashes are in a range."""
+    for head in heads_in(scan, section):
+        yield from scan(*span(head, first_hash, end))
+
+
+def delete_share(store: Store, prefix: bytes, first_hash: bytes, end: bytes) -> None:
+    """Add the deletion of all rows in a range to the batch, which must not contain any of them."""
+    for section in (tables_section(prefix), tokens_section(prefix)):
+        for head in heads_in(partial(store.scan, section.family), section):
+            store.delete_range(section.family, *span(head, first_hash, end))

@@ -1,0 +1,37 @@
+"""Starts the log of a group that is created by an entry of another group.
+
+Every voter that applies that entry writes the same start, so the new group begins as if all of them had installed one
+snapshot. It then elects a leader like any other (docs/decisions/0042).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from replication.journal import GroupJournal, put_base, put_hard_state
+from replication.membership import first_membership
+from replication.ports import Family, Store
+from replication.rebuild import clear_mark, mark_rebuilding
+from replication.records import cut_key, membership_key
+from replication.retirement import put_membership
+
+
+def can_begin(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
+    """Whether this node has never had the group, nor had an earlier replica of its parent that was past `index`."""
+    return store.get(Family.META, membership_key(group_id)) is None and not parent.had_before(index)
+
+
+def begin_group(
+    store: Store, group_id: int, parent: GroupJournal, index: int, term: int, voters: Iterable[str]
+) -> None:
+    """Add to the batch an empty log that follows the parent's entry at (`index`, `term`)."""
+    put_membership(store, group_id, first_membership(voters))
+    put_base(store, group_id, index, term)
+    put_hard_state(store, group_id, term, None)
+    # A rebuild of the parent ends only after it has applied all that the lost disk had. If it is not being rebuilt,
+    # this entry is therefore new to the node, which cannot have voted in the new group.
+    clear_mark(store, group_id)
+    if parent.rebuild_nonce is not None:
+        mark_rebuilding(store, [group_id], parent.rebuild_nonce)
+        if parent.is_cut:
+            store.put(Family.META, cut_key(group_id), b"")
