@@ -331,7 +331,7 @@ class StreamPage(_message.Message):
     def __init__(self, positions: _Optional[_Iterable[int]] = ..., rows: _Optional[_Iterable[bytes]] = ..., ends_shard: bool = ..., is_trimmed: bool = ...) -> None: ...
 
 class RecordingState(_message.Message):
-    __slots__ = ("opened_time", "applied_time", "closed_time", "newest_position", "size_bytes", "trimmed_position", "clock", "is_forgetting", "gap_end", "applied_bytes")
+    __slots__ = ("opened_time", "applied_time", "closed_time", "newest_position", "size_bytes", "trimmed_position", "clock", "is_forgetting", "gap_end", "applied_bytes", "parent_partition", "parent_position")
     OPENED_TIME_FIELD_NUMBER: _ClassVar[int]
     APPLIED_TIME_FIELD_NUMBER: _ClassVar[int]
     CLOSED_TIME_FIELD_NUMBER: _ClassVar[int]
@@ -342,6 +342,8 @@ class RecordingState(_message.Message):
     IS_FORGETTING_FIELD_NUMBER: _ClassVar[int]
     GAP_END_FIELD_NUMBER: _ClassVar[int]
     APPLIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PARENT_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    PARENT_POSITION_FIELD_NUMBER: _ClassVar[int]
     opened_time: int
     applied_time: int
     closed_time: int
@@ -352,7 +354,9 @@ class RecordingState(_message.Message):
     is_forgetting: bool
     gap_end: int
     applied_bytes: int
-    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: bool = ..., gap_end: _Optional[int] = ..., applied_bytes: _Optional[int] = ...) -> None: ...
+    parent_partition: int
+    parent_position: int
+    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: bool = ..., gap_end: _Optional[int] = ..., applied_bytes: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
 
 class RecordingMark(_message.Message):
     __slots__ = ("shipped_position", "has_base", "horizon", "seals", "pauses", "resumes")

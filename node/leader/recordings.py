@@ -34,6 +34,8 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
         is_forgetting=bool(stream.stored.forgotten_key),
         gap_end=stream.stored.gap_end,
         applied_bytes=state.applied_bytes,
+        parent_partition=stream.stored.parent_partition,
+        parent_position=stream.stored.parent_position,
     )
 
 
