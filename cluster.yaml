@@ -16,15 +16,25 @@ nodes:
 routers:
   - {id: r1, az: az-a, http_host: 127.0.0.1, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
 
-# `count` is the number of partitions (Raft groups). With few cores, fewer partitions are faster. `count` and `leaders`
-# cannot be changed after the data directory has been created.
+# `count` is the initial number of partitions (Raft groups). With few cores, fewer partitions are faster. `count` and
+# `leaders` cannot be changed after the data directory has been created.
 partitions:
   count: 6
+  # count_max: 64                   # splits stop at this number of partitions
   replicas: 3
   # Placement of leaders in a healthy cluster. `spread` distributes them over all nodes. `one_az` places them in the
   # first router's AZ, which is faster when nodes share cores. `auto` selects `one_az` if all nodes run on one machine
   # with fewer cores than nodes, and `spread` otherwise.
   leaders: auto
+
+# When a partition splits by itself (docs/reference/splits.md). Partitions never merge.
+splits:
+  # automatic: true                 # false: only `trizone partition split` splits partitions
+  # size_bytes: 10737418240         # estimated size of a partition's items and index entries
+  # cpu_percent: 30                 # share of a core that its leader uses, if a node on another host has room
+  # key_range_percent: 80           # share of a key range's limit that a table uses, if its throttling is on
+  # sustained_ms: 120000            # time for which one of these two shares must be exceeded
+  # rest_ms: 600000                 # time after a split during which neither half splits automatically
 
 # sync: a write is acknowledged once a majority of replicas have it on disk.
 # os:   a write is acknowledged once they have passed it to the operating system. This is faster, but a power failure in

@@ -14,6 +14,7 @@ from typing import Concatenate, ParamSpec, Protocol, TypeVar
 from replication.group import ReplicationSettings
 from replication.messages import PeerMessage
 from topology.capacity_settings import CapacitySettings
+from topology.partition_settings import PartitionSettings, SplitSettings
 from topology.settings import MembershipSettings, StreamSettings
 
 
@@ -87,6 +88,8 @@ class HostSettings:
     streams: StreamSettings = field(default_factory=StreamSettings)
     membership: MembershipSettings = field(default_factory=MembershipSettings)
     capacity: CapacitySettings = field(default_factory=CapacitySettings)
+    splits: SplitSettings = field(default_factory=SplitSettings)
+    partitions_max: int = PartitionSettings.model_fields["count_max"].default
     # As in ClusterSettings.
     leaders_az: str = ""
     # Of requests under way and their answers (node.memory).

@@ -31,12 +31,23 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "`http_port`.",
         "routers.metrics_port": "Port for the console and Prometheus metrics.",
         "routers.listen_host": "Address to listen on, if different from `http_host`.",
-        "partitions.count": "Number of partitions (Raft groups) that the data is divided into. With few cores, fewer "
+        "partitions.count": "Number of partitions (Raft groups) that a new cluster starts with. With few cores, fewer "
         "partitions are faster.",
+        "partitions.count_max": "Number of partitions at which splits stop, including those by command. A value below "
+        "`count` means `count`.",
         "partitions.replicas": "Number of replicas per partition, one in each of three AZs.",
         "partitions.leaders": "Placement of leaders in a healthy cluster. `spread` distributes them over all nodes. "
         "`one_az` places them in the first router's AZ, which is faster when nodes share cores. `auto` selects "
         "`one_az` if all nodes run on one machine with fewer cores than nodes, and `spread` otherwise.",
+        "splits.automatic": "Split partitions that are too large or too busy ([splits.md](splits.md)). If false, only "
+        "`trizone partition split` splits them.",
+        "splits.size_bytes": "Estimated size of a partition's items and index entries above which it splits.",
+        "splits.cpu_percent": "Percentage of a core that a partition's leader may use. Above it, the partition splits "
+        "if a node on another host has room for one half.",
+        "splits.key_range_percent": "Percentage of a key range's limit at which its partition splits. It applies only "
+        "to tables whose throttling is on.",
+        "splits.sustained_ms": "Time for which `cpu_percent` or `key_range_percent` must be exceeded before a split.",
+        "splits.rest_ms": "Time after a split during which neither half splits automatically.",
         "durability": "Point at which a write is acknowledged. `sync` waits until a majority of replicas have it on "
         "disk. `os` waits only until they have passed it to the operating system, which is faster, but a power "
         "failure in two AZs can lose acknowledged writes.",

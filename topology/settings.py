@@ -30,6 +30,7 @@ from topology.capacity_settings import CapacitySettings
 from topology.dax_settings import CacheNodeSettings, DaxSettings, built_in_cache_nodes
 from topology.dynamodb_local_settings import SHARED_REGION, DynamoDbLocalSettings
 from topology.function_settings import DestinationSettings, FunctionSettings, KinesisSettings
+from topology.partition_settings import PartitionSettings, SplitSettings
 from topology.reasons import reason_of
 from topology.region_settings import OtherRegion, RegionSettings
 from topology.sections import Section
@@ -122,21 +123,6 @@ class RouterSettings(Section):
     def console(self) -> str:
         """`http://host:port/` of its console, for people."""
         return f"http://{join_address(self.http_host, self.metrics_port)}/"
-
-
-class PartitionSettings(Section):
-    """How the hash ring is cut. Fewer, fuller groups are faster on few cores."""
-
-    count: Annotated[int, Field(ge=1, le=1024)] = 6
-    replicas: int = 3
-    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.resolve); what nobody
-    # resolved is spread.
-    leaders: Literal["auto", "spread", "one_az"] = "auto"
-
-    @property
-    def shares_cores(self) -> bool:
-        """Whether nodes take turns on few cores, so that fewer and fuller messages beat work side by side."""
-        return self.leaders == "one_az"
 
 
 def _truth_or_auto(given: object) -> object:
@@ -251,6 +237,7 @@ class ClusterSettings(Section):
     nodes: Annotated[tuple[NodeSettings, ...], Field(min_length=1, max_length=1024)]
     routers: Annotated[tuple[RouterSettings, ...], Field(min_length=1, max_length=1024)]
     partitions: PartitionSettings = PartitionSettings()
+    splits: SplitSettings = SplitSettings()
     replication: ReplicationSettings = ReplicationSettings()
     # sync: a write is acknowledged after the disk has it on a majority. os: after the operating system has it.
     durability: Literal["sync", "os"] = "sync"
@@ -279,7 +266,7 @@ class ClusterSettings(Section):
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Older programs read the resolved file until an upgrade is finished, and refuse keys that they do not know."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
-        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local"]
+        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
 

@@ -9,7 +9,6 @@ from node.membership.service import Context
 from topology import splits
 from topology.nodes import layout_of
 from topology.placement import CATALOG_PARTITION
-from topology.ring import PARTITIONS_MAX
 from wire import catalog_pb2, data_pb2
 
 
@@ -27,7 +26,7 @@ class SplitService:
         if catalog is None or group is None or not group.is_ready_leader:
             return data_pb2.SplitReply(leader=(group.leader_id if group is not None else None) or "")
         plan = catalog_pb2.SplitPartition(
-            partition=request.partition, first_hash=request.first_hash, count_max=PARTITIONS_MAX
+            partition=request.partition, first_hash=request.first_hash, count_max=self._host.settings.partitions_max
         )
         if not plan.first_hash and request.partition in splits.ring_of(catalog).ids:
             plan.first_hash = splits.middle_of(catalog, request.partition)

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from topology.archive_settings import ArchiveSettings, S3Settings
 from topology.capacity_settings import CapacitySettings
 from topology.dax_settings import DaxSettings
+from topology.partition_settings import SplitSettings
 from topology.region_settings import RegionSettings
 from topology.security_settings import KmsSettings
 from topology.settings import ClusterSettings, SettingsError, load_settings
@@ -67,7 +68,8 @@ def test_defaults_are_the_documented_ones() -> None:
     local_key = {"access_key_id": "local", "secret_access_key": "local"}
     assert settings.model_dump(exclude={"nodes", "routers"}) == {
         "cluster": {"name": "trizone"},
-        "partitions": {"count": 6, "replicas": 3, "leaders": "auto"},
+        "partitions": {"count": 6, "count_max": 64, "replicas": 3, "leaders": "auto"},
+        "splits": SplitSettings().model_dump(),
         "replication": {
             "election_timeout_min_ms": 500,
             "election_timeout_max_ms": 1000,
@@ -136,6 +138,14 @@ def test_the_resolved_file_has_newer_sections_only_where_they_are_used() -> None
     assert written.keys() & {"streams", "functions", "failure_destinations", "kinesis", "security", "kms"} == {
         "streams"
     }
+    assert "splits" not in written
+    assert "count_max" not in written["partitions"]
+
+
+@pytest.mark.parametrize(("given", "limit"), [("{}", 64), ("{count: 100}", 100), ("{count: 2, count_max: 3}", 3)])
+def test_the_limit_on_partitions_is_never_below_their_initial_count(given: str, limit: int) -> None:
+    resolved = load_settings(f"partitions: {given}", "good").model_dump_json()
+    assert load_settings(resolved, "resolved", is_resolved=True).partitions.count_limit == limit
 
 
 @pytest.mark.parametrize(
