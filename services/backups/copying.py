@@ -16,6 +16,7 @@ from archive.runs import OBJECT_BYTES, Damaged, Version
 from services.backups.partitions import States
 from services.backups.recording import Recording
 from services.backups.shipping import Shipper
+from services.jobs.cluster import PartitionMoved
 from wire import data_pb2
 
 # A backup gives way to writers.
@@ -86,33 +87,53 @@ async def _as_opened(recording: Recording, shipper: Shipper, base: Base) -> Base
 
 async def _objects(recording: Recording, shipper: Shipper, base: Base, after: bytes) -> AsyncIterator[list[Version]]:
     """The items behind a key, as many at a time as make an object."""
-    cluster, states = recording.cluster, await recording.partitions.states()
-    opened_time = max(state.opened_time for state in states.values())
-    base.valid_time = max(base.valid_time, opened_time)
-    assert cluster.copy.partition_map is not None
+    cluster = recording.cluster
     versions: list[Version] = []
-    size_bytes = 0
-    for partition, _, _ in cluster.copy.partition_map.slices(after, b""):
-        time_min = states[partition].applied_time if base.complete_time else 0
-        while True:
-            began_s = cluster.clock.monotonic()
-            # After one page of a later time, snapshots gain nothing.
-            from_snapshot = not time_min and base.valid_time == opened_time
-            page = await recording.partitions.items(partition, after, time_min, from_snapshot=from_snapshot)
-            base.valid_time = max(base.valid_time, page.time)
-            _refuse_gap(base, states)
-            if not page.rows.keys:
-                break
-            keys, records = page.rows.keys[:], page.rows.items[:]
-            versions += [(key, 0, record) for key, record in zip(keys, records, strict=True)]
-            after, page_bytes = keys[-1], sum(map(len, keys + records))
-            size_bytes += page_bytes
-            if size_bytes >= OBJECT_BYTES:
-                yield versions
-                versions, size_bytes = [], 0
-            # While old items are recorded, writers gain most by an early end.
-            slowdown = BUSY_SLOWDOWN if shipper.is_cluster_busy and not recording.has_old_items else 1
-            due_s = began_s + slowdown * page_bytes / cluster.settings.archive.copy_bytes_per_s
-            await asyncio.sleep(max(0.0, due_s - cluster.clock.monotonic()))
+    size_bytes, began_s = 0, cluster.clock.monotonic()
+    async for rows in _pages(recording, base, after):
+        keys, records = rows.keys[:], rows.items[:]
+        versions += [(key, 0, record) for key, record in zip(keys, records, strict=True)]
+        page_bytes = sum(map(len, keys + records))
+        size_bytes += page_bytes
+        if size_bytes >= OBJECT_BYTES:
+            yield versions
+            versions, size_bytes = [], 0
+        # While old items are recorded, writers gain most by an early end.
+        slowdown = BUSY_SLOWDOWN if shipper.is_cluster_busy and not recording.has_old_items else 1
+        due_s = began_s + slowdown * page_bytes / cluster.settings.archive.copy_bytes_per_s
+        await asyncio.sleep(max(0.0, due_s - cluster.clock.monotonic()))
+        began_s = cluster.clock.monotonic()
     if versions:
         yield versions
+
+
+async def _pages(recording: Recording, base: Base, after: bytes) -> AsyncIterator[data_pb2.Rows]:
+    """The items behind a key, in key order. Advances the base's `valid_time`. Raises _GapInChanges."""
+    partitions = recording.partitions
+    states = await partitions.states()
+    opened_time = max(state.opened_time for state in states.values())
+    base.valid_time = max(base.valid_time, opened_time)
+    start = after
+    while True:
+        # For each page, because a split may have given the rest of a partition's range to a child.
+        partition_map = recording.cluster.partition_map
+        partition, _, end = partition_map.slices(start, b"")[0]
+        if partition not in states:
+            states = await partitions.states()
+        time_min = states[partition].applied_time if base.complete_time else 0
+        # After one page of a later time, snapshots gain nothing.
+        from_snapshot = not time_min and base.valid_time == opened_time
+        splits = partition_map.splits[partition]
+        try:
+            page = await partitions.items(partition, splits, after, time_min, from_snapshot=from_snapshot)
+        except PartitionMoved:
+            continue
+        base.valid_time = max(base.valid_time, page.time)
+        _refuse_gap(base, states)
+        if page.rows.keys:
+            start = after = page.rows.keys[-1]
+            yield page.rows
+        elif end:
+            start = end
+        else:
+            return

@@ -13,6 +13,7 @@ from dynamo.errors import DynamoError
 from dynamo.indexes import IndexState
 from dynamo.keys import PARTITION_HASH_BYTES
 from services.backups.partitions import RETRY_S
+from services.jobs.cluster import PartitionMoved
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.tables import CREATING, DELETING, TableInfo
@@ -89,8 +90,7 @@ class Loader:
 
     def _operations(self, records: dict[bytes, bytes], *, is_alone: bool) -> Iterator[_Operation]:
         """Local indexes want each item to be written alone."""
-        partition_map = self._cluster.copy.partition_map
-        assert partition_map is not None
+        partition_map = self._cluster.partition_map
         keys_of: dict[int, list[bytes]] = {}
         for key in records:
             keys_of.setdefault(partition_map.locate(key[:PARTITION_HASH_BYTES]), []).append(key)
@@ -111,11 +111,20 @@ class Loader:
             try:
                 await self._cluster.ask(kind, partition, table_id, item, key=key)
                 return
+            except PartitionMoved:
+                # A LOAD_ITEM follows its key by itself.
+                await self._regroup(table_id, data_pb2.Rows.FromString(item))
+                return
             except DynamoError as error:
                 if error.code in _REFUSALS:
                     raise LoadRefused(error.message) from None
             self.table()
             await asyncio.sleep(RETRY_S)
+
+    async def _regroup(self, table_id: int, rows: data_pb2.Rows) -> None:
+        """Send rows again, by the map that now shows the split of their partition."""
+        for operation in self._operations(dict(zip(rows.keys, rows.items, strict=True)), is_alone=False):
+            await self._send(table_id, operation)
 
     async def finish(self) -> None:
         """All items are in; returns when the indexes are built and the table serves. Raises TableDeleted."""

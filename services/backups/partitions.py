@@ -1,7 +1,7 @@
 """What the worker of a recording asks of partitions.
 
-Invariant: nothing here gives up. Without a majority the job's lease runs out, which cancels it; a failover must not
-undo a merge of hours.
+Invariants: nothing here gives up. Without a majority the job's lease runs out, which cancels it; a failover must not
+undo a merge of hours. Whatever concerns all partitions reaches the whole ring, even if partitions split meanwhile.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from dynamo.errors import DynamoError
 from dynamo.limits import STREAM_RECORDS_MAX
-from services.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster, PartitionMoved
 from wire import data_pb2
 
 T = TypeVar("T")
@@ -25,10 +25,14 @@ States = dict[int, data_pb2.RecordingState]
 
 
 async def _answered(ask: Callable[[], Awaitable[T]]) -> T:
+    """Retry until there is a response. Raises PartitionMoved, which no retry of the same request can cure."""
     while True:
-        with suppress(DynamoError):
+        try:
             return await ask()
-        await asyncio.sleep(RETRY_S)
+        except PartitionMoved:
+            raise
+        except DynamoError:
+            await asyncio.sleep(RETRY_S)
 
 
 class Partitions:
@@ -39,7 +43,7 @@ class Partitions:
         self._stream_id = stream_id
 
     async def states(self) -> States:
-        """As they are now, once all record."""
+        """As they are now, once all record. They cover the ring once, and each parent comes before its children."""
         while True:
             states = await _answered(partial(self._cluster.recording_states, self._stream_id))
             if all(state.opened_time for state in states.values()):
@@ -55,13 +59,19 @@ class Partitions:
         return max(state.applied_time for state in (await self.states()).values())
 
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
-        """Log an entry."""
-        item, ask = mark.SerializeToString(), self._cluster.ask
-        await _answered(lambda: ask(data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than))
+        """Log an entry that concerns only this partition's own rows or time, so a new child does not need it."""
+        cluster, item = self._cluster, mark.SerializeToString()
+        ask = partial(cluster.ask, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than)
+        while True:
+            with suppress(PartitionMoved):
+                await _answered(partial(ask, splits=cluster.partition_map.splits[partition]))
+                return
 
     async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
-        """Log the same entry in each."""
-        await asyncio.gather(*[self.mark(partition, mark) for partition in await self.states()])
+        """Log the same entry in each, once all record. A child that is created later inherits its effect."""
+        await self.states()
+        item = mark.SerializeToString()
+        await _answered(partial(self._cluster.ask_all, data_pb2.RECORDING_MARK, self._stream_id, item))
 
     async def changes(self, partition: int, state: data_pb2.RecordingState, after: int) -> data_pb2.StreamPage:
         """One row or more behind the position `after`; `state` must show that there are some."""
@@ -76,16 +86,24 @@ class Partitions:
             page = data_pb2.StreamPage.FromString(await _answered(partial(ask, prefers_leader=True)))
         return page
 
-    async def items(self, partition: int, after: bytes, time_min: int, *, from_snapshot: bool) -> data_pb2.BasePage:
-        """Those behind a key. `from_snapshot`: as they are now only if no replica has them as they were."""
+    async def items(
+        self, partition: int, splits: int, after: bytes, time_min: int, *, from_snapshot: bool
+    ) -> data_pb2.BasePage:
+        """Those behind a key. `from_snapshot`: as they are now only if no replica has them as they were.
+
+        Raises PartitionMoved if the partition has split more than `splits` times.
+        """
 
         async def read(*, needs_snapshot: bool) -> data_pb2.BasePage:
             item = data_pb2.BaseRead(after=after, time_min=time_min, needs_snapshot=needs_snapshot).SerializeToString()
-            answer = await self._cluster.ask(data_pb2.BASE_READ, partition, self._stream_id, item)
+            answer = await self._cluster.ask(data_pb2.BASE_READ, partition, self._stream_id, item, splits=splits)
             return data_pb2.BasePage.FromString(answer)
 
         for _ in range(SNAPSHOT_ATTEMPTS if from_snapshot else 0):
-            with suppress(DynamoError):
+            try:
                 return await read(needs_snapshot=True)
-            await self.states()
+            except PartitionMoved:
+                raise
+            except DynamoError:
+                await self.states()
         return await _answered(partial(read, needs_snapshot=False))

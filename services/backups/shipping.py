@@ -1,6 +1,7 @@
 """Brings the changes of a recording from the partitions to the archive, and closes times.
 
-Invariant: changes leave the nodes only when their run is durable and the saved chain names it.
+Invariants: changes leave the nodes only when their run is durable and the saved chain names it. The changes of an item
+are shipped in the order of their writes, because a replay takes the last one.
 """
 
 from __future__ import annotations
@@ -153,7 +154,11 @@ class Shipper:
                 self._positions[str(partition)] = trimmed
 
     async def _read(self, states: States) -> tuple[list[bytes], dict[str, int]]:
-        """The rows of one run, and how far they reach."""
+        """The rows of one run, and how far they reach.
+
+        An item's changes from before a split are in the parent. `states` has the parent first, as of after the split,
+        and a partition is read only when all before it are exhausted.
+        """
         rows: list[bytes] = []
         positions, size_bytes = {}, 0
         for partition, state in states.items():
