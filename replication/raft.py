@@ -305,7 +305,7 @@ class RaftReplica(LeadingReplica):
             self._campaign(forced=True)
 
     def apply_now(self, start: bytes) -> bool:
-        """Apply everything committed, even if it is delayed, if an unapplied payload has this start. True: it does."""
+        """If an unapplied payload has this start, apply all that is committed, without any delay, and return True."""
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
         if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False

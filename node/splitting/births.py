@@ -7,6 +7,7 @@ snapshot, so a majority of the child's replicas start with its rows.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from node.machine.entries import SPLIT_ENTRY_START
 from node.replicas import NodeParts, Replicas
@@ -26,6 +27,8 @@ class ChildBirths:
         self._replicas = replicas
         self._open_group = open_group
         self.on_birth: Callable[[], None] = lambda: None
+        # Receives the seconds for which a child had no leader, on the node that becomes its first.
+        self.on_pause: Callable[[float], None] = lambda _: None
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
         store, journal = self._parts.store, self._replicas.groups[parent_id].journal
@@ -47,7 +50,13 @@ class ChildBirths:
             # In this order, so that the followers have the child when they are asked for their votes.
             parent.group.announce_commit()
             group.campaign_now()
+        child.on_ready_to_lead = partial(self._measure_pause, split.child, split.index, split.hybrid_time)
         self.on_birth()
+
+    def _measure_pause(self, child_id: int, split_index: int, split_time: int) -> None:
+        # Each leader starts its term with an empty entry.
+        if self._replicas[child_id].state.applied_index == split_index + 1:
+            self.on_pause(((self._parts.hybrid_clock.reading() >> 16) - (split_time >> 16)) / 1000)
 
     def catch_up(self, parent_id: int, split: log_pb2.Split) -> None:
         self._replicas.groups[parent_id].apply_through(split.index, split.term)
@@ -55,6 +64,7 @@ class ChildBirths:
     def hurry(self) -> None:
         """Apply the committed splits now, because a message has arrived for a group that is not here."""
         for group_id, replica in list(self._replicas.items()):
-            if replica.group.apply_now(SPLIT_ENTRY_START):
+            # A leader applies only in a turn: it would otherwise evaluate against a store that lacks what is applied.
+            if not replica.group.is_leader and replica.group.apply_now(SPLIT_ENTRY_START):
                 replica.state.flush()
                 self._parts.host.wake(group_id)

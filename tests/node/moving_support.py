@@ -98,10 +98,10 @@ class Asker(RouterSession):
         self.leaders: list[data_pb2.PartitionLeader] = []
         host.session_opened(self)
 
-    def ask(self, kind: data_pb2.OperationKind, key: str, value: str = "") -> int:
+    def ask(self, kind: data_pb2.OperationKind, key: str, value: str = "", partition: int = GROUP) -> int:
         self._number += 1
         operation = data_pb2.Operation(
-            id=self._number, partition=GROUP, kind=kind, table_id=TABLE_ID, key=key.encode(), item=value.encode()
+            id=self._number, partition=partition, kind=kind, table_id=TABLE_ID, key=key.encode(), item=value.encode()
         )
         self._host.operations_arrived(self, [operation])
         return self._number
@@ -133,7 +133,7 @@ class MovingCluster:
         machine = self.machines[node_id]
         machine.lives += 1
         ways = _Ways(self, machine)
-        first = {one.id: ("n1", "n2", "n3") for one in self.catalog.catalog.partitions if one.id}
+        first = {one.id: ("n1", "n2", "n3") for one in self.catalog.catalog.partitions if one.id and not one.parent}
         host = machine.host = NodeHost(
             HostSettings(
                 node_id=node_id,

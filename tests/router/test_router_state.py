@@ -830,3 +830,50 @@ def check_sendings(harness: Harness, pending: Recorded) -> None:
         assert terms == sorted(terms)
         assert len({operation.id for operation in sendings[first - 1 :]}) == len(terms)
         assert pending.outcomes[0] not in (Failure.NOT_DONE, Failure.OVERLOADED)
+
+
+def redirect(harness, pending, status, moved):
+    harness.state.result(pending.node, pb.Result(id=pending.id, status=status, item=moved.SerializeToString()), 1000.0)
+
+
+CHILDREN = pb.Moved(
+    children=[pb.ChildRange(partition=4, first_hash=b"t" * 16), pb.ChildRange(partition=5, first_hash=b"m" * 16)]
+)
+
+
+def split_harness():
+    harness = Harness()
+    for partition in (1, 4, 5):
+        harness.hint("n1", "n1", 5, partition)
+    return harness
+
+
+@pytest.mark.parametrize(("key", "child"), [(b"z", 4), (b"p", 5)])
+def test_a_write_in_doubt_is_repeated_at_the_parent_and_then_starts_anew_at_the_child(key, child):
+    harness = split_harness()
+    pending = harness.submit(pb.UPDATE)
+    pending.key = key
+    harness.answer("n1", pending, pb.UNKNOWN)
+    redirect(harness, pending, pb.MOVED, CHILDREN)
+    sendings = [(one.partition, one.is_repeat) for one in harness.sendings_of(pending)]
+    assert sendings == [(1, False), (1, True), (child, False)]
+
+
+def test_a_write_of_a_client_returns_from_the_parent_with_its_answer():
+    harness = split_harness()
+    pending = harness.submit(pb.UPDATE, 4)
+    pending.key, pending.owner = b"z", pb.CLIENT_AGAIN
+    redirect(harness, pending, pb.ASK_PARENT, pb.Moved(parent=1))
+    redirect(harness, pending, pb.MOVED, CHILDREN)
+    assert [(one.partition, one.moved_from) for one in harness.sendings_of(pending)] == [(4, 0), (1, 0), (4, 1)]
+
+
+@pytest.mark.parametrize("kind", [pb.WRITE_ROWS, pb.TRANSACT, pb.RANGE_STRONG, pb.RECORDING_STATE])
+def test_an_operation_for_several_keys_goes_back_to_its_maker_after_the_map_is_corrected(kind):
+    harness = split_harness()
+    pending = harness.submit(kind)
+    harness.state.on_split = lambda partition, _moved: pending.outcomes.append(partition)
+    harness.answer("n1", pending, pb.UNKNOWN)
+    harness.advance(0.1)
+    redirect(harness, pending, pb.MOVED, CHILDREN)
+    assert pending.outcomes == [1, Failure.MOVED]

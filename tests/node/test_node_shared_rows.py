@@ -1,0 +1,164 @@
+"""A family of partitions in one store behaves like separate ones, through splits, drops, snapshots and restarts."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from dynamo.keys import KeyAttribute, KeySchema
+from node.encryption.keys import StoreKeys
+from node.encryption.store import EncryptedStore
+from node.machine.entries import ENCRYPTION_ENTRY_VERSION, SPLIT_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION
+from node.machine.state import PartitionState
+from node.machine.transactions import BUCKET_MS
+from node.storage import keyspace
+from node.storage.memory import MemoryStore
+from node.storage.shared_prefixes import SharedPrefixes
+from replication.ports import Family
+from runtime.clock import ManualClock
+from runtime.hybrid_clock import HybridClock
+from runtime.root_key import RootKey
+from runtime.secret_files import MemorySecretFile
+from wire import catalog_pb2, data_pb2, log_pb2
+
+pytestmark = pytest.mark.unit
+
+KEYS = sorted(KeySchema(KeyAttribute("p", "S")).item_key_of_key({"p": {"S": f"key{number}"}}) for number in range(24))
+TABLES = (1, 2, 3, 4)
+
+
+class Node:
+    """All partitions of a ring on one encrypting store. It also stands in for the node's births."""
+
+    def __init__(self, *, shares):
+        self.shares = shares
+        self.disk, self.keys_file = MemoryStore(), MemorySecretFile(name="keys")
+        self.root_key = RootKey(MemorySecretFile(), random.Random(0).randbytes)
+        self.root_key.create()
+        self.states = {1: None}
+        self.restart()
+
+    def restart(self):
+        self.store = EncryptedStore(self.disk, StoreKeys(self.keys_file, self.root_key))
+        self.shared = SharedPrefixes(self.store)
+        for partition in self.states:
+            self.open(partition)
+        self.end_turn()
+
+    def open(self, partition):
+        state = self.states[partition] = PartitionState(self.store, partition, HybridClock(ManualClock()), self.shared)
+        state.births = self
+
+    def begin(self, _parent, _split):
+        return True
+
+    def finish(self, _parent, split):
+        self.open(split.child)
+
+    def catch_up(self, _parent, _split):
+        pass
+
+    def end_turn(self):
+        for state in self.states.values():
+            state.flush()
+        self.store.request_step(lambda: None)
+        self.store.write_batch()
+        for state in self.states.values():
+            state.batch_written()
+
+    def apply(self, partition, entry):
+        state = self.states[partition]
+        state.apply(state.applied_index + 1, entry.SerializeToString())
+        self.end_turn()
+        if entry.HasField("split") and not self.shares:
+            self.reinstall(partition)
+            self.reinstall(entry.split.child)
+
+    def reinstall(self, partition, *, leaves=False):
+        state = self.states[partition]
+        pairs, index = list(state.snapshot()), state.applied_index
+        if leaves:
+            self.states.pop(partition).delete()
+            self.end_turn()
+            self.open(partition)
+        installer = self.states[partition].begin_install()
+        for key, value in pairs:
+            installer.put(key, value)
+        installer.commit(index)
+        self.end_turn()
+
+    def snapshots(self):
+        return {partition: list(state.snapshot()) for partition, state in self.states.items()}
+
+    def stored_rows(self):
+        pairs = [pair for family in (Family.DATA, Family.OUTBOX) for pair in self.disk.scan(family, b"", b"\xff")]
+        return len(pairs)
+
+
+def next_entry(draw, partition, keys, end, child):
+    """An entry for a partition that owns `keys`."""
+    entry, key, table_id = log_pb2.LogEntry(version=TRANSACTION_ENTRY_VERSION), draw.choice(keys), draw.choice(TABLES)
+    action = draw.choices(["put", "delete", "token", "drop", "encrypt", "split"], [30, 5, 10, 1, 2, 4])[0]
+    if action == "split" and key != keys[0]:
+        entry.version = SPLIT_ENTRY_VERSION
+        entry.split.CopyFrom(log_pb2.Split(child=child, first_hash=key[:16], end=end, parent_first_hash=keys[0][:16]))
+    elif action == "token":
+        vote = entry.mutations.add().vote
+        vote.id, vote.token.key, vote.answer.vote = bytes(8) + draw.randbytes(8), key, data_pb2.VOTE_APPLIED
+        vote.partitions.append(partition)
+    elif action == "drop":
+        entry.drop_tables.add(table_id=table_id)
+    elif action == "encrypt":
+        entry.version = ENCRYPTION_ENTRY_VERSION
+        entry.encrypt_tables.add(table_id=table_id, partition_key_type=catalog_pb2.KEY_S)
+    else:
+        entry.mutations.add(table_id=table_id, key=key, item=b"secret%d" % draw.randrange(99), deleted=action != "put")
+    return entry
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_partitions_that_share_their_rows_equal_those_that_do_not(seed):
+    draw, node, apart = random.Random(seed), Node(shares=True), Node(shares=False)
+    owners, items = dict.fromkeys(KEYS, 1), {}
+    for step in range(150):
+        partition = owners[draw.choice(KEYS)]
+        keys = [key for key in KEYS if owners[key] == partition]
+        entry = next_entry(draw, partition, keys, node.states[partition].lineage.end, len(node.states) + 1)
+        entry.hybrid_time = (step + 1) * BUCKET_MS // 20 << 16
+        for one in (node, apart):
+            one.apply(partition, entry)
+        if entry.HasField("split"):
+            owners.update({key: entry.split.child for key in keys if key >= entry.split.first_hash})
+        for mutation in entry.mutations:
+            items[mutation.table_id, mutation.key] = None if mutation.deleted else mutation.item
+        if draw.random() < 0.06:
+            node.reinstall(draw.choice(list(node.states)), leaves=draw.random() < 0.5)
+        if draw.random() < 0.05:
+            node.restart()
+        if step % 10 == 9:
+            snapshots = node.snapshots()
+            assert snapshots == apart.snapshots()
+            # The first pair of a snapshot is not stored.
+            assert node.stored_rows() == sum(len(pairs) - 1 for pairs in snapshots.values())
+    assert len(node.states) > 1
+    for partition, state in node.states.items():
+        for table_id in set(TABLES) - state.dropped_tables:
+            own = [(key, items.get((table_id, key))) for key in KEYS if owners[key] == partition]
+            assert list(state.rows_after(table_id, b"")) == [pair for pair in own if pair[1]]
+    for partition in list(node.states):
+        node.states.pop(partition).delete()
+        node.end_turn()
+    assert node.stored_rows() == 0
+
+
+def test_a_table_that_a_child_encrypts_is_encrypted_under_the_prefix_of_its_parent():
+    node = Node(shares=True)
+    split = log_pb2.Split(child=2, first_hash=KEYS[9][:16], parent_first_hash=bytes(16))
+    node.apply(1, log_pb2.LogEntry(version=SPLIT_ENTRY_VERSION, split=split))
+    entry = log_pb2.LogEntry(version=ENCRYPTION_ENTRY_VERSION)
+    entry.encrypt_tables.add(table_id=1, partition_key_type=catalog_pb2.KEY_S)
+    entry.mutations.add(table_id=1, key=KEYS[9], item=b"secret")
+    node.apply(2, entry)
+    assert node.states[2].get(keyspace.item_key(1, KEYS[9])) == b"secret"
+    assert not any(b"secret" in value or b"key" in key for key, value in node.disk.scan(Family.DATA, b"", b"\xff"))

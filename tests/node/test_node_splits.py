@@ -1,0 +1,179 @@
+"""A split on real hosts: the child's replicas start, elect a leader and keep their rows, whatever the parent's do."""
+
+from __future__ import annotations
+
+import pytest
+from moving_support import GROUP, Asker, MovingCluster
+
+from node.identity import claim
+from node.splitting.duties import start_splits, unrecorded
+from node.storage.memory import MemoryStore
+from replication.ports import Family
+from replication.rebuild import read_mark
+from wire import catalog_pb2, data_pb2
+
+pytestmark = pytest.mark.unit
+
+CHILD = 3
+CUT = b"m" + bytes(15)
+LOW, HIGH = "apple", "zebra"
+FIRST_NODES = ("n1", "n2", "n3")
+
+
+@pytest.fixture
+def cluster():
+    made = MovingCluster()
+    made.hand_to("n1")
+    assert made.write(LOW, "low")
+    assert made.write(HIGH, "high")
+    return made
+
+
+def start_split(cluster):
+    plan = catalog_pb2.SplitPartition(partition=GROUP, first_hash=CUT, count_max=64)
+    cluster.catalog.apply(catalog_pb2.CatalogCommand(split_partition=plan))
+    start_splits(cluster.wait_leader(), cluster.catalog.catalog, cluster.clock.monotonic())
+
+
+def record_split(cluster, node_id):
+    for split in unrecorded(cluster.catalog.catalog, GROUP, cluster.host(node_id).replicas[GROUP].state.lineage):
+        cluster.catalog.apply(catalog_pb2.CatalogCommand(set_split=split))
+
+
+def child_leader(cluster, within_s=30.0):
+    def find():
+        hosts = [one.host for one in cluster.machines.values() if one.host and one.node_id not in cluster.cut]
+        return next((one for one in hosts if CHILD in one.replicas and one.group(CHILD).is_ready_leader), None)
+
+    cluster.until(lambda: find() is not None, "the child has a leader", within_s)
+    return find()
+
+
+def ask(cluster, host, partition, kind, key, value=""):
+    asker = Asker(host)
+    number = asker.ask(kind, key, value, partition)
+    cluster.run(0.2)
+    host.session_closed(asker)
+    return asker.answers()[number]
+
+
+def read_child(cluster):
+    return ask(cluster, child_leader(cluster), CHILD, data_pb2.GET_STRONG, HIGH).item
+
+
+def copies_of(cluster, node_id, value):
+    return sum(stored == value for _, stored in cluster.machines[node_id].store.scan(Family.DATA, b"", b"\xff"))
+
+
+def shares_rows(cluster, node_id):
+    return cluster.host(node_id).replicas[CHILD].state.lineage.is_shared
+
+
+def test_the_child_serves_the_moved_keys_before_any_election_timeout_and_nothing_is_copied(cluster):
+    start_split(cluster)
+    assert child_leader(cluster, within_s=0.25) is cluster.host("n1")
+    assert (read_child(cluster), cluster.read(LOW)) == (b"high", "low")
+    assert [copies_of(cluster, node_id, b"high") for node_id in FIRST_NODES] == [1, 1, 1]
+    for kind in (data_pb2.GET_STRONG, data_pb2.GET_EVENTUAL, data_pb2.PUT, data_pb2.DELETE):
+        result = ask(cluster, cluster.host("n1"), GROUP, kind, HIGH, "lost")
+        assert result.status == data_pb2.MOVED
+        assert [(one.partition, one.first_hash) for one in data_pb2.Moved.FromString(result.item).children] == [
+            (CHILD, CUT)
+        ]
+
+
+def test_followers_that_are_delayed_on_purpose_do_not_delay_the_child(cluster):
+    for node_id in FIRST_NODES:
+        cluster.host(node_id).group(GROUP).late_commits.delay_s = 60.0
+    start_split(cluster)
+    child_leader(cluster, within_s=0.25)
+
+
+@pytest.mark.parametrize("steps", range(1, 12))
+def test_a_power_loss_everywhere_at_any_step_loses_nothing(cluster, steps):
+    start_split(cluster)
+    for _ in range(steps):
+        cluster.step()
+    for node_id in FIRST_NODES:
+        cluster.crash(node_id)
+    for node_id in FIRST_NODES:
+        cluster.start(node_id)
+    cluster.wait_leader()
+    cluster.step()
+    start_split(cluster)
+    assert (read_child(cluster), cluster.read(LOW)) == (b"high", "low")
+
+
+def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_the_catalog(cluster):
+    cluster.isolate("n3")
+    start_split(cluster)
+    child_leader(cluster)
+    for number in range(200):
+        assert cluster.write(f"a{number}", "filler")
+    cluster.crash("n1", power_loss=False)
+    cluster.heal("n3")
+    assert read_child(cluster) == b"high"
+    assert not shares_rows(cluster, "n3")
+    assert copies_of(cluster, "n3", b"high") == 1
+
+
+def test_a_node_whose_log_has_the_split_keeps_the_rows_although_it_gets_a_snapshot(cluster):
+    cluster.isolate("n3")
+    last_index = cluster.host("n1").group(GROUP).journal.last_index
+    start_split(cluster)
+    cluster.until(lambda: cluster.host("n2").group(GROUP).journal.durable_index > last_index, "n2 has the entry")
+    cluster.until(lambda: CHILD in cluster.host("n1").replicas, "n1 has split")
+    cluster.crash("n2")
+    cluster.heal("n3")
+    cluster.hand_to("n1")
+    for number in range(200):
+        assert cluster.write(f"a{number}", "filler")
+    assert cluster.host("n1").group(GROUP).journal.first_index > last_index + 1
+    cluster.start("n2")
+    cluster.until(lambda: cluster.host("n2").replicas[GROUP].state.generation > 1, "n2 has installed a snapshot")
+    assert shares_rows(cluster, "n2")
+
+
+def test_a_parent_that_leaves_a_node_and_returns_spares_the_rows_of_its_child(cluster):
+    start_split(cluster)
+    child_leader(cluster)
+    record_split(cluster, "n1")
+    for nodes, low_copies in ((("n1", "n2", "n4"), 0), (FIRST_NODES, 1)):
+        cluster.move(*nodes)
+        cluster.until(lambda nodes=nodes: cluster.is_on(*nodes), "the parent has moved")
+        cluster.crash("n3", power_loss=False)
+        cluster.start("n3")
+        cluster.run(1.0)
+        assert (copies_of(cluster, "n3", b"low"), copies_of(cluster, "n3", b"high")) == (low_copies, 1)
+        assert ask(cluster, cluster.host("n3"), CHILD, data_pb2.GET_EVENTUAL, HIGH).item == b"high"
+        # It got the parent's log, with the split in it, but was never a member of the child.
+        assert CHILD not in cluster.host("n4").replicas
+        assert copies_of(cluster, "n4", b"high") == 0
+
+
+def lose_disk(cluster, node_id):
+    cluster.crash(node_id)
+    store = cluster.machines[node_id].store = MemoryStore()
+    claim(store, node_id=node_id, cluster_id="c-1", partitions={GROUP: FIRST_NODES}, rebuild_nonce=7)
+    cluster.start(node_id)
+
+
+def test_a_child_that_a_lost_disk_may_have_had_does_not_vote_before_it_is_rebuilt(cluster):
+    start_split(cluster)
+    child_leader(cluster)
+    lose_disk(cluster, "n3")
+    host = cluster.host("n3")
+    cluster.until(lambda: CHILD in host.replicas, "n3 has the child again")
+    assert not host.group(CHILD).may_lead
+    cluster.until(lambda: host.group(CHILD).may_lead, "the child is rebuilt")
+    assert copies_of(cluster, "n3", b"high") == 1
+
+
+def test_nodes_that_were_rebuilt_before_a_split_start_the_child_intact(cluster):
+    for node_id in ("n2", "n3"):
+        lose_disk(cluster, node_id)
+        cluster.until(lambda node_id=node_id: cluster.host(node_id).group(GROUP).may_lead, "it is rebuilt")
+        cluster.run(0.5)
+    start_split(cluster)
+    child_leader(cluster, within_s=0.25)
+    assert [read_mark(cluster.machines[node_id].store, CHILD) for node_id in FIRST_NODES] == [None] * 3

@@ -1,0 +1,83 @@
+"""The catalog plans and records splits, and a router's map can be ahead of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from router.routing.catalog_copy import CatalogCopy
+from topology import splits
+from topology.catalog import CatalogState
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+
+pytestmark = pytest.mark.unit
+
+NODES = ("n1", "n2", "n3")
+
+
+def at(first_byte):
+    return bytes([first_byte]) + bytes(15)
+
+
+@pytest.fixture
+def state():
+    catalog = pb.Catalog(cluster_id="c", nodes=[pb.Node(id=one, az=f"az-{one}") for one in NODES])
+    for number, first_hash in enumerate([at(0), at(0), at(128)]):
+        catalog.partitions.add(id=number, first_hash=first_hash, replicas=NODES, preferred_leader="n2", generation=1)
+    made = CatalogState()
+    made.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=catalog)))
+    return made
+
+
+def plan(state, partition, first_hash, count_max=64):
+    command = pb.SplitPartition(partition=partition, first_hash=first_hash, count_max=count_max)
+    return state.apply(pb.CatalogCommand(split_partition=command))
+
+
+def record(state, parent, child, first_hash):
+    command = pb.SetSplit(parent=parent, child=child, first_hash=first_hash, replicas=NODES)
+    return state.apply(pb.CatalogCommand(set_split=command))
+
+
+def test_the_ring_changes_when_a_split_is_recorded_and_repeating_either_command_changes_nothing(state):
+    assert splits.middle_of(state.catalog, 2) == at(192)
+    for partition, first_hash in ((2, at(192)), (1, at(64))):
+        plan(state, partition, first_hash)
+    assert splits.ring_of(state.catalog).ids == (1, 2)
+    record(state, 1, 4, at(64))
+    record(state, 2, 3, at(192))
+    version = state.version
+    assert {plan(state, 1, at(64)).outcome, record(state, 1, 4, at(64)).outcome} == {pb.CATALOG_OK}
+    assert (state.version, splits.has_plans(state.catalog)) == (version, False)
+    assert (splits.ring_of(state.catalog).ids, splits.founding_ring(state.catalog).ids) == ((1, 4, 2, 3), (1, 2))
+
+
+@pytest.mark.parametrize(
+    ("partition", "first_hash", "count_max", "reason"),
+    [
+        (0, at(1), 64, "holds the catalog"),
+        (9, at(1), 64, "no partition 9"),
+        (2, at(127), 64, "outside the range"),
+        (2, b"\xff", 64, "outside the range"),
+        (2, at(128), 64, "left empty"),
+        (1, at(2), 64, "already being split"),
+        (2, at(129), 3, "already has 3 partitions"),
+    ],
+)
+def test_an_impossible_split_is_refused_with_its_reason(state, partition, first_hash, count_max, reason):
+    plan(state, 1, at(64))
+    version = state.version
+    result = plan(state, partition, first_hash, count_max)
+    assert (result.outcome, state.version) == (pb.CATALOG_SPLIT_REFUSED, version)
+    assert reason in result.reason
+
+
+def test_a_router_keeps_the_children_that_it_has_heard_of_until_the_catalog_has_them(state):
+    copy = CatalogCopy()
+    copy.replace(state.catalog)
+    moved = data_pb2.Moved(children=[data_pb2.ChildRange(partition=3, first_hash=at(64))])
+    assert (copy.learn_split(1, moved), copy.learn_split(1, moved)) == (True, False)
+    for step in (lambda: plan(state, 1, at(64)), lambda: record(state, 1, 3, at(64))):
+        step()
+        assert copy.replace(state.catalog)
+        assert (copy.partition_map.locate(at(65)), copy.partition_map.splits) == (3, {1: 1, 2: 0, 3: 0})
