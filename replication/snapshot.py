@@ -49,6 +49,18 @@ def decode_pairs(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
         position += value_length
 
 
+class _PairCounter:
+    """A generator of the sender itself would form a reference cycle, which keeps an abandoned scan open."""
+
+    def __init__(self) -> None:
+        self.count = 0
+
+    def counted(self, pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+        for pair in pairs:
+            self.count += 1
+            yield pair
+
+
 class SnapshotSender:
     """One snapshot on its way to one follower."""
 
@@ -68,18 +80,14 @@ class SnapshotSender:
         self._membership = membership
         self._window_chunks = settings.snapshot_window_chunks
         # Totals so far, for progress reports.
-        self.sent_bytes = self.read_pairs = 0
+        self.sent_bytes = 0
+        self.read_pairs = _PairCounter()
         # The speed limit holds back the next chunk until then.
         self.due_at = now
-        self._chunks = encode_pairs(self._counted(machine.snapshot()), settings.snapshot_chunk_bytes)
+        self._chunks = encode_pairs(self.read_pairs.counted(machine.snapshot()), settings.snapshot_chunk_bytes)
         self._ahead: bytes | None = next(self._chunks)
         self._sent = 0
         self._acknowledged = 0
-
-    def _counted(self, pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-        for pair in pairs:
-            self.read_pairs += 1
-            yield pair
 
     @property
     def has_room(self) -> bool:
@@ -172,7 +180,7 @@ class SnapshotSenders:
 
     def progress(self) -> dict[str, tuple[int, int]]:
         """The bytes sent and the pairs read so far, by follower."""
-        return {peer: (sender.sent_bytes, sender.read_pairs) for peer, sender in self._senders.items()}
+        return {peer: (sender.sent_bytes, sender.read_pairs.count) for peer, sender in self._senders.items()}
 
     def acknowledged(self, peer: str, message: Message, now: float) -> bool:
         """Take a SNAPSHOT_ACK; true when more chunks may go."""

@@ -187,6 +187,7 @@ class History:
         elif which == "seal":
             stream.stored.is_sealed = True
         elif which in ("close", "drop"):
+            stream.snapshot = None
             stream.close_shard(hybrid_time)
         elif which == "trim":
             stream.trim(command.trim)
@@ -204,6 +205,11 @@ class History:
     def split(self, partition: int, hybrid_time: int, log_index: int) -> dict[int, data_pb2.StreamShards]:
         """This partition splits. Returns what its child starts with, by stream id."""
         return {one: stream.split(partition, hybrid_time, log_index) for one, stream in sorted(self.streams.items())}
+
+    def release_snapshots(self) -> None:
+        """This history is no longer used. A snapshot keeps obsolete files, so it must not wait for the collector."""
+        for stream in self.streams.values():
+            stream.snapshot = None
 
     def _take_snapshot(self, stream: StreamRecords) -> None:
         holders = [one for one in self.streams.values() if one.snapshot is not None or one is stream]

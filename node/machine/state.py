@@ -230,6 +230,7 @@ class PartitionState:
 
     def delete(self) -> None:
         """Add the deletion of all generations to the batch. The state must not be used afterwards."""
+        self.history.release_snapshots()
         if self.lineage.is_shared:
             self._delete_generation()
         for start, end in ranges_around(self.group_id, self._shared.in_range_of(self.group_id)):
@@ -289,6 +290,7 @@ class PartitionState:
         """Called after the batch is written, which makes the applied entries readable."""
         if self._read_prefix is not self._prefix:
             self._read_prefix, self._read_rows_prefix = self._prefix, self.lineage.rows_prefix
+            self.history.release_snapshots()
             self.history = History(self._store, self._prefix, self.lineage)
             self._applier = self._new_applier()
         self.history.batch_written(self._hybrid_time)

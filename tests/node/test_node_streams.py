@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from typing import Any
 
 import pytest
@@ -343,6 +344,25 @@ def test_a_page_of_a_base_says_of_when_it_is(recorded: Partition) -> None:
     assert page(recorded, time_min=now + 1) is page(restarted, needs_snapshot=True) is None
     recorded.command(has_base=True)
     assert page(recorded, needs_snapshot=True) is None
+
+
+@pytest.mark.parametrize("end", ["has_base", "close", "drop", "install", "delete"])
+def test_a_snapshot_is_released_although_something_still_refers_to_its_stream(recorded: Partition, end: str) -> None:
+    recorded.turn()
+    state = recorded.state
+    stream = state.history.streams[STREAM]
+    snapshot = weakref.ref(stream.snapshot)
+    if end == "install":
+        installer = state.begin_install()
+        for key, value in state.snapshot():
+            installer.put(key, value)
+        installer.commit(state.applied_index)
+        recorded.turn()
+    elif end == "delete":
+        state.delete()
+    else:
+        recorded.command(**{end: True})
+    assert snapshot() is None
 
 
 def test_a_pause_records_nothing_keeps_the_snapshot_and_outlasts_a_restart(recorded: Partition) -> None:

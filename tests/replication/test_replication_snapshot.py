@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterator
 
 import pytest
@@ -270,3 +271,18 @@ def test_a_speed_limit_spaces_the_chunks_and_is_no_stall(senders: SnapshotSender
     assert senders.take_due(now) == ["n2"]
     assert [message.sequence for message in senders.next_messages("n2", 6, now, bytes_per_s=1)] == [1]
     assert senders.take_due(1000.0) == [], "the window is full, so only an acknowledgement can release a chunk"
+
+
+def test_an_abandoned_snapshot_ends_its_scan_without_the_garbage_collector() -> None:
+    scans: weakref.WeakSet[Iterator[Pair]] = weakref.WeakSet()
+
+    class Watched(Machine):
+        def snapshot(self) -> Iterator[Pair]:
+            scans.add(scan := (pair for pair in self.pairs))
+            return scan
+
+    senders = SnapshotSenders(Watched(PAIRS), SETTINGS)
+    begin(senders)
+    assert scans
+    senders.drop("n2")
+    assert not scans
