@@ -1,7 +1,7 @@
 """One partition of a member on its way to one peer: the outbox, and a copy where that does not tell everything.
 
 Invariants: the cursor moves only behind what the peer has made durable, and is true at every `await`; sending anything
-twice does no harm.
+twice does no harm. After a split, the child's writes follow those that the parent took before it.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from typing import Final, NamedTuple
 from dynamo.errors import DynamoError
 from dynamo.keys import PARTITION_HASH_BYTES
 from dynamo.limits import STREAM_RECORDS_MAX
-from services.global_tables.cursors import Cursor, last_written
+from services.global_tables.cursors import Cursors, last_written
 from services.global_tables.merging import merge_into, outbox_state, read_versions
 from services.global_tables.receiving import SHIP
 from services.global_tables.sender import Sender
+from services.jobs.cluster import PartitionMoved
 from topology.region_links import link_between
 from wire import catalog_pb2, data_pb2
 from wire.versions import member_of, rows_of_outbox
@@ -40,17 +41,19 @@ class Feed:
     """Made anew, from the same cursor, when the epoch changes."""
 
     def __init__(
-        self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursor: Cursor, turns: asyncio.Semaphore
+        self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursors: Cursors, turns: asyncio.Semaphore
     ) -> None:
-        """`turns` bounds the pages that all feeds of this peer hold."""
+        """`cursors` must cover the current map. `turns` bounds the pages that all feeds of this peer hold."""
         self.partition = partition
-        self.cursor = cursor
+        self.cursor = cursor = cursors.by_partition[partition]
         self.copied_items = 0
         # Why the last try failed.
         self.problem = ""
         self._sender = sender
         self._cluster = sender.cluster
         self._peer = peer
+        self._cursors = cursors
+        self._splits = self._cluster.partition_map.splits[partition]
         self._turns = turns
         self._sightings: deque[_Sighting] = deque()
         self._copied_key = bytes.fromhex(cursor.copied_hash or "")
@@ -63,6 +66,9 @@ class Feed:
         while True:
             try:
                 has_more = await self._step()
+            except PartitionMoved:
+                self._follow_split()
+                continue
             except DynamoError as error:
                 self.problem = error.message
                 await asyncio.sleep(pause_s)
@@ -73,19 +79,29 @@ class Feed:
                 # All feeds wake together, so that their questions share frames.
                 await asyncio.sleep(LOOK_S - (self._cluster.clock.monotonic() + LOOK_S / 2) % LOOK_S + LOOK_S / 2)
 
+    def _follow_split(self) -> None:
+        """Hand the moved range over to the cursors of the children."""
+        partition_map = self._cluster.partition_map
+        self._cursors.cover(partition_map)
+        self._splits = partition_map.splits[self.partition]
+
     async def _step(self) -> bool:
         """Send a page of each kind; whether more is due."""
-        sender, cursor = self._sender, self.cursor
+        sender, cursor, partition = self._sender, self.cursor, self.partition
         if cursor.epoch != sender.epoch:
             # What a removed region has sent here and nowhere else is in the copy; it must send nothing behind that.
-            await merge_into(self._cluster, sender.outbox_id, self.partition, data_pb2.Merge(epoch=sender.epoch))
-        state = await outbox_state(self._cluster, sender.outbox_id, self.partition)
+            await merge_into(
+                self._cluster, sender.outbox_id, partition, self._splits, data_pb2.Merge(epoch=sender.epoch)
+            )
+        state = await outbox_state(self._cluster, sender.outbox_id, partition, self._splits)
         if not state.opened_time:
             return False
         if cursor.epoch != sender.epoch or cursor.position < state.trimmed_position:
             self._begin_copy(state)
         self._copy_time = self._copy_time or state.applied_time
         self._note(state.newest_position)
+        if not self._cursors.follows_parent(partition, state.parent_position):
+            return False
         due = self._due_position()
         if self.problem:
             # A page for a peer that is still away would be read in vain, every second.
@@ -100,7 +116,7 @@ class Feed:
     def _begin_copy(self, state: data_pb2.RecordingState) -> None:
         cursor = self.cursor
         if cursor.epoch < 0 or cursor.position < state.trimmed_position:
-            cursor.position = last_written(state)
+            self._cursors.skip_to(self.partition, last_written(state))
         cursor.epoch, cursor.copied_hash = self._sender.epoch, ""
         self._copied_key, self._copy_time, self.copied_items = b"", state.applied_time, 0
 
@@ -145,7 +161,9 @@ class Feed:
 
     async def _send_copy(self, state: data_pb2.RecordingState) -> None:
         sender = self._sender
-        rows = await read_versions(self._cluster, sender.outbox_id, self.partition, self._copied_key, self._copy_time)
+        rows = await read_versions(
+            self._cluster, sender.outbox_id, self.partition, self._splits, self._copied_key, self._copy_time
+        )
         if not rows.keys:
             # A new member whose clock is late must not write below a horizon: nobody would take that.
             await sender.send(self._peer, SHIP, clock=state.clock)

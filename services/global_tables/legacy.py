@@ -195,7 +195,7 @@ def _schema(description: Json) -> list[object]:
 
 def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Json]) -> None:
     """Each keeps its read capacity."""
-    check_room(group, len(joining), cluster.settings.partitions.count)
+    check_room(group, len(joining), cluster.settings.partitions.count_limit)
     for region, table in joining.items():
         member_id = new_member_id(cluster)
         group.members.add(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from dynamo.errors import service_unavailable, validation
 from dynamo.keys import PARTITION_HASH_BYTES
-from services.global_tables.cursors import last_written, saved_cursor
+from services.global_tables.cursors import Cursors, last_written
 from services.global_tables.groups import hear_from
 from services.global_tables.membership import has_hand_over
 from services.global_tables.merging import merge, outbox_id_of
@@ -71,10 +71,9 @@ async def settle(cluster: Cluster, call: RegionCall) -> bytes:
     table, group, time = await _take(cluster, call)
     states = await cluster.recording_states(outbox_id_of(cluster, table))
     job = await cluster.jobs.get(REPLICATION, job_id_of(group))
+    due = {partition: min(time, last_written(state)) for partition, state in states.items()}
     is_sent = job is not None and all(
-        saved_cursor(job.progress, peer, partition).has_sent(epoch_of(group), min(time, last_written(state)))
-        for peer in peers_of(group)
-        for partition, state in states.items()
+        Cursors(job.progress, peer).have_sent(epoch_of(group), due) for peer in peers_of(group)
     )
     return members_digest(group) if is_sent else b""
 

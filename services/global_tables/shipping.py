@@ -8,12 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Set
 from contextlib import suppress
-from dataclasses import astuple
 from typing import Final
 
 from dynamo.errors import DynamoError
-from router.operations.streams.partitions import data_partitions
-from services.global_tables.cursors import last_written, peer_key, saved_cursor
+from services.global_tables.cursors import Cursors, last_written, peer_key
 from services.global_tables.feed import LOOK_S, Feed
 from services.global_tables.horizon import advance_horizon
 from services.global_tables.merging import seal_outbox
@@ -37,7 +35,8 @@ class Shipper:
         self._cluster = context.cluster
         self._lease = lease
         self._table_id = table_id
-        # By the peer's id, in the order of the partitions.
+        # By the peer's id.
+        self._cursors: dict[int, Cursors] = {}
         self._feeds: dict[int, list[Feed]] = {}
         # By partition, set by `seal`.
         self._last_writes: dict[int, int] | None = None
@@ -56,7 +55,7 @@ class Shipper:
 
     def has_copied(self, member_id: int) -> bool:
         """Whether a peer has all that was here when it joined."""
-        return member_id in self._feeds and all(feed.cursor.copied_hash is None for feed in self._feeds[member_id])
+        return member_id in self._cursors and self._cursors[member_id].have_copied()
 
     async def seal(self) -> None:
         """Find the last write that a leaving member has to hand over."""
@@ -72,8 +71,8 @@ class Shipper:
 
     def has_handed_over(self, member_id: int, epoch: int) -> bool:
         """Whether a peer has everything up to the writes that `seal` found."""
-        feeds, last = self._feeds.get(member_id), self._last_writes
-        return bool(feeds and last and all(feed.cursor.has_sent(epoch, last[feed.partition]) for feed in feeds))
+        cursors, last = self._cursors.get(member_id), self._last_writes
+        return cursors is not None and last is not None and cursors.have_sent(epoch, last)
 
     def positions(self, member_ids: Set[int]) -> list[tuple[int, str | None]]:
         """Changes whenever one of these peers has taken something."""
@@ -90,20 +89,29 @@ class Shipper:
     async def _ship(self, sender: Sender) -> None:
         """Until the members change."""
         progress = self._lease.job.progress
-        self._feeds = {peer.id: self._feeds_to(sender, peer) for peer in sender.peers}
-        work = [feed.run() for feeds in self._feeds.values() for feed in feeds]
+        self._cursors = {peer.id: Cursors(progress, peer) for peer in sender.peers}
+        self._feeds = {peer.id: [] for peer in sender.peers}
+        turns = {peer.id: asyncio.Semaphore(PAGES_MAX) for peer in sender.peers}
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(one) for one in (*work, self._trim(sender), advance_horizon(sender, progress))]
+            tasks = [group.create_task(one) for one in (self._trim(sender), advance_horizon(sender, progress))]
             while (now := self._sender()) is not None and members_digest(now.group) == members_digest(sender.group):
+                for peer in sender.peers:
+                    tasks += [group.create_task(one.run()) for one in self._add_feeds(sender, peer, turns[peer.id])]
                 await asyncio.sleep(LOOK_S)
                 self._report(sender)
             for task in tasks:
                 task.cancel()
 
-    def _feeds_to(self, sender: Sender, peer: catalog_pb2.Member) -> list[Feed]:
-        turns, progress = asyncio.Semaphore(PAGES_MAX), self._lease.job.progress
-        partitions = data_partitions(self._cluster.services)
-        return [Feed(sender, peer, one, saved_cursor(progress, peer, one), turns) for one in partitions]
+    def _add_feeds(self, sender: Sender, peer: catalog_pb2.Member, turns: asyncio.Semaphore) -> list[Feed]:
+        """Give each partition of the map a feed to this peer. Returns the new ones."""
+        partition_map, cursors, feeds = self._cluster.partition_map, self._cursors[peer.id], self._feeds[peer.id]
+        if len(feeds) == partition_map.count:
+            return []
+        cursors.cover(partition_map)
+        fed = {feed.partition for feed in feeds}
+        added = [Feed(sender, peer, one, cursors, turns) for one in partition_map.splits if one not in fed]
+        feeds += added
+        return added
 
     def _report(self, sender: Sender) -> None:
         self._lease.job.progress["peers"] = {peer_key(peer): self._progress_of(peer) for peer in sender.peers}
@@ -116,7 +124,7 @@ class Shipper:
             "is_copying": not self.has_copied(peer.id),
             "copied_items": sum(feed.copied_items for feed in feeds),
             "problem": max(feed.problem for feed in feeds),
-            "cursors": {str(feed.partition): astuple(feed.cursor) for feed in feeds},
+            "cursors": self._cursors[peer.id].to_json(),
         }
 
     async def _trim(self, sender: Sender) -> None:
@@ -131,6 +139,10 @@ class Shipper:
             for partition, position in sent.items():
                 if position > trimmed.get(partition, 0):
                     mark = data_pb2.RecordingMark(shipped_position=position).SerializeToString()
+                    # A child has none of these rows, so any map will do.
+                    splits = self._cluster.partition_map.splits[partition]
                     with suppress(DynamoError):
-                        await self._cluster.ask(data_pb2.RECORDING_MARK, partition, sender.outbox_id, mark)
+                        await self._cluster.ask(
+                            data_pb2.RECORDING_MARK, partition, sender.outbox_id, mark, splits=splits
+                        )
                         trimmed[partition] = position

@@ -43,7 +43,7 @@ def check_staying(table: TableInfo, member: pb.Member) -> None:
 
 
 def check_room(group: pb.GlobalTable, added: int, partitions: int) -> None:
-    """For so many more replicas, in a cluster of so many partitions."""
+    """For so many more replicas, in a cluster that can split into so many partitions."""
     replicas_max = min(REPLICAS_MAX, 1 + CURSORS_MAX // partitions)
     if len(replicas_of(group)) + added > replicas_max or len(group.members) + added > MEMBERS_MAX:
         raise limit_exceeded(

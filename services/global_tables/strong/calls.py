@@ -20,9 +20,7 @@ COPY: Final = "journal_copy"
 
 def partition_of(cluster: Cluster, key: bytes) -> int:
     """That of an item of a table in the cluster's catalog."""
-    partition_map = cluster.copy.partition_map
-    assert partition_map is not None, "a table and the map come from the same catalog"
-    return partition_map.locate(partition_hash(key))
+    return cluster.partition_map.locate(partition_hash(key))
 
 
 def addressed(request: pb.JournalRequest, member_id: int) -> bytes:
@@ -35,8 +33,10 @@ async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: 
     jobs = cluster.copy.tables.find(SYSTEM_REGION, TABLE)
     if jobs is None:
         raise service_unavailable("The region has no journals")
-    partition = partition_of(cluster, SCHEMA.item_key_of_key(row_key(member_id, HEAD)))
-    return await cluster.ask(data_pb2.JOURNAL, partition, jobs.table_id, request, issued_at=issued_at)
+    # All rows of an acceptor have this key's hash. Without it, a parent would go on answering after a split.
+    key = SCHEMA.item_key_of_key(row_key(member_id, HEAD))
+    partition = partition_of(cluster, key)
+    return await cluster.ask(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
 
 
 async def ask_member(

@@ -6,6 +6,7 @@ import asyncio
 import copy
 import random
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from hashlib import blake2b
 from itertools import combinations
 from typing import Any, Final
@@ -17,7 +18,7 @@ from services.global_tables.hashes import own_key
 from services.global_tables.merging import merge
 from services.global_tables.strong.calls import COPY, SUBMIT, addressed, ask_here, ask_member, partition_of
 from services.global_tables.strong.site import BATCH_BYTES_MAX
-from services.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster, PartitionMoved
 from topology.journals import seated
 from topology.region_links import link_between
 from topology.tables import TableInfo
@@ -114,6 +115,12 @@ class ClusterSite:
         return reply
 
     async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
+        while True:
+            # A trial changes nothing, so all of it can be repeated with the new map.
+            with suppress(PartitionMoved):
+                return await self._try_by_one_map(writes)
+
+    async def _try_by_one_map(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
         cluster, table = self._cluster, self._current()
         by_partition: dict[int, list[data_pb2.Operation]] = {}
         for public in writes:

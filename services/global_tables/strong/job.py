@@ -76,7 +76,7 @@ async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
     """A time behind every write that did not go through the journal, when all of them are applied."""
 
     async def marked_states() -> dict[int, data_pb2.RecordingState]:
-        await asyncio.gather(*[cluster.ask(data_pb2.RECORDING_MARK, partition, outbox_id) for partition in states])
+        await cluster.ask_all(data_pb2.RECORDING_MARK, outbox_id)
         return await cluster.recording_states(outbox_id)
 
     while True:
@@ -88,7 +88,8 @@ async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
     judged = await marked_states()
     while True:
         states = await marked_states()
-        if all(state.closed_time > judged[partition].applied_time for partition, state in states.items()):
+        # A child that was born since then has no open transaction.
+        if all(states[partition].closed_time > state.applied_time for partition, state in judged.items()):
             return max(state.applied_time for state in states.values())
         await asyncio.sleep(FOLLOW_S)
 

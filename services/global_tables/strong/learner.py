@@ -80,6 +80,7 @@ class Learner:
         # By chance: the one that is furthest may be lost since it said so.
         source = self._site.rng.choice(sources)
         slot = heads[source].applied_slot
+        # Current routers present their ring as one partition. Older releases count their real ones.
         request, partitions, failures = pb.CopyRequest(), 1, 0
         while request.partition_place < partitions:
             try:

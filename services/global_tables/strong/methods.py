@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import Final
 
 from dynamo.errors import service_unavailable
-from router.operations.streams.partitions import data_partitions
 from router.regions.calls import RegionCall
 from services.global_tables.hashes import own_key, public_rows
 from services.global_tables.merging import outbox_id_of, outbox_state, read_versions
 from services.global_tables.strong.calls import ASK, COPY, SUBMIT, ask_here
 from services.global_tables.strong.port import roles_of
-from services.jobs.cluster import Cluster, RegionHandler
+from services.jobs.cluster import Cluster, PartitionMoved, RegionHandler
 from topology.tables import TableInfo
+from wire import data_pb2
 from wire import journal_pb2 as pb
+
+# A copy asks this many partitions at once while it finds only empty ones.
+PARTITIONS_ASKED_MAX: Final = 16
 
 
 def _replica(cluster: Cluster, region: str, request: pb.Submission | pb.CopyRequest) -> TableInfo:
@@ -41,12 +46,34 @@ async def _copy(cluster: Cluster, call: RegionCall) -> bytes:
     request = pb.CopyRequest.FromString(call.body)
     table = _replica(cluster, call.target, request)
     outbox_id, schema = outbox_id_of(cluster, table), table.key_schema
-    partitions = sorted(data_partitions(cluster.services))
-    partition = partitions[request.partition_place]
-    time_min = (await outbox_state(cluster, outbox_id, partition)).applied_time
-    rows = await read_versions(cluster, outbox_id, partition, own_key(schema, request.after), time_min)
-    rows = await public_rows(schema, rows, cluster.offload)
-    return pb.CopyPage(rows=rows, partitions=len(partitions)).SerializeToString()
+    rows = await _rows_after(cluster, outbox_id, own_key(schema, request.after))
+    # The whole ring counts as the last partition. The place is above 0 only if an older router has begun this copy.
+    page = pb.CopyPage(rows=await public_rows(schema, rows, cluster.offload), partitions=request.partition_place + 1)
+    return page.SerializeToString()
+
+
+async def _rows_after(cluster: Cluster, outbox_id: int, after: bytes) -> data_pb2.VersionedRows:
+    """The next items and tombstones in the order of the ring; none at its end."""
+    while True:
+        with suppress(PartitionMoved):
+            return await _rows_by_one_map(cluster, outbox_id, after)
+
+
+async def _rows_by_one_map(cluster: Cluster, outbox_id: int, after: bytes) -> data_pb2.VersionedRows:
+    partition_map = cluster.partition_map
+
+    async def read(partition: int) -> data_pb2.VersionedRows:
+        splits = partition_map.splits[partition]
+        state = await outbox_state(cluster, outbox_id, partition, splits)
+        return await read_versions(cluster, outbox_id, partition, splits, after, state.applied_time)
+
+    partitions, count = [one.partition for one in partition_map.slices(after, b"")], 1
+    while partitions:
+        for rows in await asyncio.gather(*map(read, partitions[:count])):
+            if rows.keys:
+                return rows
+        partitions, count = partitions[count:], min(2 * count, PARTITIONS_ASKED_MAX)
+    return data_pb2.VersionedRows()
 
 
 METHODS: Final[dict[str, RegionHandler]] = {ASK: _ask, SUBMIT: _submit, COPY: _copy}
