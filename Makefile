@@ -145,7 +145,7 @@ settings: $(TESTS)
 #   DAX=1           a cluster of DAX cache nodes
 #   MIXED=1         all of these kinds and ordinary runs, in turn
 sim: $(TESTS)
-	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(THROTTLING),--throttling) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(THROTTLING),--throttling) $(if $(SPLITS),--splits $(SPLITS)) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)

@@ -29,15 +29,18 @@ EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130
 
 
-def _repeat_with(seed: int, only: str) -> str:
-    return f"repeat with: make sim SEED={seed}" + (f" {only.upper()}=1" if only else "")
+def _repeat_with(seed: int, only: str, splits: str) -> str:
+    options = (f" {only.upper()}=1" if only else "") + (f" SPLITS={splits}" if splits else "")
+    return f"repeat with: make sim SEED={seed}{options}"
 
 
-def explain(report: Report, *, group: int | None = None, key: str | None = None, only: str = "") -> str:
+def explain(
+    report: Report, *, group: int | None = None, key: str | None = None, only: str = "", splits: str = ""
+) -> str:
     """A run with what led to its end: its story, narrowed to a group or a key, and how to repeat it."""
     lines = report.story.of(group=group, key=key) if report.story is not None else []
     story = "\n".join(map(str, lines))
-    return f"{story}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only)}"
+    return f"{story}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"
 
 
 def write(text: str) -> None:
@@ -46,12 +49,12 @@ def write(text: str) -> None:
     sys.stdout.flush()
 
 
-def replay(seed: int, group: int | None, key: str | None, only: str) -> int:
+def replay(seed: int, group: int | None, key: str | None, only: str, splits: str) -> int:
     """Run one seed here and tell its story; returns the exit status."""
     # What the nodes log of elections is in the story.
     logs.configure(component="simulation", level="critical")
-    report = run_seed(seed, Story(), only=only)
-    write(explain(report, group=group, key=key, only=only))
+    report = run_seed(seed, Story(), only=only, splits=bool(int(splits)) if splits else None)
+    write(explain(report, group=group, key=key, only=only, splits=splits))
     outcome = outcome_of(report)
     write(describe(outcome))
     return 0 if outcome.is_good else EXIT_FAILURE
@@ -76,14 +79,14 @@ def run_many(options: argparse.Namespace) -> int:
     def may_begin() -> bool:
         return next(begun) < seeds_min or seconds is None or monotonic() - started_at < seconds
 
-    with Pool(options.processes, [f"--{options.only}"] if options.only else []) as pool, shown:
+    with Pool(options.processes, [options.only, options.splits]) as pool, shown:
         for outcome in pool.run(iter(range(first, first + count)), may_begin):
             totals.add(outcome)
             last = outcome.seed
             if not outcome.is_good:
                 why = outcome.violation or "a history was too large to check"
                 kind = kind_of(outcome.seed, options.only)
-                shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind)}")
+                shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
             shown.advance(totals.seeds, totals.violations, monotonic() - started_at)
     elapsed_s = monotonic() - started_at
     if options.only == MIXED:
@@ -118,6 +121,9 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     for name, about in (SPECIAL | {MIXED: "alternate between ordinary runs and all the kinds above"}).items():
         only.add_argument(f"--{name}", dest="only", action="store_const", const=name, default="", help=about)
     parser.add_argument(
+        "--splits", choices=("0", "1"), default="", help="1 splits partitions in every seed, 0 in none (default: half)"
+    )
+    parser.add_argument(
         "--processes", type=int, default=usable_cores(), help="number of worker processes (default: one per core)"
     )
     options = parser.parse_args(arguments)
@@ -137,7 +143,7 @@ def main(arguments: list[str]) -> int:
     options = parse(arguments)
     try:
         if options.seed is not None:
-            return replay(options.seed, options.group, options.key, kind_of(options.seed, options.only))
+            return replay(options.seed, options.group, options.key, kind_of(options.seed, options.only), options.splits)
         return run_many(options)
     except KeyboardInterrupt:
         write("stopped")

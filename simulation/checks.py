@@ -27,11 +27,13 @@ from replication.read_barrier import SHORT_LEASE_S, lease_end
 from simulation.clock import DriftingClock
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.replay import LogReplay
+from simulation.splits.ranges import RangeChecks
+from simulation.splits.sums import RangeSums
 from simulation.transactions import TransactionChecks
 from simulation.trims import Trims
 from simulation.world import World
 from topology.placement import CATALOG_PARTITION
-from wire import catalog_pb2
+from wire import catalog_pb2, log_pb2
 
 if TYPE_CHECKING:
     from simulation.process import Process
@@ -84,6 +86,7 @@ class Checks:
         # (source, life of the target) -> epoch and number of the last frame.
         self._frames: dict[tuple[str, Process], tuple[int, int]] = {}
         self.transactions = TransactionChecks(world)
+        self.ranges = RangeChecks(world)
         self.trims = Trims()
         self.plaintext = PlaintextChecks(world)
         # Only where a workload asks for it.
@@ -156,6 +159,7 @@ class Checks:
         agreed = self._applied.get((group_id, index))
         if agreed is None:
             self._applied[group_id, index] = checksum
+            self.ranges.applied(group_id, log_pb2.LogEntry.FromString(payload))
             self.transactions.applied(group_id, payload)
             if self.replay is not None:
                 self.replay.applied(group_id, payload)
@@ -191,6 +195,7 @@ class Checks:
             self._check_members(name, group_id, replica)
             if replica.is_leader:
                 self._check_leader(name, group_id, node_id, replica)
+                self.ranges.leads(node_id, partition)
             if before is None or before[0] != marks[0]:
                 self.trims.learn_names(host.catalog)
                 self._check_state(name, partition, store)
@@ -269,8 +274,9 @@ class Checks:
         applied = keyspace.decode_applied(store.get(Family.META, keyspace.applied_key(group_id)))
         self.trims.look(group_id, replica.state.history, self._world.now)
         self.on_state(replica)
-        assert store.sums is not None
-        checksum = (applied.hybrid_time, store.sums.of(keyspace.prefix(group_id, applied.generation)))
+        assert isinstance(store.sums, RangeSums)
+        prefix = keyspace.prefix(group_id, applied.generation)
+        checksum = (applied.hybrid_time, store.sums.of_replica(prefix, replica.state.lineage))
         agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
         if agreed != checksum:
             raise self._world.violation(

@@ -21,6 +21,7 @@ from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unres
 from simulation.process import Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices
+from simulation.splits.held_reports import HeldReports
 from simulation.transactions import held_items
 from simulation.world import World
 from topology.catalog import bootstrap_catalog
@@ -73,12 +74,13 @@ class Cluster:
         self.checks = Checks(world)
         self.network = Network(world, self.checks, knobs.latency_s, knobs.resend_probability)
         self.pipes = Pipes(world, self.network, knobs.latency_s)
+        self.held_reports = HeldReports(world, knobs.split_report_delay_s)
         self.objects = Objects(world)
         self.objects.on_put = self.checks.plaintext.check_object
         self.root_key_file = MemorySecretFile(name="root.key")
         self.settings = cluster_settings(knobs)
         catalog = bootstrap_catalog(self.settings, CLUSTER_ID)
-        # Partition, the catalog's too -> the nodes that hold it.
+        # Partition, the catalog's too -> the nodes that held it at first.
         self.placement = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
         # Without those that are gone for good.
         self.machines: dict[str, Machine] = {}
@@ -111,6 +113,7 @@ class Cluster:
 
     def _check_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         self._catalog_checks.check(catalog)
+        self.checks.ranges.check_catalog(catalog)
         if self.knobs.encryption is not Encryption.NONE and self.checks.plaintext.learn(catalog):
             self.check_for_plaintext(node.id for node in catalog.nodes)
 
@@ -137,7 +140,7 @@ class Cluster:
 
     def _attach(self, process: Process) -> None:
         # Its daemons and its service keep it alive; the process keeps nothing of it.
-        NodeServices(process, self.settings, CLUSTER_ID, self.pipes)
+        NodeServices(process, self.settings, CLUSTER_ID, self.pipes, self.held_reports)
 
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
         """The newest one that a running node knows."""
@@ -159,7 +162,7 @@ class Cluster:
             return misplaced
         if encrypting := [table.name for table in catalog.tables if is_encrypting(table)]:
             return f"tables are still being encrypted: {encrypting}"
-        for group_id in self.placement:
+        for group_id in (partition.id for partition in catalog.partitions):
             holders = [host for host in hosts if group_id in host.replicas]
             replicas = [host.group(group_id) for host in holders]
             if any(replica.rebuild is not None for replica in replicas):

@@ -16,6 +16,7 @@ from simulation.moves import Operator
 from simulation.node_changes import NodeChanges
 from simulation.process import Machine
 from simulation.router import RouterMachine
+from simulation.splits.splitter import Splitter
 from simulation.torn import TornTransactions
 from simulation.world import World
 
@@ -50,6 +51,7 @@ class Faults:
         self.operator = Operator(cluster, cluster.world.random_stream("operator"))
         self.node_changes = NodeChanges(cluster, self.operator, self._lost_disks.can_survive_loss)
         self.key_changes = KeyChanges(cluster, self.operator)
+        self._splitter = Splitter(cluster, self.operator)
         self._actions: dict[Fault, Callable[[], None]] = {
             Fault.KILL: lambda: self._victim().crash(power_loss=False),
             Fault.POWER_LOSS: lambda: self._victim().crash(power_loss=True),
@@ -93,6 +95,7 @@ class Faults:
         """Break something soon, and again and again until `stop`."""
         self.node_changes.begin()
         self.key_changes.begin()
+        self._splitter.begin()
         self._act_soon()
 
     def _act_soon(self) -> None:
@@ -108,8 +111,9 @@ class Faults:
         self._act_soon()
 
     def finish(self, world: World) -> None:
-        """After `stop`: run the world until the changes of nodes and keys are complete. Raises Violation."""
+        """After `stop`: run the world until node changes, splits and key changes are complete. Raises Violation."""
         self.node_changes.finish(world)
+        self._splitter.finish(world)
         self.key_changes.finish(world)
 
     def stop(self) -> None:
@@ -119,6 +123,7 @@ class Faults:
         self._torn.stop()
         self.node_changes.stop()
         self.key_changes.stop()
+        self._splitter.stop()
         self._world.tell("faults end")
         self._network.heal_all()
         for machine in self._machines.values():

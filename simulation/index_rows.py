@@ -15,6 +15,7 @@ from dynamo.records import encode_record, record_json, record_size
 from dynamo.values import Item, decode_item, item_size
 from node.machine.state import PartitionState
 from simulation.table import TABLE_ID, TABLE_KEY, ring_over
+from topology.ring import PartitionRing
 from topology.tables import definition_of
 from wire import catalog_pb2, log_pb2
 
@@ -38,7 +39,7 @@ def rows_lacking(
     items: dict[int, Rows] = {
         group_id: dict(state.rows_after(table.table_id, b"")) for group_id, state in states.items()
     }
-    expected = _expected(definition_of(described, schema_of(table)), items)
+    expected = _expected(definition_of(described, schema_of(table)), items, _ring_of(states))
     return [
         key
         for group_id, state in states.items()
@@ -70,7 +71,7 @@ def differences_of(
     differences = []
     for described in indexes:
         index = definition_of(described, schema)
-        expected = _expected(index, items)
+        expected = _expected(index, items, _ring_of(states))
         for group_id, state in states.items():
             found = dict(state.rows_after(index.index_id, b""))
             if found != expected[group_id]:
@@ -82,9 +83,14 @@ def differences_of(
     return differences
 
 
-def _expected(index: IndexDefinition, items: dict[int, Rows]) -> dict[int, Rows]:
+def _ring_of(states: dict[int, PartitionState]) -> PartitionRing:
+    founding = ring_over(tuple(sorted(group_id for group_id, state in states.items() if not state.lineage.parent)))
+    slices = sorted((state.lineage.first_hash or founding.range_of(one)[0], one) for one, state in states.items())
+    return PartitionRing([first_hash for first_hash, _ in slices], [group_id for _, group_id in slices])
+
+
+def _expected(index: IndexDefinition, items: dict[int, Rows], ring: PartitionRing) -> dict[int, Rows]:
     rows: dict[int, Rows] = {group_id: {} for group_id in items}
-    ring = ring_over(tuple(sorted(items)))
     for group_id, records in items.items():
         for item_key, record in records.items():
             if index.kind is IndexKind.COLLECTION_SIZES:

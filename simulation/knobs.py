@@ -166,6 +166,9 @@ class Knobs:
     node_changes: tuple[NodeChange, ...] = ()
     membership: MembershipSettings = field(default_factory=MembershipSettings)
     encryption: Encryption = Encryption.NONE
+    # How many splits the operator plans, and for how long at most the catalog does not hear of each.
+    splits: int = 0
+    split_report_delay_s: float = 0.0
 
     @property
     def jobs_bound_s(self) -> float:
@@ -179,8 +182,13 @@ class Knobs:
 
     @property
     def groups(self) -> tuple[int, ...]:
-        """Ids of the partitions of data."""
+        """Ids of the founding partitions of data."""
         return tuple(range(1, self.partitions + 1))
+
+    @property
+    def children(self) -> range:
+        """Ids of the partitions that splits may create."""
+        return range(self.partitions + 1, self.partitions + self.splits + 1)
 
     @property
     def convergence_bound_s(self) -> float:
@@ -214,6 +222,7 @@ _STREAMS_PROBABILITY = 0.2
 _BACKUPS_LOG_BYTES_MIN = 20_000
 _NODE_CHANGES_PROBABILITY = 0.5
 _REPLACE_FOUNDERS_PROBABILITY = 0.2
+_SPLITS_PROBABILITY = 0.5
 # Seeds with these remainders modulo 7 use encryption. That reaches every kind of run in a mixed batch.
 _ENCRYPTED_REMAINDERS: tuple[int, ...] = (5, 6)
 _SMALL_CHANGES = [change for change in NodeChange if change is not NodeChange.REPLACE_FOUNDERS] + [NodeChange.LOSE]
@@ -336,6 +345,17 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
         membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000, 12_000))),
         replication=replace(drawn.replication, learner_bytes_per_s=bytes_per_s, repair_bytes_per_s=2 * bytes_per_s),
     )
+
+
+def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
+    """The same cluster, which splits if `wanted`, or by default in half of the seeds. Each region draws its own way."""
+    if wanted is None:
+        wanted = random.Random(f"{seed}/has splits").random() < _SPLITS_PROBABILITY
+    if not wanted:
+        return drawn
+    draw = random.Random(f"{seed}/{drawn.regions.own}/split knobs")
+    count = draw.randint(1, 3) if drawn.regions.own else draw.randint(2, 5)
+    return replace(drawn, splits=count, split_report_delay_s=draw.choice((0.0, 0.5, 2.0)) * drawn.pace)
 
 
 def _with_machines(drawn: Knobs, randomness: random.Random) -> Knobs:

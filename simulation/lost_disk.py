@@ -87,7 +87,7 @@ class LostDisks:
         groups: set[int] = set()
         for machine in self._machines.values():
             if machine.process is None:
-                return set(machine.placement)
+                return set(machine.possible_groups)
             host = machine.process.host
             for group_id, partition in host.replicas.items():
                 group = partition.group
@@ -100,7 +100,8 @@ class LostDisks:
 
     def lose_voter(self) -> None:
         """The worst moment: a leader that does not know of its successor meets the voter that has forgotten it."""
-        group_id = self._randomness.choice(self._groups)
+        children = next(iter(self._machines.values())).checks.ranges.children
+        group_id = self._randomness.choice((*self._groups, *children))
         for machine in self._machines.values():
             term = _led_term(machine, group_id)
             if term is not None:

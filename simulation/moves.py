@@ -23,7 +23,7 @@ from wire import data_pb2, services
 # Of a cluster of pace 1.
 _CALL_TIMEOUT_S = 1.0
 _TRIES_MAX = 6
-_Reply = TypeVar("_Reply", data_pb2.MoveReply, data_pb2.NodeReply)
+_Reply = TypeVar("_Reply", data_pb2.MoveReply, data_pb2.NodeReply, data_pb2.SplitReply)
 
 
 class Operator:
@@ -41,10 +41,12 @@ class Operator:
         choices = itertools.combinations(by_zone.values(), REPLICAS)
         return [target for zones in choices for target in itertools.product(*zones)]
 
-    def move(self) -> None:
-        """Ask for another place of some partition: also of one that is on its way, which may be refused."""
-        knobs = self._cluster.knobs
-        group_id = self._randomness.choice((CATALOG_PARTITION, *knobs.groups) if knobs.node_changes else knobs.groups)
+    def move(self, group_id: int | None = None) -> None:
+        """Ask for another place of a partition, by default of any. That may be refused if it is on its way."""
+        if group_id is None:
+            knobs = self._cluster.knobs
+            groups = (*knobs.groups, *self._cluster.checks.ranges.children)
+            group_id = self._randomness.choice((CATALOG_PARTITION, *groups) if knobs.node_changes else groups)
         catalog = self._cluster.newest_catalog()
         partition = find(catalog, group_id) if catalog is not None else None
         if partition is None:

@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 
 from node.host import NodeHost
-from node.machine.generation import STATE_FAMILIES
 from node.membership.directory import stored_nodes
-from node.storage import keyspace
 from replication.retirement import stored_groups
 from simulation.process import Machine, Process
+from simulation.splits.ranges import stray_record, unrest_of_ranges
 from simulation.world import World
 from topology import nodes
 from topology.moves import holders
@@ -94,18 +93,13 @@ def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost])
             membership = replica.membership
             if sorted(membership.voters) != placed or membership.learners or not replica.is_membership_committed:
                 return f"group {partition.id} on {node_id} has the members {membership}, and the catalog says {placed}"
-    return ""
+    return unrest_of_ranges(catalog, hosts)
 
 
 def left_behind(machine: Machine, host: NodeHost) -> str:
     """What a replica that has gone left on a disk; empty: nothing but its term, its vote and the word that it went."""
-    for group_id in machine.placement:
-        if group_id in host.replicas:
-            continue
-        start, end = keyspace.group_range(group_id)
-        for family in STATE_FAMILIES:
-            if next(iter(machine.store.scan(family, start, end)), None) is not None:
-                return f"{machine.node_id} holds data of group {group_id}, of which it has no replica"
-        if group_id in stored_groups(machine.store):
-            return f"{machine.node_id} would open group {group_id} again, of which it has no replica"
+    if stray := stray_record(machine.store, host):
+        return f"{machine.node_id} holds {stray}"
+    for group_id in sorted(stored_groups(machine.store) - set(host.replicas)):
+        return f"{machine.node_id} would open group {group_id} again, of which it has no replica"
     return ""

@@ -20,15 +20,13 @@ from node.encryption.keys import StoreKeys
 from node.encryption.rows import is_encrypted
 from node.encryption.store import EncryptedStore
 from node.host import NodeHost
-from node.machine.generation import STATE_FAMILIES
 from node.machine.state import PartitionState
 from node.metrics import NodeMetrics
 from node.ports import HostSettings, outcome_of
 from node.service import transfer_all
 from node.sessions import RouterSession
-from node.storage import keyspace
 from node.storage.errors import StoreError
-from node.storage.memory import MemoryStore, StateSums
+from node.storage.memory import MemoryStore
 from node.timer import HostTimer
 from replication import rebuild
 from replication.messages import PeerMessage
@@ -40,6 +38,7 @@ from simulation.encryption.plaintext import WatchedStore
 from simulation.knobs import ZONES, Encryption, Knobs
 from simulation.life import Life
 from simulation.network import Network
+from simulation.splits.sums import RangeSums
 from simulation.world import Violation, World
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2
@@ -203,7 +202,7 @@ class Process(Life):
 
 
 def _empty_store() -> MemoryStore:
-    return MemoryStore(StateSums(STATE_FAMILIES, keyspace.PREFIX_BYTES))
+    return MemoryStore(RangeSums())
 
 
 class Machine:
@@ -222,6 +221,7 @@ class Machine:
         """`placement`: where every partition of the cluster was at first."""
         self.node_id = node_id
         self.placement = placement
+        self.possible_groups = sorted({*placement, *knobs.children})
         self.az = ZONES.get(node_id, "")
         self.address = ""
         # The addresses of the founding nodes.
@@ -307,7 +307,7 @@ class Machine:
         self.store = _empty_store()
         self.keys_file = MemorySecretFile(name=self.keys_file.name)
         # As node.identity does: nobody knows which replicas had moved here.
-        rebuild.mark_rebuilding(self.store, sorted(self.placement), self._randomness.getrandbits(64))
+        rebuild.mark_rebuilding(self.store, self.possible_groups, self._randomness.getrandbits(64))
         self.store.write_batch()
         self.store.sync()
 
@@ -315,7 +315,7 @@ class Machine:
     def rebuilding(self) -> list[int]:
         """Groups whose replica here is being rebuilt, or would be after a power loss now; if it ever comes here."""
         durable = self.store.crash()
-        return [group_id for group_id in self.placement if rebuild.read_mark(durable, group_id) is not None]
+        return [group_id for group_id in self.possible_groups if rebuild.read_mark(durable, group_id) is not None]
 
     def sync_seconds(self, randomness: random.Random) -> float:
         """How long the sync that starts now takes."""

@@ -31,6 +31,7 @@ class Report:
     crashes: int = 0
     snapshots: int = 0
     moves: int = 0
+    splits: int = 0
     # Of nodes. Drains include removals and cancelled drains, and losses are permanent.
     joins: int = 0
     drains: int = 0
@@ -61,6 +62,7 @@ class Report:
         self.crashes += sum(machine.crashes for machine in (*cluster.machines.values(), *cluster.retired))
         self.crashes += sum(router.crashes for router in cluster.routers.values())
         self.moves += faults.operator.accepted
+        self.splits += len(cluster.checks.ranges.children)
         self.joins += faults.node_changes.joins
         self.drains += faults.node_changes.drains
         self.losses += faults.node_changes.losses

@@ -27,6 +27,7 @@ from simulation.knobs import (
     with_backups,
     with_encryption,
     with_node_changes,
+    with_splits,
     with_throttling,
     with_transactions,
 )
@@ -46,17 +47,12 @@ SETUP_BOUND_S = 20.0
 AFTER_FAULTS_S = 1.5
 FINAL_READS_BOUND_S = 5.0
 _LOOK_S = 0.2
-_OTHER_RUNS: dict[str, type[RegionsRun | EverythingRun | DaxRun]] = {
-    "regions": RegionsRun,
-    "everything": EverythingRun,
-    "dax": DaxRun,
-}
 
 
 class Run:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None, *, only: str = "") -> None:
+    def __init__(self, seed: int, story: Story | None = None, *, only: str = "", splits: bool | None = None) -> None:
         """`only`: "transactions", "streams", "backups" or "throttling" replaces the workloads that the seed draws."""
         self.world = World(seed, story)
         self.knobs = draw_knobs(self.world.random_stream("knobs"))
@@ -68,7 +64,7 @@ class Run:
             self.knobs = with_backups(self.knobs, self.world.random_stream("loads"))
         elif only == "throttling":
             self.knobs = with_throttling(self.knobs)
-        self.knobs = with_encryption(with_node_changes(self.knobs, seed), seed)
+        self.knobs = with_splits(with_encryption(with_node_changes(self.knobs, seed), seed), seed, splits)
         self.cluster = cluster = Cluster(self.world, self.knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster)
@@ -155,9 +151,25 @@ class Run:
         self.cluster.end()
 
 
-def run_seed(seed: int, story: Story | None = None, *, only: str = "") -> Report:
-    """Run one seed to its end or to its first violation, and fill its story if one is given."""
-    run = _OTHER_RUNS[only](seed, story) if only in _OTHER_RUNS else Run(seed, story, only=only)
+def _new_run(
+    seed: int, story: Story | None, only: str, splits: bool | None
+) -> Run | RegionsRun | EverythingRun | DaxRun:
+    match only:
+        case "regions":
+            return RegionsRun(seed, story, splits=splits)
+        case "everything":
+            return EverythingRun(seed, story, splits=splits)
+        case "dax":
+            return DaxRun(seed, story)
+    return Run(seed, story, only=only, splits=splits)
+
+
+def run_seed(seed: int, story: Story | None = None, *, only: str = "", splits: bool | None = None) -> Report:
+    """Run one seed to its end or to its first violation, and fill its story if one is given.
+
+    `splits` forces or forbids splits. By default the seed decides.
+    """
+    run = _new_run(seed, story, only, splits)
     try:
         with limited(run.knobs), nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world):
             run.execute()

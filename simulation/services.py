@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
 from node.background.replicas import ReplicaDaemon
-from node.background.tables import TableDaemon
 from node.encryption.upkeep import EncryptionUpkeep
 from node.service import NodeService
 from node.storage.memory import MemoryStore
@@ -20,6 +19,7 @@ from runtime.pacing import Pacer
 from runtime.tasks import TaskOwner
 from simulation.pipes import Pipes, Server
 from simulation.process import Process
+from simulation.splits.held_reports import HeldReports, LateTableDaemon
 from topology.catalog import bootstrap_catalog
 from topology.settings import ClusterSettings
 from wire import catalog_pb2, data_pb2, services
@@ -49,7 +49,9 @@ class _MemoryFiles:
 class NodeServices:
     """Daemons and service of one node process; made on its loop."""
 
-    def __init__(self, process: Process, settings: ClusterSettings, cluster_id: str, pipes: Pipes) -> None:
+    def __init__(
+        self, process: Process, settings: ClusterSettings, cluster_id: str, pipes: Pipes, held_reports: HeldReports
+    ) -> None:
         host, machine = process.host, process.machine
         clock = machine.clock
         tasks = TaskOwner(host.stop_process)
@@ -60,7 +62,8 @@ class NodeServices:
             lambda peer: machine.network.is_connected(process.node_id, peer),
         )
         upkeep = EncryptionUpkeep(host, process.store, _MemoryFiles(machine.store), _at_once, tasks)
-        tables = TableDaemon(host, clock, upkeep, pipes.open_channel(process))
+        tables = LateTableDaemon(host, clock, upkeep, pipes.open_channel(process))
+        tables.held_reports = held_reports
         replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         service = NodeService(

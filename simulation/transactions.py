@@ -65,6 +65,8 @@ class TransactionChecks:
         if entry.hybrid_time <= before:
             raise self._world.violation(f"group {group_id}: an entry is stamped {entry.hybrid_time} after {before}")
         self._times[group_id] = entry.hybrid_time
+        if entry.split.child:
+            self._times.setdefault(entry.split.child, entry.hybrid_time)
         if entry.version < TRANSACTION_ENTRY_VERSION:
             return
         for mutation in entry.mutations:

@@ -17,16 +17,16 @@ from simulation.outcome import Outcome, outcome_of
 from simulation.run import run_seed
 
 
-def run(seed: int, *, only: str = "") -> Outcome:
+def run(seed: int, *, only: str = "", splits: bool | None = None) -> Outcome:
     """Run one seed; a simulation that breaks is a violation as well."""
     try:
-        return outcome_of(run_seed(seed, only=only))
+        return outcome_of(run_seed(seed, only=only, splits=splits))
     except Exception:
         return Outcome(seed=seed, violation=f"the simulation broke:\n{traceback.format_exc()}")
 
 
 def main() -> None:
-    """Serve until the input ends."""
+    """Serve until the input ends. The optional arguments are the kind of run and the value of --splits."""
     # Ctrl-C reaches the whole group of processes: who started this one closes the input.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # What the nodes log of elections is in the story.
@@ -34,9 +34,10 @@ def main() -> None:
     # A run makes few cycles: they are collected between two runs, not again and again in the middle of one.
     gc.freeze()
     gc.disable()
+    only, splits = (*sys.argv[1:], "", "")[:2]
     for line in sys.stdin:
         seed = int(line)
-        outcome = run(seed, only=kind_of(seed, "".join(sys.argv[1:]).removeprefix("--")))
+        outcome = run(seed, only=kind_of(seed, only), splits=bool(int(splits)) if splits else None)
         sys.stdout.buffer.write(outcome.line())
         sys.stdout.buffer.flush()
         gc.collect()

@@ -86,11 +86,11 @@ def _draw_region(draw: random.Random, name: str, other: str) -> Knobs:
 class EverythingRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None) -> None:
+    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, story)
         self._draw = draw = world.random_stream("everything")
         pairs = (HOME, REPLICA), (REPLICA, HOME)
-        self.regions = {name: Region(world, _draw_region(draw, name, other), 0) for name, other in pairs}
+        self.regions = {name: Region(world, _draw_region(draw, name, other), 0, splits) for name, other in pairs}
         self.home = home = self.regions[HOME]
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = home.cluster.knobs

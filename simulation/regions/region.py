@@ -9,7 +9,7 @@ from simulation.cluster import Cluster
 from simulation.faults import Faults
 from simulation.index_rows import schema_of
 from simulation.jobs import WORKER_FAULTS, Workers
-from simulation.knobs import Knobs, with_encryption, with_node_changes
+from simulation.knobs import Knobs, with_encryption, with_node_changes, with_splits
 from simulation.table import TABLE_KEY
 from simulation.workloads.base import Scene
 from simulation.world import Action, Violation, World
@@ -54,9 +54,9 @@ class _View(World):
 class Region:
     """That of `knobs.regions.own`."""
 
-    def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int) -> None:
+    def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None) -> None:
         self.name = knobs.regions.own
-        knobs = with_encryption(with_node_changes(knobs, world.seed), world.seed)
+        knobs = with_splits(with_encryption(with_node_changes(knobs, world.seed), world.seed), world.seed, splits)
         self.cluster = cluster = Cluster(_View(world, self.name), knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S)

@@ -31,13 +31,13 @@ _LOOK_S = 0.5
 class RegionsRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None) -> None:
+    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, story)
         self._draw = world.random_stream("regions")
         self.plan = plan = draw_plan(self._draw)
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = plan.knobs[REGIONS[0]]
-        self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name]) for name in REGIONS}
+        self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name], splits) for name in REGIONS}
         self.links = Links(world, self.regions, plan.latency_s)
         self.owner = Owner(world, plan, self.regions, self.links)
         self.versions = Versions(world, self.regions)

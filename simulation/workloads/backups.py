@@ -207,7 +207,7 @@ class Backups(Transfers):
     def judge(self) -> None:
         """Only now, when no transaction is open, do the logs say all about each moment."""
         leaders = leaders_of(self.scene.machines)
-        states = {group_id: leaders[group_id].data_states()[group_id] for group_id in self.scene.knobs.groups}
+        states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
         for name, moment_ms in self.restored.items():
             table = self._described(name)
             rows = {key: record for state in states.values() for key, record in state.rows_after(table.table_id, b"")}

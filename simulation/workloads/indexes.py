@@ -178,10 +178,10 @@ class Indexes(Registers):
         if len(hosts) < len(self.scene.machines):
             return None
         states = {}
-        for group_id in self.scene.knobs.groups:
+        for group_id in (*self.scene.knobs.groups, *self.scene.checks.ranges.children):
             holders = [host.replicas[group_id] for host in hosts if group_id in host.replicas]
-            newest = max(holders, key=lambda one: (one.group.term, one.group.is_ready_leader))
-            if not newest.group.is_ready_leader:
+            newest = max(holders, key=lambda one: (one.group.term, one.group.is_ready_leader), default=None)
+            if newest is None or not newest.group.is_ready_leader:
                 return None
             states[group_id] = newest.state
         return states

@@ -26,5 +26,6 @@ def _as_fast_as_a_worker() -> Iterator[None]:
 
 @pytest.fixture
 def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No seed changes its nodes. For tests that rely on what happens in a particular seed."""
+    """No seed changes its nodes or splits. For tests that rely on what happens in a particular seed."""
     monkeypatch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
+    monkeypatch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)

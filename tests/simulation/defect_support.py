@@ -46,6 +46,7 @@ class Defect:
         """Draw clusters that are busy and short-lived, in which the defect shows soon."""
         patch.setattr(knobs, "_DENSE_PROBABILITY", 1.0)
         patch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
+        patch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
         patch.setattr(knobs, "_ENCRYPTED_REMAINDERS", ())
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))
         self.amid(patch)

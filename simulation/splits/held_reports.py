@@ -1,0 +1,45 @@
+"""Keeps the news of a split from the catalog for a while, so that routers, workers and nodes act on old maps."""
+
+from __future__ import annotations
+
+from node.background.tables import TableDaemon
+from simulation.world import World
+from wire import data_pb2
+
+
+class HeldReports:
+    """Decides when the catalog's leader may hear of each split in a cluster."""
+
+    def __init__(self, world: World, delay_s_max: float) -> None:
+        self._world = world
+        self._delay_s_max = delay_s_max
+        self._draw = world.random_stream("held reports")
+        # By child.
+        self._held_until: dict[int, float] = {}
+
+    def stop(self) -> None:
+        """Hold nothing back from now on."""
+        self._delay_s_max = 0.0
+
+    def without_held(self, report: data_pb2.NodeReport) -> data_pb2.NodeReport:
+        if not report.splits or not self._delay_s_max:
+            return report
+        passed = data_pb2.NodeReport()
+        passed.CopyFrom(report)
+        del passed.splits[:]
+        passed.splits.extend(split for split in report.splits if not self._is_held(split.child))
+        return passed
+
+    def _is_held(self, child: int) -> bool:
+        if child not in self._held_until:
+            self._held_until[child] = self._world.now + self._draw.uniform(0.2, 1.0) * self._delay_s_max
+        return self._world.now < self._held_until[child]
+
+
+class LateTableDaemon(TableDaemon):
+    """The real daemon, with the delay at the one place that both its own reports and those of other nodes pass."""
+
+    held_reports: HeldReports
+
+    def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
+        return super().take_report(self.held_reports.without_held(report))

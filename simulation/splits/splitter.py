@@ -1,0 +1,131 @@
+"""An operator who splits partitions through Admin.Split while the other faults go on, and often moves one half.
+
+Created by simulation.faults. Invariant: a request always names its split point, so repeating it plans no second split,
+and a cluster never has more children than `Knobs.splits`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from simulation.cluster import Cluster
+from simulation.moves import Operator
+from simulation.transactions import leaders_of
+from simulation.world import World
+from topology import splits
+from topology.moves import find
+from topology.ring import HASH_BYTES
+from wire import catalog_pb2, data_pb2, services
+
+# Times of a cluster of pace 1, in seconds.
+_POLL_S = 0.05
+_FINISH_BOUND_S = 30.0
+# Of splitting the parent or the child of the previous split, of cutting at a key in use, and of moving one half.
+_FAMILY_PROBABILITY = 0.5
+_AT_KEY_PROBABILITY = 0.7
+_MOVE_PROBABILITY = 0.5
+
+
+class Splitter:
+    def __init__(self, cluster: Cluster, operator: Operator) -> None:
+        self._cluster = cluster
+        self._knobs = cluster.knobs
+        self._operator = operator
+        self._draw = cluster.world.random_stream("splits")
+        self._task: asyncio.Task[None] | None = None
+        self._is_stopped = False
+        self._waiting_for = ""
+        self._catalog = catalog_pb2.Catalog()
+        # The parent and the child of the last split that was planned.
+        self._family: tuple[int, ...] = ()
+
+    def begin(self) -> None:
+        if self._knobs.splits:
+            self._task = self._cluster.clients.loop.create_task(self._run(), name="splits")
+
+    def stop(self) -> None:
+        """Plan no further split, unless there has been none yet."""
+        self._is_stopped = True
+        self._cluster.held_reports.stop()
+
+    def finish(self, world: World) -> None:
+        """Run the world until the catalog has the child of every planned split. Raises Violation."""
+        if self._task is None:
+            return
+        bound_s = _FINISH_BOUND_S * self._knobs.pace
+        world.run_until(world.now + bound_s, self._task.done)
+        if not self._task.done():
+            raise self._cluster.world.violation(f"a split has not finished in {bound_s:.0f} s: {self._waiting_for}")
+        self._task.result()
+
+    async def _run(self) -> None:
+        draw, count = self._draw, self._knobs.splits
+        for _ in range(count):
+            resume_at = self._cluster.world.now + draw.uniform(0.0, 1.5 * self._knobs.faults_end_s / (count + 1))
+            await self._sleep_until(resume_at)
+            while not (self._is_stopped and self._family) and not await self._split():
+                await self._wait("no partition can be split")
+            if draw.random() < _MOVE_PROBABILITY and len(self._cluster.machines) > 3:
+                await self._until("the child is not in the catalog", self._has_last_child)
+                if not self._is_stopped:
+                    self._operator.move(draw.choice(self._family))
+        await self._until("the catalog still has a plan", self._is_done)
+
+    def _has_last_child(self) -> bool:
+        return find(self._catalog, self._family[1]) is not None
+
+    def _is_done(self) -> bool:
+        return self._has_last_child() and not splits.has_plans(self._catalog)
+
+    async def _split(self) -> bool:
+        """Plan one split. Returns whether that was possible."""
+        draw, catalog = self._draw, self._catalog
+        free = [partition.id for partition in splits.data_partitions(catalog) if not partition.split.child]
+        related = [partition for partition in self._family if partition in free]
+        if not free:
+            return False
+        parent = draw.choice(related if related and draw.random() < _FAMILY_PROBABILITY else free)
+        in_use = self._hashes_in_use(parent) if draw.random() < _AT_KEY_PROBABILITY else []
+        first_hash = draw.choice(in_use) if in_use else splits.middle_of(catalog, parent)
+        reply = await self._ask(data_pb2.SplitRequest(partition=parent, first_hash=first_hash))
+        result = f"child {reply.child}" if reply.accepted else reply.reason
+        self._cluster.world.tell(f"split of {parent} at {first_hash.hex()}: {result}")
+        if reply.accepted:
+            self._family = parent, reply.child
+            await self._until("the plan is not in the catalog", lambda: self._has_plan(parent, first_hash))
+        return reply.accepted
+
+    def _has_plan(self, parent: int, first_hash: bytes) -> bool:
+        return bool(splits.child_at(self._catalog, parent, first_hash))
+
+    def _hashes_in_use(self, partition: int) -> list[bytes]:
+        """Those of a partition's items and index entries, except the one that its range starts with."""
+        leader = leaders_of(self._cluster.machines).get(partition)
+        if leader is None:
+            return []
+        state, tables = leader.host.replicas[partition].state, self._catalog.tables
+        ids = [table.table_id for table in tables] + [index.index_id for table in tables for index in table.indexes]
+        hashes = {key[:HASH_BYTES] for rows_id in ids for key, _ in state.rows_after(rows_id, b"")}
+        return sorted(hashes - {state.lineage.first_hash})
+
+    async def _ask(self, request: data_pb2.SplitRequest) -> data_pb2.SplitReply:
+        """Ask until the catalog's leader responds."""
+        while True:
+            for node_id in list(self._cluster.machines):
+                reply = await self._operator.call(node_id, services.ADMIN_SPLIT, request, data_pb2.SplitReply)
+                if reply is not None and (reply.accepted or reply.reason):
+                    return reply
+            await self._wait(f"there is no response to the split of {request.partition}")
+
+    async def _sleep_until(self, resume_at: float) -> None:
+        await self._until("", lambda: self._is_stopped or self._cluster.world.now >= resume_at)
+
+    async def _until(self, obstacle: str, is_over: Callable[[], bool]) -> None:
+        while not is_over():
+            await self._wait(obstacle)
+
+    async def _wait(self, reason: str) -> None:
+        self._waiting_for = reason
+        await asyncio.sleep(_POLL_S * self._knobs.pace)
+        self._catalog = max(self._catalog, self._cluster.newest_catalog() or self._catalog, key=lambda one: one.version)
