@@ -63,7 +63,9 @@ class Versions:
 
     def _look(self, world: World, replica: Replica) -> None:
         for outbox in replica.state.history.outboxes.values():
-            seen = self._outboxes[outbox.member_id].setdefault(replica.group.group_id, _Outbox(world.now))
+            # A child's outbox continues its parent's, which was open before.
+            opened_s = 0.0 if outbox.stored.parent_partition else world.now
+            seen = self._outboxes[outbox.member_id].setdefault(replica.group.group_id, _Outbox(opened_s))
             seen.trimmed_position = max(seen.trimmed_position, outbox.stored.trimmed_position)
             if outbox.stored.horizon > seen.horizon:
                 seen.horizon = outbox.stored.horizon
