@@ -1,4 +1,4 @@
-"""What an operator asks nodes to do: sweep expired items, delay global indexes, move replicas.
+"""What an operator asks nodes to do: sweep expired items, delay global indexes, move and split partitions.
 
 Called by the commands of cli.main. Invariant: asking twice does no harm, so a call that failed is just made again; who
 did not answer is named.
@@ -67,10 +67,10 @@ class Operator:
     def sweep(self) -> int:
         """Delete the expired items of all partitions and return their number.
 
-        A partition whose leader changes during the sweep is swept again. Raises CommandError if a node does not
-        respond or a partition stays without a leader.
+        A partition whose leader changes during the sweep is swept again, and so is the new half of one that
+        splits. Raises CommandError if a node does not respond or a partition stays without a leader.
         """
-        deleted, deadline_s = 0, 0.0
+        deleted, deadline_s, swept = 0, 0.0, set[int]()
         request = pb.SweepRequest()
         while True:
             replies, silent = list[pb.SweepReply](), []
@@ -84,7 +84,9 @@ class Operator:
             hint = self._hint(silent, "retry when every partition has a leader")
             if silent:
                 raise CommandError(f"{failure} got no response from {', '.join(silent)}", hint=hint)
-            unswept = sorted(set.intersection(*(set(reply.unswept) for reply in replies)))
+            swept.update(one for reply in replies for one in reply.swept)
+            children = {one for reply in replies for one in reply.children} - swept
+            unswept = sorted(set.intersection(*(set(reply.unswept) for reply in replies)) | children)
             if not unswept:
                 return deleted
             if unswept != request.partitions:
@@ -123,7 +125,9 @@ class Operator:
         request = pb.SplitRequest(partition=partition, first_hash=first_hash)
         reply: pb.SplitReply = self._ask_catalog_leader(ADMIN_SPLIT, request, pb.SplitReply, failure)
         if not reply.accepted:
-            raise CommandError(f"{failure}: {reply.reason}", hint=self._commands.status)
+            is_at_limit = "partitions.count_max" in reply.reason
+            hint = "raise partitions.count_max in the settings, and restart the cluster"
+            raise CommandError(f"{failure}: {reply.reason}", hint=hint if is_at_limit else self._commands.status)
         return reply.child
 
     def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str, hint: str) -> None:

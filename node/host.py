@@ -102,6 +102,7 @@ class NodeHost:
         self.sessions = self._routers.sessions
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
+        self.manager.births.on_pause = metrics.split_pause_seconds.observe
         # These are called for every message, append or response, so they are bound directly instead of wrapped.
         self.send, self.journal_changed = turns.syncs.send, turns.syncs.journal_changed
         self.wake, self.kick, self.session_dirty = turns.wake, turns.kick, turns.session_dirty

@@ -18,6 +18,7 @@ from node.transaction_report import open_votes
 from replication.transport.grpc import PeerLinks
 from topology.placement import CATALOG_PARTITION
 from topology.progress import node_states
+from topology.splits import data_partitions
 from wire import catalog_pb2, data_pb2
 
 # A loop that is busy for longer must not keep the thread of a scrape.
@@ -113,7 +114,7 @@ def _leads_catalog(host: NodeHost) -> bool:
 
 
 def read_layout(catalog: catalog_pb2.Catalog) -> Families:
-    """The state of each node, and the number of moves in progress."""
+    """The state of each node, the number of partitions, and the splits and moves."""
     states = GaugeMetricFamily(
         "trizone_cluster_node_state",
         "1 for the current state of each node (catalog leader only)",
@@ -122,8 +123,13 @@ def read_layout(catalog: catalog_pb2.Catalog) -> Families:
     for labels in node_states(catalog).items():
         states.add_metric(labels, 1)
     moves = sum(bool(partition.target_replicas) for partition in catalog.partitions)
+    data = data_partitions(catalog)
+    split, planned = sum(bool(one.parent) for one in data), sum(bool(one.split.child) for one in data)
     return [
         states,
+        GaugeMetricFamily("trizone_cluster_partitions", "Data partitions (catalog leader only)", value=len(data)),
+        CounterMetricFamily("trizone_cluster_splits", "Finished splits (catalog leader only)", value=split),
+        GaugeMetricFamily("trizone_cluster_splits_planned", "Splits in progress (catalog leader only)", value=planned),
         GaugeMetricFamily("trizone_cluster_moves", "Partitions being moved (catalog leader only)", value=moves),
     ]
 

@@ -6,8 +6,9 @@ in flight to followers, and requests with their responses. If the configured siz
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from replication.group import ReplicationSettings
 from topology.settings import MIB, ClusterSettings
 
 # Interpreter, libraries, threads and what a node of a few partitions holds while nobody asks anything.
@@ -26,6 +27,8 @@ _LOG_PATIENCE = 4
 _COPIES_ON_THE_WAY = 3
 # A write is in the router's frame, in the entry, in the log and in the batch; an answer much the same.
 _COPIES_OF_REQUESTS = 3
+_LOG_BYTES_MIN = MIB
+_WINDOW_BYTES_MIN = MIB // 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,9 +37,12 @@ class MemoryPlan:
 
     memtable_bytes: int
     block_cache_bytes: int
-    # For each group.
+    # For each group, as long as the node has no more groups than the cluster was founded with.
     log_bytes_kept: int
     append_window_bytes: int
+    # The same for all groups together.
+    logs_bytes: int
+    windows_bytes: int
     # Writes under way and answers that wait for routers, each counted once.
     requests_bytes: int
     # Pages of Query and Scan that are being read.
@@ -50,15 +56,25 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
     storage, replication = settings.storage, settings.replication
     requests = int(free * _REQUESTS_SHARE) // _COPIES_OF_REQUESTS
     followers = settings.partitions.replicas - 1
+    logs, windows = free * _LOGS_SHARE / _LOG_PATIENCE, free * _WINDOWS_SHARE / (followers * _COPIES_ON_THE_WAY)
     return MemoryPlan(
         memtable_bytes=_fitting(storage.memtable_bytes, free * _MEMTABLES_SHARE / _MEMTABLES, MIB),
         block_cache_bytes=_fitting(storage.block_cache_bytes, free * _CACHE_SHARE, MIB),
-        log_bytes_kept=_fitting(replication.log_bytes_kept, free * _LOGS_SHARE / (groups * _LOG_PATIENCE), MIB),
-        append_window_bytes=_fitting(
-            window_bytes, free * _WINDOWS_SHARE / (groups * followers * _COPIES_ON_THE_WAY), MIB // 4
-        ),
+        log_bytes_kept=_fitting(replication.log_bytes_kept, logs / groups, _LOG_BYTES_MIN),
+        append_window_bytes=_fitting(window_bytes, windows / groups, _WINDOW_BYTES_MIN),
+        logs_bytes=int(logs),
+        windows_bytes=int(windows),
         requests_bytes=max(MIB, requests),
         pages_max=max(4, min(PAGES_MAX, requests // (2 * MIB))),
+    )
+
+
+def shared_by(groups: int, settings: ReplicationSettings, logs_bytes: int, windows_bytes: int) -> ReplicationSettings:
+    """The settings of each group on a node that has this many. Splits can make them more than the plan expected."""
+    return replace(
+        settings,
+        log_bytes_kept=_fitting(settings.log_bytes_kept, logs_bytes / groups, _LOG_BYTES_MIN),
+        append_window_bytes=_fitting(settings.append_window_bytes, windows_bytes / groups, _WINDOW_BYTES_MIN),
     )
 
 

@@ -50,6 +50,12 @@ class NodeMetrics:
         self.leader_changes = Counter(
             "trizone_node_leader_changes", "Leader changes observed", ["partition"], registry=registry
         )
+        self.split_pause_seconds = Histogram(
+            "trizone_node_split_pause_seconds",
+            "Time from the proposal of a split until this node could serve the new partition as its first leader",
+            buckets=_SECONDS,
+            registry=registry,
+        )
         self.snapshot_bytes = Counter(
             "trizone_node_snapshot_received_bytes", "Bytes of snapshots received from leaders", registry=registry
         )

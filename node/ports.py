@@ -94,6 +94,9 @@ class HostSettings:
     leaders_az: str = ""
     # Of requests under way and their answers (node.memory).
     requests_bytes: int = 256 * 1024 * 1024
+    # The logs and the append windows of all groups together (node.memory).
+    logs_bytes: int = 1 << 40
+    windows_bytes: int = 1 << 40
     # Pages of Query and Scan that are read at once.
     pages_max: int = 128
     # Operations and messages in one turn from which on a node counts as busy.

@@ -153,7 +153,7 @@ class NodeProcess:
         self._link_tasks: dict[str, asyncio.Task[None]] = {}
         self.leaders = LeaderDaemon(self.host, clock, catalog, self.host.manager.connected_peers.__contains__)
         disk = Disk(functools.partial(estimate, store), functools.partial(free_bytes, start.folder))
-        purger = FilePurger(store, start.folder, partitions)
+        purger = FilePurger(store, start.folder)
         upkeep = EncryptionUpkeep(self.host, encrypted, purger, asyncio.to_thread, self._tasks)
         open_channel = functools.partial(UnaryChannel, certificates=start.certificates)
         self.tables = (

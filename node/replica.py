@@ -80,6 +80,7 @@ class Replica:
             compute=compute,
             wake=wake,
         )
+        self.on_ready_to_lead: Callable[[], None] = lambda: None
         group.on_leadership_lost = self._end_leadership
 
     # ------------------------------------------------------------------ arrivals
@@ -273,6 +274,7 @@ class Replica:
         self.state.flush()
         if self.leadership is None and group.is_ready_leader:
             self.leadership = Leadership(self._leader_parts)
+            self.on_ready_to_lead()
         if transfer.is_under_way:
             group.ship(is_busy=is_busy, to_all=True)
             return transfer.advance(now, is_idle=self.leadership is None or not self.leadership.proposals.under_way)

@@ -17,6 +17,7 @@ from node.leader.admission import NodeWrites
 from node.machine.catalog import CatalogPartitionState
 from node.machine.state import PartitionState
 from node.membership.directory import NodeDirectory
+from node.memory import shared_by
 from node.placement import Placement
 from node.ports import Compute, HostSettings
 from node.range_slices import RangeSlices
@@ -134,8 +135,15 @@ class Replicas(dict[int, Replica]):
             parts.compute,
             partial(parts.host.wake, group_id),
         )
+        self._share_memory()
         self.on_opened(replica)
         return replica
+
+    def _share_memory(self) -> None:
+        settings = self._parts.settings
+        shared = shared_by(max(1, len(self)), settings.replication, settings.logs_bytes, settings.windows_bytes)
+        for group in self.groups.values():
+            group.use_settings(shared)
 
     def _state_of(self, group_id: int) -> PartitionState:
         parts = self._parts
@@ -170,6 +178,7 @@ class Replicas(dict[int, Replica]):
         if group_id == CATALOG_PARTITION:
             self._parts.catalog.drop_replica()
         replica.state.delete()
+        self._share_memory()
         retire(self._parts.store, group_id, group.journal.newest_position)
         log.info("replica_closed", partition=group_id, membership_index=group.membership.index)
         return replica

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from replication.group import ReplicaParts
+from replication.group import ReplicaParts, ReplicationSettings
 from replication.membership import Membership
 from replication.messages import Kind, Message
 from replication.syncobj import EngineReplica, ReplicaNode, node_of
@@ -69,6 +69,10 @@ class MemberReplica(EngineReplica):
     def peer_ids(self) -> list[str]:
         """All other members, sorted."""
         return list(self._nodes)
+
+    def use_settings(self, settings: ReplicationSettings) -> None:
+        """Change the sizes of the log and of the append window. All other settings must stay the same."""
+        self._settings = settings
 
     def members_changed(self, gone: list[str]) -> None:
         """Other members count from now on; `gone` are those that were members before."""

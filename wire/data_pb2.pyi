@@ -895,12 +895,16 @@ class SweepRequest(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SweepReply(_message.Message):
-    __slots__ = ("deleted", "unswept")
+    __slots__ = ("deleted", "unswept", "swept", "children")
     DELETED_FIELD_NUMBER: _ClassVar[int]
     UNSWEPT_FIELD_NUMBER: _ClassVar[int]
+    SWEPT_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
     deleted: int
     unswept: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, deleted: _Optional[int] = ..., unswept: _Optional[_Iterable[int]] = ...) -> None: ...
+    swept: _containers.RepeatedScalarFieldContainer[int]
+    children: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, deleted: _Optional[int] = ..., unswept: _Optional[_Iterable[int]] = ..., swept: _Optional[_Iterable[int]] = ..., children: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TuneReply(_message.Message):
     __slots__ = ("accepted", "leader")

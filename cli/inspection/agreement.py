@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from google.protobuf.message import DecodeError
 
 from cli.inspection.reading import Gap, Salvage
-from cli.inspection.replicas import Entry, read_applied, read_log
+from cli.inspection.replicas import Entry, Location, read_applied, read_location, read_log
 from cli.inspection.transactions import read_transactions
 from node.storage import keyspace
+from node.storage.shared_rows import tables_section, tokens_section
 from replication.ports import Family
 from replication.records import REGULAR
 from wire import data_pb2, log_pb2
@@ -63,6 +64,8 @@ class _Written:
         self._tables_of_streams = tables_of_streams
         self.keys: set[bytes] = set()
         self.dropped: set[bytes] = set()
+        # The first hash that a split gives away; empty if there is no split.
+        self._moved_from = b""
         # By transaction what it writes when it is committed: its end does not say so again.
         self._votes: dict[bytes, set[bytes]] = {}
 
@@ -82,6 +85,8 @@ class _Written:
                 self.keys |= self._votes.get(mutation.end.id, set())
                 for effects in mutation.end.effects:
                     self.keys.update(keyspace.item_key(write.index_id, write.key) for write in effects.local_writes)
+        if entry.HasField("split"):
+            self._moved_from = min(entry.split.first_hash, self._moved_from or entry.split.first_hash)
         for feed in entry.feeds:
             self.keys.update(keyspace.item_key(change.index_id, change.key) for change in feed.index_changes)
         self.dropped.update(keyspace.item_key(drop.table_id, b"") for drop in entry.drop_tables)
@@ -100,7 +105,8 @@ class _Written:
         table = key[: len(keyspace.OWN_RECORDS)]
         # Under the id of a stream lie versions, and each changes with its item.
         item_key = self._tables_of_streams.get(table, table) + key[len(table) :]
-        return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys
+        has_moved = b"" < self._moved_from <= key[len(table) :]
+        return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys or has_moved
 
 
 def furthest(stores: Mapping[str, Salvage], partition: int) -> str:
@@ -182,14 +188,32 @@ def _tables_of_streams(store: Salvage, partition: int) -> Iterator[tuple[bytes, 
 
 def _rows(store: Salvage, partition: int, family: Family, found: Comparison) -> Iterator[tuple[bytes, bytes]]:
     """Rows by logical key; what cannot be read is noted."""
-    generation = read_applied(store, partition).generation
-    for one in store.scan_on(family, *keyspace.generation_range(partition, generation)):
+    for one in _stored_rows(store, read_location(store, partition), family):
         if isinstance(one, Gap):
             before = None if one.before is None else one.before[keyspace.PREFIX_BYTES :]
             found.damaged.append((one.after[keyspace.PREFIX_BYTES :], before))
             found.unknown.append(f"some rows are damaged: {one.reason}")
+        elif family is Family.DATA and keyspace.is_encryption_mark(one[0]):
+            yield one[0][keyspace.PREFIX_BYTES :], one[1][: keyspace.MARK_BYTES]
         elif not (family is Family.HISTORY and keyspace.may_be_deferred(one[1])):
             yield one[0][keyspace.PREFIX_BYTES :], one[1]
+
+
+def _stored_rows(store: Salvage, location: Location, family: Family) -> Iterator[tuple[bytes, bytes] | Gap]:
+    """A replica's pairs in one column family, in the order of their logical keys."""
+    prefix, end = location.prefix, keyspace.after(location.prefix)
+    if family is Family.HISTORY or (location.rows_prefix == prefix and not location.first_hash):
+        yield from store.scan_on(family, prefix, end)
+        return
+    section_of = tables_section if family is Family.DATA else tokens_section
+    own, shared = section_of(prefix), section_of(location.rows_prefix)
+    if family is Family.DATA:
+        yield from store.scan_on(family, prefix, own.start)
+    for one in store.scan_on(family, shared.start, shared.end):
+        if isinstance(one, Gap) or location.has(one[0][shared.head_bytes :]):
+            yield one
+    if family is Family.OUTBOX:
+        yield from store.scan_on(family, own.end, end)
 
 
 def _compare_rows(

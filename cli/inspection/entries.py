@@ -26,7 +26,7 @@ from wire import catalog_pb2, log_pb2
 # What a catalog command is told by, beside its name; the rest is in the JSON.
 _TOLD = (
     *("region", "partition", "target_replicas", "replicas", "index_delay_ms", "tunable", "value", "state"),
-    *("root_key_id", "encrypts_all", "nodes_without_key"),
+    *("root_key_id", "encrypts_all", "nodes_without_key", "parent", "child"),
 )
 # Fields that are never shown, wherever they occur.
 _SECRETS = frozenset({"hash_key", "data_key", "wrapped_data_key", "secret"})
@@ -44,7 +44,7 @@ def actions_of(command: bytes, index: int, names: Names) -> tuple[int, list[Acti
         entry = log_pb2.LogEntry.FromString(command[1:])
     except DecodeError as error:
         return 0, [Action(f"unreadable: {error}", {"do": "unreadable", "reason": str(error)})]
-    return entry.hybrid_time, [*_writes(entry, names), *_changes(entry, names)]
+    return entry.hybrid_time, [*_writes(entry, names), *_changes(entry, names), *_splits(entry)]
 
 
 def _writes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
@@ -98,6 +98,18 @@ def _changes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
         yield _action(
             "take", f"{counted(count, 'index row')} from partition {feed.source}", rows=count, source=feed.source
         )
+
+
+def _splits(entry: log_pb2.LogEntry) -> Iterator[Action]:
+    if entry.HasField("split"):
+        child, first_hash = entry.split.child, entry.split.first_hash.hex()
+        yield _action("split", f"at hash {first_hash} into new partition {child}", child=child, first_hash=first_hash)
+    for split in entry.target_splits:
+        children = [one.partition for one in split.children]
+        text = f"of partition {split.target} to its children {', '.join(map(str, children))}"
+        yield _action("redirect index rows", text, target=split.target, children=children)
+    if entry.parent_delivered:
+        yield _action("start sending index rows", "(the parent partition has delivered its own)")
 
 
 def _action(word: str, rest: str, **fields: Any) -> Action:

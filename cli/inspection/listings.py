@@ -129,13 +129,14 @@ def catalog_tables(names: Names) -> list[FittedTable]:
     """Partitions and tables of a catalog."""
     catalog = names.catalog
     title = f"catalog version {catalog.version}: partitions"
-    places = FittedTable("partition", "replicas", "moving to", "leader", title=title, drops=("moving to",))
+    places = FittedTable("partition", "replicas", "moving to", "leader", "parent", title=title, drops=("moving to",))
     for one in catalog.partitions:
         places.add_row(
             str(one.id),
             escape(" ".join(one.replicas)),
             escape(" ".join(one.target_replicas)),
             escape(one.preferred_leader),
+            str(one.parent or ""),
         )
     headings = ("id", "table", "region", "state", "key", "indexes")
     tables = FittedTable(*headings, title="tables", wraps=("table", "key", "indexes"), drops=("id", "region"))

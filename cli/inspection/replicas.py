@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 
 from cli.inspection.reading import Gap, Salvage
+from node.machine.generation import ranges_around
 from node.storage import keyspace
+from node.storage.shared_prefixes import stored_prefixes
 from replication.journal import MEMBERSHIP
 from replication.membership import Membership, from_entry
 from replication.ports import Family
@@ -34,7 +38,7 @@ from replication.records import (
 )
 from replication.retirement import read_membership, retired_groups, stored_groups
 from topology.placement import CATALOG_PARTITION
-from wire import catalog_pb2
+from wire import catalog_pb2, log_pb2
 
 _Read = TypeVar("_Read")
 # Behind the keys of every group.
@@ -84,6 +88,22 @@ class Replica:
     log_bytes: int = 0
     applied: keyspace.Applied = field(default_factory=lambda: keyspace.decode_applied(None))
     damage: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Location:
+    """Where the state of a replica is stored."""
+
+    prefix: bytes
+    # After a split, the rows that are keyed by a ring hash may share another prefix with those of other partitions.
+    rows_prefix: bytes
+    # The range of hashes under that prefix. An empty `end` is the end of the ring.
+    first_hash: bytes = b""
+    end: bytes = b""
+
+    def has(self, key: bytes) -> bool:
+        """Whether a key, which starts with its ring hash, is in that range."""
+        return key >= self.first_hash and not (self.end and key >= self.end)
 
 
 def partitions_in(store: Salvage) -> list[int]:
@@ -159,11 +179,29 @@ def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
             return keyspace.decode_applied(record)
     except (ValueError, struct.error) as error:
         store.found(f"partition {partition}: {error}")
-    row = next(store.scan(Family.DATA, *keyspace.group_range(partition)), None)
+    # A partition that has left the node may have left the rows of its children under its prefix.
+    shared = stored_prefixes(store)
+    start, end = keyspace.group_range(partition)
+    foreign = [] if partition in shared else [prefix for prefix in shared.values() if start <= prefix < end]
+    row = next((row for one in ranges_around(partition, foreign) for row in store.scan(Family.DATA, *one)), None)
     if row is None:
-        return keyspace.decode_applied(None)
+        unused = next(one for one in count(keyspace.FIRST_GENERATION) if keyspace.prefix(partition, one) not in foreign)
+        return keyspace.decode_applied(None)._replace(generation=unused)
     store.found(f"partition {partition}: the applied index record is missing")
     return keyspace.Applied(0, 0, int.from_bytes(row[0][4 : keyspace.PREFIX_BYTES], "big"))
+
+
+def read_location(store: Salvage, partition: int) -> Location:
+    prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
+    shared = stored_prefixes(store).get(partition)
+    if shared is None:
+        return Location(prefix, prefix)
+    lineage = log_pb2.LineageRecord()
+    with suppress(DecodeError):
+        lineage = log_pb2.LineageRecord.FromString(store.get(Family.DATA, prefix + keyspace.LINEAGE) or b"")
+    if not lineage.first_hash:
+        store.found(f"partition {partition}: its range cannot be read, so rows of other partitions may be included")
+    return Location(prefix, shared, lineage.first_hash, lineage.end)
 
 
 def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = None) -> Iterator[Entry | Missing]:

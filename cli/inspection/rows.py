@@ -14,10 +14,11 @@ import orjson
 
 from cli.inspection.names import Names
 from cli.inspection.reading import Gap, Salvage
-from cli.inspection.replicas import read_applied
+from cli.inspection.replicas import read_location
 from dynamo.records import record_json, record_size
 from dynamo.values import Item
 from node.storage import keyspace
+from node.storage.shared_rows import span
 from replication.ports import Family
 
 
@@ -31,9 +32,9 @@ class Row:
 
 def read_rows(store: Salvage, partition: int, table_id: int) -> Iterator[Row | str]:
     """The rows under the id of a table or a global index, in the order of their keys; a text for what is damaged."""
-    prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
-    start, end = keyspace.table_range(table_id)
-    for one in store.scan_on(Family.DATA, prefix + start, prefix + end):
+    location = read_location(store, partition)
+    head = location.rows_prefix + keyspace.item_key(table_id, b"")
+    for one in store.scan_on(Family.DATA, *span(head, location.first_hash, location.end)):
         if isinstance(one, Gap):
             yield f"cannot read {'some' if one.before else 'the remaining'} rows: {one.reason}"
             continue
@@ -41,7 +42,7 @@ def read_rows(store: Salvage, partition: int, table_id: int) -> Iterator[Row | s
         try:
             yield Row(orjson.loads(record_json(record)), record_size(record))
         except (ValueError, struct.error) as error:
-            yield f"row {key[len(prefix) :].hex()} is not a valid item: {error}"
+            yield f"row {key[keyspace.PREFIX_BYTES :].hex()} is not a valid item: {error}"
 
 
 def ids_of(names: Names, wanted: str) -> dict[str, int]:

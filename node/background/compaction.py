@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
+from node.group_ranges import group_ranges
 from node.host import NodeHost
 from node.machine.history import History
-from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 
@@ -43,8 +43,8 @@ async def keep_compacting(store: RocksStore, host: NodeHost, monotonic: Callable
         largest = max(largest, live, 0 if files == files_after else files)
         if files and is_worth_compacting(largest_bytes=largest, live_bytes=live, written_bytes=written_bytes):
             # One partition at a time: a node that stops must wait for the thread.
-            for group_id in host.settings.partitions:
-                await asyncio.to_thread(store.compact, Family.HISTORY, *keyspace.group_range(group_id))
+            for start, end in group_ranges(store):
+                await asyncio.to_thread(store.compact, Family.HISTORY, start, end)
             largest, files_after = live, _file_bytes(store)
         await asyncio.sleep(9 * (monotonic() - began_at))
 

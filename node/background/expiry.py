@@ -137,7 +137,12 @@ class ExpirySweeper:
             if deleted:
                 log.info("expired_items_deleted", deleted=deleted, took_s=round(took_s, 3))
             swept = {group_id for group_id, now in self._leaderships(wanted).items() if now is led.get(group_id)}
-            return data_pb2.SweepReply(deleted=deleted, unswept=sorted(wanted - swept))
+            children = [
+                split.child for one in swept for split in self._host.replicas[one].state.lineage.record.children
+            ]
+            return data_pb2.SweepReply(
+                deleted=deleted, unswept=sorted(wanted - swept), swept=sorted(swept), children=sorted(children)
+            )
 
     def _leaderships(self, wanted: set[int]) -> dict[int, Leadership]:
         replicas = self._host.replicas.items()

@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 import glob
 import os
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from node.storage import keyspace
+from node.group_ranges import group_ranges
 from node.storage.errors import StoreError
 from node.storage.rocks import MANIFEST_BYTES_MAX, RocksStore
 from node.storage.sync_mark import KeptLogs
@@ -27,11 +26,10 @@ _FILLER: Final = b"z"
 class FilePurger:
     """Implements node.encryption.upkeep.StoreFiles."""
 
-    def __init__(self, store: RocksStore, folder: Path, groups: Iterable[int], patience_s: float = 30.0) -> None:
+    def __init__(self, store: RocksStore, folder: Path, patience_s: float = 30.0) -> None:
         """`is_waiting_for_scan` is set once a purge has waited `patience_s` for one."""
         self._store = store
         self._folder = folder
-        self._ranges = [keyspace.group_range(group_id) for group_id in groups]
         self._patience_s = patience_s
         self.is_waiting_for_scan = False
 
@@ -75,7 +73,7 @@ class FilePurger:
             await self._compact_meta()
             # One partition at a time: a node that stops has to wait for the thread.
             for family in set(Family) - {Family.META}:
-                for start, end in self._ranges:
+                for start, end in group_ranges(self._store):
                     await asyncio.to_thread(self._store.compact, family, start, end, rewrites_all=True)
         # A scan in progress, such as that of a backup, keeps the files that it started with.
         obsolete = self._names("*.sst") - self._live_tables()

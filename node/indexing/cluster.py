@@ -25,6 +25,11 @@ BATCH_BYTES_MIN = 4 * 1024
 LINK_FEED_BYTES_MAX = 16 * 1024 * 1024
 
 
+def _feed_bytes_max(groups: int) -> int:
+    pairs = max(1, groups**2 // 2)
+    return max(BATCH_BYTES_MIN, min(BATCH_BYTES_MAX, LINK_FEED_BYTES_MAX // pairs))
+
+
 class CatalogUnknown(Exception):
     """This node has not heard of a catalog yet."""
 
@@ -105,8 +110,7 @@ class CatalogCluster:
         self.leader_of = leader_of
         self.send = send
         self.is_encrypting = False
-        pairs = max(1, len(first_replicas) ** 2 // 2)
-        self.feed_bytes_max = max(BATCH_BYTES_MIN, min(BATCH_BYTES_MAX, LINK_FEED_BYTES_MAX // pairs))
+        self.feed_bytes_max = _feed_bytes_max(len(first_replicas))
         self._catalog = catalog
         self._first_replicas = self._replicas = first_replicas
         # The ring, the replicas and the delay are computed once for each catalog version.
@@ -131,6 +135,7 @@ class CatalogCluster:
         self._backfill_rates = None
         replicas = {one.id: holders(one) for one in catalog.partitions if one.replicas}
         self._replicas = {**self._first_replicas, **replicas}
+        self.feed_bytes_max = _feed_bytes_max(len(self._replicas))
 
     def locate(self, hash16: bytes) -> int:
         """The founding partition of a 16-byte hash, to which its changes are addressed. Raises CatalogUnknown."""

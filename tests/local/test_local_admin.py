@@ -79,6 +79,18 @@ def test_a_sweep_is_repeated_for_the_partitions_that_no_node_swept() -> None:
     assert asked == [[], [], [2, 3], [2, 3], [3], [3]]
 
 
+def test_a_sweep_is_repeated_for_the_children_that_no_node_swept() -> None:
+    replies, asked = [{"swept": [1], "children": [2, 3]}, {"swept": [2], "unswept": [1]}, {"unswept": [3]}], []
+
+    def answer(request: bytes, _: grpc.ServicerContext) -> data_pb2.SweepReply:
+        asked.append(list(data_pb2.SweepRequest.FromString(request).partitions))
+        return data_pb2.SweepReply(**replies.pop(0)) if replies else data_pb2.SweepReply(swept=[3])
+
+    with operator_of(answer, 60, ADMIN_SWEEP) as operator:
+        operator.sweep()
+    assert asked == [[], [], [3], [3]]
+
+
 def test_a_sweep_fails_if_a_partition_stays_without_a_leader() -> None:
     nodes = operator_of(lambda *_: data_pb2.SweepReply(unswept=[4]), 0.1, ADMIN_SWEEP)
     with nodes as operator, pytest.raises(CommandError) as caught:

@@ -188,7 +188,7 @@ def test_a_partition_that_changes_its_leader_during_a_sweep_is_reported_as_unswe
     assert cluster.settle(1) is new
     assert whole_sweep(cluster, old, only=[1]) == data_pb2.SweepReply(unswept=[1])
     assert whole_sweep(cluster, new, only=[2]).deleted == 0
-    assert whole_sweep(cluster, new, only=[1]) == data_pb2.SweepReply(deleted=EXPIRED_ITEMS - first.deleted)
+    assert whole_sweep(cluster, new, only=[1]) == data_pb2.SweepReply(deleted=EXPIRED_ITEMS - first.deleted, swept=[1])
 
 
 @pytest.mark.parametrize("tables", LATER_SETTINGS.values(), ids=LATER_SETTINGS.keys())

@@ -28,14 +28,21 @@ def test_the_gauges_show_every_partition_as_it_is() -> None:
     assert "trizone_cluster_moves" not in found, "it does not lead the catalog"
 
 
-def test_the_layout_gauges_show_node_states_and_moves() -> None:
+def test_the_layout_gauges_show_node_states_splits_and_moves() -> None:
     catalog = catalog_pb2.Catalog(
         nodes=[catalog_pb2.Node(id="n1", lost=True), catalog_pb2.Node(id="n2")],
         partitions=[catalog_pb2.Partition(replicas=["n1"], target_replicas=["n2"]), catalog_pb2.Partition(id=1)],
     )
-    states, moves = (family.samples for family in read_layout(catalog))
+    catalog.partitions.add(id=2, parent=1, split=catalog_pb2.SplitPlan(child=4))
+    catalog.partitions.add(id=3, parent=1)
+    states, *counts = (family.samples for family in read_layout(catalog))
     assert [(one.labels["node"], one.labels["state"]) for one in states] == [("n1", "lost"), ("n2", "active")]
-    assert [one.value for one in moves] == [1]
+    assert {one.name.removeprefix("trizone_cluster_"): one.value for (one,) in counts} == {
+        "partitions": 3,
+        "splits_total": 2,
+        "splits_planned": 1,
+        "moves": 1,
+    }
 
 
 def test_faults_in_force_are_told_by_what_they_do() -> None:

@@ -10,7 +10,9 @@ import pytest
 from node.encryption.purge import FilePurger
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
+from replication.membership import Membership
 from replication.ports import Family
+from replication.retirement import put_membership, retire
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +31,11 @@ def kinds_with_secret(folder):
 def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
     folder = tmp_path / "store"
     store = RocksStore(folder, wal_recycle_files=recycled)
-    rows = [(family, group, number) for family in FAMILIES for group in (1, 2) for number in range(200)]
+    rows = [(family, group, number) for family in FAMILIES for group in (1, 2, 9, 12) for number in range(100)]
+    # Group 1 has left, and nothing is known of group 12.
+    retire(store, 1, (1, 1))
+    for group in (2, 9):
+        put_membership(store, group, Membership(("n1",)))
     for flushes in (True, True, True, False):
         for family, group, number in rows:
             # Each log file gets longer than what the purge itself writes.
@@ -45,7 +51,7 @@ def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
     assert kinds_with_secret(folder) == {".log", ".sst", "MANIFEST"}
 
     async def purge_while_writing():
-        purger = FilePurger(store, folder, range(3), patience_s=0)
+        purger = FilePurger(store, folder, patience_s=0)
         purge = asyncio.create_task(purger.purge())
         count = 0
         while not purge.done():
@@ -67,5 +73,6 @@ def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
     shutil.copytree(folder, tmp_path / "copy")
     store.close()
     reopened = RocksStore(tmp_path / "copy")
-    assert sum(len(list(reopened.scan(family, b"", b"\xff"))) for family in Family) == len(rows) + count
+    assert sum(len(list(reopened.scan(family, b"", b"\xff"))) for family in FAMILIES) == len(rows) + count
+    assert not list(reopened.scan(Family.META, b"z", b"\xff"))
     reopened.close()
