@@ -107,12 +107,16 @@ def _regions(
 
 
 def _coordinators(
-    dispatcher: Dispatcher, rng: random.Random, counts: Mapping[str, TransactionCounts]
+    dispatcher: Dispatcher, copy: CatalogCopy, rng: random.Random, counts: Mapping[str, TransactionCounts]
 ) -> tuple[WriteTogether, ReadTogether]:
+    def locate(ring_hash: bytes) -> int:
+        assert copy.partition_map is not None, "a table and the map come from the same catalog"
+        return copy.partition_map.locate(ring_hash)
+
     # Ids need to differ, not to be secret: no system call for each.
     id_bytes = random.Random(rng.getrandbits(128)).randbytes
-    writer = TransactionWriter(dispatcher, id_bytes)
-    reader = TransactionReader(dispatcher, id_bytes, dispatcher.state.have_one_leader)
+    writer = TransactionWriter(dispatcher, id_bytes, locate)
+    reader = TransactionReader(dispatcher, id_bytes, locate, dispatcher.state.have_one_leader)
     writes, reads = counts["write"], counts["read"]
     return (
         lambda actions, token, ended: writer.write(actions, token, writes.watched(ended)),
@@ -135,7 +139,7 @@ def _services_maker(
 ) -> Callable[[Operations], Services]:
     surroundings = Surroundings(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
     gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, surroundings))
-    together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, rng, transactions))
+    together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
 
     def services_of(operations: Operations) -> Services:
         return Services(

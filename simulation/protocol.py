@@ -1,9 +1,9 @@
 """Transactions alone: the product's leaders and routers in any order of events, without machines between them.
 
 What a seed of the whole cluster shows once in a while is here a matter of milliseconds: requests late and twice,
-answers lost, routers that die, leaders that change, finish what is left and forget. Used by tests/simulation.
-Invariant: a run ends with every router gone; then the leaders must bring everything to its end, and all that clients
-were told has a serial order.
+answers lost, routers that die, leaders that change, finish what is left and forget. Partitions split in every run with
+an even seed. Used by tests/simulation. Invariant: a run ends with every router gone; then the leaders must bring
+everything to its end, and all that clients were told has a serial order.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from histories.transactions import Transaction, check_transactions
 from node.storage import keyspace
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, Outcome
+from router.transactions.parts import regroup
 from simulation.protocol_parts import Partition, Router
 from simulation.transactions import TransactionChecks, held_items
 from simulation.world import Violation, World
-from wire import data_pb2
+from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionMessage
 
 PARTITIONS = (1, 2, 3)
@@ -33,6 +34,22 @@ REST_ROUNDS_MAX = 200
 _PAUSES_S = (0.001, 0.01, 0.1, 0.6, 0.6, 3.0)
 # So long that partitions forget.
 _LONG_PAUSE_S = 70.0
+
+
+def _hash(founder: int, letter: str = "") -> bytes:
+    """Each founding partition has an x and a y, and splits between them. Transaction ids sort after all hashes."""
+    return f"\0{founder}{letter}".encode().ljust(16, b"-")
+
+
+def _item_key(key: str) -> bytes:
+    return _hash(int(key[1]), key[0]) + b"-"
+
+
+def _addressed(actions: list[data_pb2.Operation], router: Router) -> list[data_pb2.Operation]:
+    """Copies of the actions, addressed by that router's map."""
+    copies = [data_pb2.Operation.FromString(action.SerializeToString()) for action in actions]
+    regroup(copies, router.locate)
+    return copies
 
 
 def _elements(record: bytes) -> list[str]:
@@ -71,9 +88,8 @@ class Run:
         self.draw = draw = self.world.random_stream("protocol")
         self.calls: list[Transaction] = []
         self.checks = TransactionChecks(self.world)
-        self.partitions = {
-            number: Partition(number, draw, self._seconds, self.checks, self._send) for number in PARTITIONS
-        }
+        self.partitions = {number: self._new_partition(number) for number in PARTITIONS}
+        self._first_hashes = {number: _hash(number) for number in PARTITIONS}
         self._messages: list[tuple[int, PartitionMessage]] = []
         # Copies of requests that may come at any time.
         self._strays: list[data_pb2.Operation] = []
@@ -97,14 +113,23 @@ class Run:
             self._kill_router: draw.choice((0.0, 0.02, 0.05)),
             self._elect: draw.choice((0.0, 0.02, 0.1)),
             self._forget: draw.choice((0.0, 0.0, 0.05)),
+            self._split: 0.0 if seed % 2 else draw.choice((0.03, 0.2)),
         }
 
     def _seconds(self) -> float:
         return self.world.now
 
+    def _new_partition(self, number: int, parent: Partition | None = None) -> Partition:
+        return Partition(number, self.draw, self._seconds, self.checks, self._send, self._add_child, parent)
+
+    def _add_child(self, parent: Partition, split: log_pb2.Split) -> None:
+        # Replaced, because a caller may be iterating over it.
+        self.partitions = {**self.partitions, split.child: self._new_partition(split.child, parent)}
+        self._first_hashes[split.child] = split.first_hash
+
     def _new_router(self) -> Router:
         heard = max(self.draw.sample([one.clock.reading() for one in self.partitions.values()], 2))
-        return Router(self.draw, self._seconds, heard)
+        return Router(self.draw, self._seconds, heard, self._first_hashes)
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
@@ -127,8 +152,8 @@ class Run:
             raise self.world.violation(wrong)
 
     def _stored(self, key: str) -> bytes:
-        state = self.partitions[int(key[-1])].state
-        return state.get(keyspace.item_key(TABLE_ID, key.encode().ljust(17, b"-"))) or b""
+        state = self.partitions[self._new_router().locate(_item_key(key))].state
+        return state.get(keyspace.item_key(TABLE_ID, _item_key(key))) or b""
 
     def _rest(self) -> None:
         """Every router is gone, nothing is lost any more: leaders finish what is left."""
@@ -170,8 +195,7 @@ class Run:
         return Transaction(name=f"{kind} {self._step}", invoked_at=self._step, **more)
 
     def _operation(self, kind: data_pb2.OperationKind, key: str, place: int = 0) -> data_pb2.Operation:
-        stored_key = key.encode().ljust(17, b"-")
-        return data_pb2.Operation(id=place, partition=int(key[-1]), kind=kind, table_id=TABLE_ID, key=stored_key)
+        return data_pb2.Operation(id=place, kind=kind, table_id=TABLE_ID, key=_item_key(key))
 
     def _append(self, operation: data_pb2.Operation, key: str, element: str, condition: dict[str, Any]) -> None:
         operation.item = orjson.dumps({"k": {"S": key}})
@@ -213,6 +237,7 @@ class Run:
         def ended(outcome: Outcome) -> None:
             if not router.is_alive:
                 return
+            self._check_not_moved(call, outcome.failure)
             if outcome.ending is Ending.MISMATCH:
                 raise self.world.violation(f"{call.describe()} is told that its token stands for another")
             if outcome.ending in (Ending.COMMITTED, Ending.REPEATED):
@@ -223,13 +248,17 @@ class Run:
                     # Refused each time: what it wrote was written by nobody.
                     self.calls.remove(call)
 
-        router.writer.write(asked.actions, asked.token, ended)
+        router.writer.write(_addressed(asked.actions, router), asked.token, ended)
+
+    def _check_not_moved(self, call: Transaction, failure: Failure | None) -> None:
+        if failure is Failure.MOVED:
+            raise self.world.violation(f"{call.describe()} fails because a partition has split")
 
     def _ask_alone(self, router: Router, key: str, *, is_write: bool) -> None:
         call = self._call("update" if is_write else "get", is_single_read=not is_write)
         kind = data_pb2.UPDATE if is_write else data_pb2.GET_STRONG
         operation = self._operation(kind, key)
-        pending = _Single(kind, operation.partition, TABLE_ID, operation.key)
+        pending = _Single(kind, router.locate(operation.key), TABLE_ID, operation.key)
         if is_write:
             call.appends[key] = f"e{self._step}"
             self._append(operation, key, call.appends[key], {})
@@ -262,6 +291,7 @@ class Run:
         keys = self.draw.sample(self._hot, min(len(self._hot), self.draw.randint(1, 4)))
 
         def ended(outcome: Outcome) -> None:
+            self._check_not_moved(call, outcome.failure)
             if router.is_alive and outcome.ending is Ending.COMMITTED:
                 call.returned_at = self._step
                 for place, key in enumerate(keys):
@@ -270,7 +300,7 @@ class Run:
                 self.calls.append(call)
 
         reads = [self._operation(data_pb2.GET_STRONG, key, place) for place, key in enumerate(keys)]
-        router.reader.read(reads, ended)
+        router.reader.read(_addressed(reads, router), ended)
 
     # ------------------------------------------------------------------ what happens to what they asked
     def _send_one(self) -> None:
@@ -337,6 +367,16 @@ class Run:
 
     def _elect(self) -> None:
         self.draw.choice(list(self.partitions.values())).elect()
+
+    def _split(self) -> None:
+        parent = self.draw.choice(PARTITIONS)
+        split = log_pb2.Split(
+            child=parent + len(PARTITIONS),
+            first_hash=_hash(parent, "y"),
+            end=_hash(parent + 1),
+            parent_first_hash=_hash(parent),
+        )
+        self.partitions[parent].start_split(split)
 
     def _kill_router(self) -> None:
         """Another one takes its place; whoever waited for it never hears."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -21,6 +21,7 @@ from node.range_slices import RangeSlices
 from node.replica import Replica
 from node.sessions import RouterSession, Rows
 from node.storage.memory import MemoryStore
+from node.storage.shared_prefixes import SharedPrefixes
 from node.transaction_statistics import TransactionStatistics
 from replication.outcomes import Outcome
 from replication.raft import RaftReplica
@@ -29,7 +30,7 @@ from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.hybrid_clock import HybridClock
 from simulation.transactions import TransactionChecks
-from wire import data_pb2
+from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionMessage
 
 # A leader's wall clock may be behind or ahead of the others' by so much.
@@ -86,10 +87,14 @@ class Session(RouterSession):
 
 
 class Partition:
-    """One partition and its leader; stands for a whole Raft group, as node.replica sees it."""
+    """One partition and its leader; stands for a whole Raft group, as node.replica sees it.
+
+    It also implements node.machine.state.Births.
+    """
 
     leader_id = "n1"
-    is_leader = is_ready_leader = True
+    is_leader = is_ready_leader = is_membership_committed = True
+    membership = SimpleNamespace(voters=("n1", "n2", "n3"), learners=())
 
     def __init__(
         self,
@@ -98,11 +103,14 @@ class Partition:
         seconds: Callable[[], float],
         checks: TransactionChecks,
         send: Callable[[str, int, PartitionMessage], None],
+        on_split: Callable[[Partition, log_pb2.Split], None],
+        parent: Partition | None = None,
     ) -> None:
         self.group_id = group_id
+        self._on_split = on_split
         self.term = 0
         self.on_leadership_lost: Callable[[], None] = lambda: None
-        self.journal = SimpleNamespace(last_index=1)
+        self.journal = SimpleNamespace(last_index=parent.applied_index if parent else 1)
         self._draw = draw
         self._seconds = seconds
         self._checks = checks
@@ -117,7 +125,8 @@ class Partition:
             index_wait_s=0.0,
             send=send,
         )
-        self._store = MemoryStore()
+        self._store: MemoryStore = parent._store if parent else MemoryStore()
+        self._shared: SharedPrefixes = parent._shared if parent else SharedPrefixes(self._store)
         # What is appended and not committed; and who wants to know whether this leader still leads.
         self.entries: deque[tuple[int, bytes, Callable[[Outcome, object], None]]] = deque()
         self.barriers: list[Callable[[int | None], None]] = []
@@ -128,7 +137,8 @@ class Partition:
         self.term += 1
         now = Now(self._seconds, self._draw.choice(WALL_OFFSETS_MS))
         self.clock = HybridClock(now)
-        self.state = PartitionState(self._store, self.group_id, self.clock)
+        self.state = PartitionState(self._store, self.group_id, self.clock, self._shared)
+        self.state.births = self
         self.replica = Replica(
             cast("RaftReplica", self),
             self.state,
@@ -155,6 +165,13 @@ class Partition:
         self.replica.turn(now)
         self.replica.advance(now, is_busy=False)
         self._written(now)
+
+    def start_split(self, split: log_pb2.Split) -> None:
+        """Let the leader attempt a split, unless it has happened."""
+        leadership = self.replica.leadership
+        if leadership is not None and self.state.lineage.can_split_at(split.first_hash):
+            leadership.split.start(split, self._seconds())
+            self.turn()
 
     def _written(self, now: float) -> None:
         self.state.flush()
@@ -198,6 +215,18 @@ class Partition:
         self.is_leader = self.is_ready_leader = True
         self._lead()
 
+    # ------------------------------------------------------------------ as node.machine.state.Births
+    def begin(self, parent_id: int, split: log_pb2.Split) -> bool:  # noqa: ARG002
+        """The child is always created here."""
+        return True
+
+    def finish(self, parent_id: int, split: log_pb2.Split) -> None:  # noqa: ARG002
+        """The child's state has been stored."""
+        self._on_split(self, split)
+
+    def catch_up(self, parent_id: int, split: log_pb2.Split) -> None:
+        """There are no snapshots."""
+
     # ------------------------------------------------------------------ as replication.raft.RaftReplica
     @property
     def applied_index(self) -> int:
@@ -222,7 +251,7 @@ class Partition:
     def tick(self) -> None:
         """There is no engine."""
 
-    def ship(self, *, is_busy: bool, to_all: bool = False) -> None:
+    def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
         """There are no followers."""
 
     def batch_written(self) -> None:
@@ -232,17 +261,25 @@ class Partition:
 class Router:
     """One life of a router; implements router.transactions.writing.TransactionPort."""
 
-    def __init__(self, draw: random.Random, seconds: Callable[[], float], cluster_time: int) -> None:
+    def __init__(
+        self, draw: random.Random, seconds: Callable[[], float], cluster_time: int, first_hashes: Mapping[int, bytes]
+    ) -> None:
+        # By partition. The router learns about children only from MOVED results.
+        self._first_hashes = dict(first_hashes)
         self.cluster_time = cluster_time
         self.is_alive = True
-        self.writer = TransactionWriter(self, draw.randbytes)
-        self.reader = TransactionReader(self, draw.randbytes)
+        self.writer = TransactionWriter(self, draw.randbytes, self.locate)
+        self.reader = TransactionReader(self, draw.randbytes, self.locate)
         self.to_send: list[Pending] = []
         self.sent: dict[int, Pending] = {}
         self.answers: list[tuple[Pending, data_pb2.Result]] = []
         self._timers: list[tuple[float, Callable[[], None]]] = []
         self._seconds = seconds
         self._number = 0
+
+    def locate(self, key: bytes) -> int:
+        """The partition that owns a key, as far as this router knows."""
+        return max((first, partition) for partition, first in self._first_hashes.items() if first <= key)[1]
 
     def submit(self, pending: Pending) -> None:
         """Route an operation."""
@@ -280,6 +317,13 @@ class Router:
             pending.done = True
             pending.complete(result)
             return
+        if result is not None and result.status == data_pb2.MOVED:
+            moved = data_pb2.Moved.FromString(result.item)
+            self._first_hashes |= {child.partition: child.first_hash for child in moved.children}
+            if not pending.follow(moved, 0):
+                pending.done = True
+                pending.give_up(Failure.MOVED)
+                return
         if (result is None or result.status == data_pb2.UNKNOWN) and not pending.is_read:
             pending.in_doubt = True
             if not pending.may_be_repeated:

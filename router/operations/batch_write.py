@@ -25,6 +25,7 @@ from router.operations.batch import Batch, BatchPart, check_distinct, find_table
 from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES, Consumed, collection_metrics_json, wants_collection_metrics
 from router.routing.partition_map import PartitionMap
+from router.routing.pending import Failure
 from topology.tables import TableInfo
 from wire import data_pb2
 
@@ -62,6 +63,13 @@ class _WritePart(BatchPart):
             self.batch.capacity.count_rows(self.table_id, self.partition, keys, records)
         super().complete(result)
 
+    def give_up(self, failure: Failure) -> None:
+        """Keep why there is no verdict. A partition that has split has written none of the rows, so regroup them."""
+        if failure is Failure.MOVED:
+            self.batch.replace(self, self.target.parts(self.rows, self.deadline_s))
+        else:
+            super().give_up(failure)
+
 
 class _Target:
     """One of the tables of a request."""
@@ -74,7 +82,7 @@ class _Target:
         self.table = table
         self._flags = flags
 
-    def parts(self, keys: Iterable[bytes], writes: Iterable[_Write]) -> list[_WritePart]:
+    def parts(self, rows: Iterable[_Row], deadline_s: float = 0.0) -> list[_WritePart]:
         """The operations that do these writes."""
         partition_map = self._services.copy.partition_map
         assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
@@ -82,16 +90,15 @@ class _Target:
         may_share = not (self._flags or self.table.indexes or self._services.capacity.is_throttled(self.table))
         parts = []
         together: dict[int, list[_Row]] = {}
-        for position, (key, (_, record)) in enumerate(zip(keys, writes, strict=True)):
-            partition = locate(key[:16])
-            row = _Row(position, key, record)
-            if not may_share or len(record) > limits.SHARING_ITEM_BYTES_MAX:
-                parts.append(self.part(partition, [row]))
+        for row in rows:
+            partition = locate(row.key[:16])
+            if not may_share or len(row.record) > limits.SHARING_ITEM_BYTES_MAX:
+                parts.append(self.part(partition, [row], deadline_s))
             elif partition in together:
                 together[partition].append(row)
             else:
                 together[partition] = [row]
-        return parts + [self.part(partition, rows) for partition, rows in together.items()]
+        return parts + [self.part(partition, shared, deadline_s) for partition, shared in together.items()]
 
     def part(self, partition: int, rows: Sequence[_Row], deadline_s: float = 0.0) -> _WritePart:
         """One operation for all of `rows`, which are in one partition; `deadline_s` as Pending has it."""
@@ -125,7 +132,7 @@ def batch_write_item(services: Services, call: Call, request: dict[str, Any]) ->
     parts: list[BatchPart] = []
     for name, of_table in writes.items():
         target = _Target(services, name, tables[name], _flags(request, tables[name]))
-        parts += target.parts(keys[name], of_table)
+        parts += target.parts([_Row(at, keys[name][at], write.record) for at, write in enumerate(of_table)])
     answer = _Answer(call, tables, request.get("ReturnConsumedCapacity"))
     Batch(services, call, parts, lambda ended: call.succeed(answer.render(ended))).submit()
 

@@ -24,6 +24,7 @@ from router.operations.range_pages import Page, RangePlan
 from router.operations.range_request import RangeRequest
 from router.operations.tables import denied, find_active
 from router.routing.partition_map import PartitionMap, RangeSlice
+from router.routing.pending import Failure
 from wire import data_pb2
 
 _PARAMETERS = ParameterNames(
@@ -37,6 +38,20 @@ class _QueryPending(ItemPending):
 
     access: Access
     plan: RangePlan
+
+    def give_up(self, failure: Failure) -> None:
+        """After a split, read the page from the partition that owns the collection now."""
+        if failure is not Failure.MOVED:
+            super().give_up(failure)
+            return
+        services, partition_map = self.services, self.services.copy.partition_map
+        assert partition_map is not None, "a table and the map come from the same catalog"
+        access = self.access._replace(partition=partition_map.locate(self.access.key))
+        assert self.range is not None
+        again = _page_read(services, self.call, self.plan, access, self.range)
+        # The request has already been admitted.
+        again.ticket, again.deadline_s, again.follows_read = self.ticket, self.deadline_s, True
+        services.port.submit(again)
 
     def count(self, result: data_pb2.Result) -> None:
         if result.status == data_pb2.OK:
@@ -69,18 +84,26 @@ def query(services: Services, call: Call, request: dict[str, Any]) -> None:
     partition_map = services.copy.partition_map
     assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
     part = RangeSlice(partition_map.locate(key_range.start[:16]), key_range.start, key_range.end)
-    pending = _QueryPending(plan.kind, part.partition, plan.entries_id)
-    pending.range = plan.range_read(part, plan.limit, PAGE_BYTES_MAX)
+    partition_key = orjson.dumps({one.name: conditions[one.name].values[0] for one in layout.partition})
+    access = Access(table.table_id, plan.entries_id, part.partition, key_range.start[:16], partition_key)
+    pending = _page_read(services, call, plan, access, plan.range_read(part, plan.limit, PAGE_BYTES_MAX))
+    services.capacity.submit_page(pending, access)
+
+
+def _page_read(
+    services: Services, call: Call, plan: RangePlan, access: Access, keys: data_pb2.RangeRead
+) -> _QueryPending:
+    pending = _QueryPending(plan.kind, access.partition, plan.entries_id)
+    pending.range = keys
     # Changes of a global index reach the leader of its partition first, and the others a commit later.
     pending.prefers_leader = plan.entries_id != plan.table.table_id
     pending.expressions = plan.expressions
     pending.services = services
     pending.call = call
-    pending.request = request
+    pending.request = plan.request
     pending.plan = plan
-    partition_key = orjson.dumps({one.name: conditions[one.name].values[0] for one in layout.partition})
-    pending.access = Access(table.table_id, plan.entries_id, part.partition, key_range.start[:16], partition_key)
-    services.capacity.submit_page(pending, pending.access)
+    pending.access = access
+    return pending
 
 
 def _read(read: RangeRequest, body_bytes: int) -> KeyConditions:

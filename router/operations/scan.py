@@ -45,20 +45,19 @@ class _SlicePending(Metered):
         self.run.received(self, result)
 
     def give_up(self, failure: Failure) -> None:
-        """Without this part there is no page."""
+        """Hand the failure to the page."""
         self.run.failed(self, failure)
 
 
 class _ScanRun:
     """One page under way. Answers its call exactly once; what comes later is ignored."""
 
-    __slots__ = ("_access", "_call", "_deadline_s", "_ended", "_merge", "_plan", "_services", "_slices", "_ticket")
+    __slots__ = ("_access", "_call", "_deadline_s", "_ended", "_merge", "_plan", "_services", "_ticket")
 
     def __init__(self, services: Services, call: Call, plan: RangePlan, slices: list[RangeSlice]) -> None:
         self._services = services
         self._call = call
         self._plan = plan
-        self._slices = slices
         self._merge = ScanMerge(slices, plan.limit, PAGE_BYTES_MAX)
         self._deadline_s = services.port.new_deadline_s()
         self._ended = False
@@ -88,8 +87,15 @@ class _ScanRun:
             self._call.fail(result_error(result))
 
     def failed(self, pending: _SlicePending, failure: Failure) -> None:
-        """One partition has not answered."""
-        if not self._ended:
+        """One partition has split, or has not answered."""
+        if self._ended:
+            return
+        if failure is Failure.MOVED:
+            partition_map = self._services.copy.partition_map
+            assert partition_map is not None, "a table and the map come from the same catalog"
+            self._ticket = pending.ticket
+            self._submit(self._merge.moved(pending.ask, partition_map.slices))
+        else:
             self._abandon(pending)
             self._call.fail(failure_error(failure))
 
@@ -114,7 +120,7 @@ class _ScanRun:
             raise
 
     def _read(self, ask: Ask, *, follows_read: bool) -> _SlicePending:
-        pending = _SlicePending(self, ask, self._plan, self._slices[ask.position])
+        pending = _SlicePending(self, ask, self._plan, self._merge.slices[ask.position])
         pending.deadline_s, pending.follows_read, pending.ticket = self._deadline_s, follows_read, self._ticket
         return pending
 

@@ -7,7 +7,7 @@ left is thrown away and asked for again with exactly what is left, so that no en
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from dynamo.keys import PARTITION_HASH_BYTES
@@ -25,6 +25,8 @@ class Ask(NamedTuple):
     position: int
     limit: int  # entries; 0: any number
     bytes_max: int
+    # How many times the slices had been cut anew.
+    recuts: int = 0
 
 
 class ScanMerge:
@@ -33,7 +35,9 @@ class ScanMerge:
     def __init__(self, slices: Sequence[RangeSlice], limit: int, bytes_max: int) -> None:
         self.page = Page()
         self.ended = False
+        self.slices = slices
         self._spans = [_span(part) for part in slices]
+        self._recuts = 0
         self._limit = limit
         self._bytes_max = bytes_max
         self._head = 0
@@ -47,9 +51,9 @@ class ScanMerge:
 
     def received(self, ask: Ask, result: data_pb2.Result) -> list[Ask]:
         """Take an answer; what to ask now. Once `ended` is true the page is whole and answers are ignored."""
-        self._asked.discard(ask.position)
-        if self.ended:
+        if self._is_obsolete(ask):
             return []
+        self._asked.discard(ask.position)
         self._held[ask.position] = (ask, result)
         while (held := self._held.pop(self._head, None)) is not None:
             if not self._fits(*held):
@@ -60,13 +64,28 @@ class ScanMerge:
                 return []
         return [] if self._asked else self._next_asks()
 
+    def moved(self, ask: Ask, cut: Callable[[bytes, bytes], list[RangeSlice]]) -> list[Ask]:
+        """A partition has split. Use `cut` to slice everything that is not merged yet anew; return what to ask now."""
+        if self._is_obsolete(ask):
+            return []
+        self.slices = [*self.slices[: self._head], *cut(self.slices[self._head].start, self.slices[-1].end)]
+        self._spans = [_span(part) for part in self.slices]
+        # Positions have changed, so answers that are held or in flight cannot be used.
+        self._recuts += 1
+        self._asked.clear()
+        self._held.clear()
+        return [self._ask(self._head)]
+
+    def _is_obsolete(self, ask: Ask) -> bool:
+        return self.ended or ask.recuts != self._recuts
+
     def _room(self) -> tuple[int, int]:
         limit_left = self._limit - self.page.scanned if self._limit else 0
         return limit_left, self._bytes_max - self.page.bytes_read
 
     def _ask(self, position: int) -> Ask:
         self._asked.add(position)
-        return Ask(position, *self._room())
+        return Ask(position, *self._room(), self._recuts)
 
     def _fits(self, ask: Ask, result: data_pb2.Result) -> bool:
         limit_left, bytes_left = self._room()

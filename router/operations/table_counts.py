@@ -97,9 +97,12 @@ class _PagePending(Pending):
         """Hand the page on."""
         self._counts.received(self._run, self._part, result, self._submitted_s)
 
-    def give_up(self, _failure: Failure) -> None:
-        """No replica answers, or all are busy."""
-        self._counts.failed(self._run, self._part)
+    def give_up(self, failure: Failure) -> None:
+        """The partition has split, no replica answers, or all are busy."""
+        if failure is Failure.MOVED:
+            self._counts.moved(self._run, self._part)
+        else:
+            self._counts.failed(self._run, self._part)
 
 
 class TableCounts:
@@ -155,6 +158,15 @@ class TableCounts:
             # Clients come first: a large table is read with pauses that grow with what the nodes have to do.
             took_ms = (self._clock.monotonic() - submitted_s) * 1000
             self._port.call_later(max(1, int(took_ms)), self._cooldown_ended)
+
+    def moved(self, run: _Run, part: _Part) -> None:
+        """The partition has split, so the rest of its part is divided among the current owners."""
+        partitions = self._copy.partition_map
+        assert partitions is not None, "the count began with a map"
+        if run.failures < limits.COUNT_FAILURES_MAX:
+            run.parts.extend(part._replace(slice=one) for one in partitions.slices(part.slice.start, part.slice.end))
+        self._page_ended(run)
+        self._cooldown_ended()
 
     def failed(self, run: _Run, part: _Part) -> None:
         """No answer: asked for again after a while, but not for ever."""

@@ -5,7 +5,7 @@ Used by router.transactions.writing and router.transactions.reading.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -13,12 +13,21 @@ from dynamo.keys import PARTITION_HASH_BYTES
 from wire import data_pb2
 
 HASH_BYTES: Final = PARTITION_HASH_BYTES
+# The partition that owns a hash, according to the router's current map.
+Locate = Callable[[bytes], int]
 
 
 def partitions_of(actions: Iterable[data_pb2.Operation]) -> tuple[int, ...]:
     """All partitions of the actions; first the one with the smallest key, so that a repeat finds the same one."""
     ordered = sorted((action.key, action.partition) for action in actions)
     return tuple(dict.fromkeys([partition for _, partition in ordered]))
+
+
+def regroup(actions: Sequence[data_pb2.Operation], locate: Locate) -> tuple[int, ...]:
+    """Address each action to the partition that owns its item now, and return `partitions_of` them."""
+    for action in actions:
+        action.partition = locate(action.key[:HASH_BYTES])
+    return partitions_of(actions)
 
 
 def parts_of(

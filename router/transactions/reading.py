@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from router import limits
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, Outcome
-from router.transactions.parts import partitions_of, parts_of, serialized
+from router.transactions.parts import Locate, partitions_of, parts_of, regroup, serialized
 from router.transactions.writing import Ended, TransactionPort
 from topology.transactions import new_id
 from wire import data_pb2
@@ -29,7 +29,7 @@ class _Look(Pending):
         self.reading.seen(self.key, self.partition, data_pb2.TransactionAnswer.FromString(result.item))
 
     def give_up(self, failure: Failure) -> None:
-        self.reading.failed(failure)
+        self.reading.failed(self.key, failure)
 
 
 class _LookAgain(Pending):
@@ -43,7 +43,7 @@ class _LookAgain(Pending):
         self.reading.confirmed(self.key, self.partition, is_unchanged=result.status == data_pb2.OK)
 
     def give_up(self, failure: Failure) -> None:
-        self.reading.failed(failure)
+        self.reading.failed(self.key, failure)
 
 
 class _Colocated(Pending):
@@ -73,9 +73,11 @@ class TransactionReader:
         self,
         port: TransactionPort,
         random_bytes: Callable[[int], bytes],
+        locate: Locate,
         have_one_leader: Callable[[list[int]], bool] = lambda _: False,
     ) -> None:
         self.port = port
+        self.locate = locate
         self._have_one_leader = have_one_leader
         self._random_bytes = random_bytes
 
@@ -103,6 +105,7 @@ class _Reading:
 
     __slots__ = (
         "_actions",
+        "_conflicts",
         "_deadline_s",
         "_ended",
         "_id",
@@ -111,7 +114,6 @@ class _Reading:
         "_reader",
         "_results",
         "_times",
-        "_tries",
         "_waiting",
     )
 
@@ -128,12 +130,11 @@ class _Reading:
         # By partition since when it watches what was read there.
         self._times: dict[int, int] = {}
         self._waiting: set[int] = set()
-        self._tries = 0
+        self._conflicts = 0
         self._is_over = False
 
     def begin(self) -> None:
         """Read all of them, once more perhaps."""
-        self._tries += 1
         self._id = self._reader.new_id()
         self._results = {}
         self._waiting = set(self._partitions)
@@ -184,18 +185,29 @@ class _Reading:
             self._try_again()
 
     def _try_again(self) -> None:
-        """Conflicts pass, within milliseconds as a rule; what else is wrong does not."""
+        """Conflicts pass, within milliseconds as a rule; what else is wrong does not.
+
+        A split ends the watches on the items that it moves, which looks like a conflict.
+        """
+        self._conflicts += 1
         is_conflict = all(
             result.status in (data_pb2.OK, data_pb2.TRANSACTION_CONFLICT) for result in self._results.values()
         )
-        if is_conflict and self._tries < limits.TRANSACTION_READS_MAX:
-            self._reader.port.call_later(limits.TRANSACTION_READ_WAIT_MS << (self._tries - 1), self.begin)
+        if is_conflict and self._conflicts < limits.TRANSACTION_READS_MAX:
+            self._reader.port.call_later(limits.TRANSACTION_READ_WAIT_MS << (self._conflicts - 1), self.begin)
         else:
             self._finish(Outcome(Ending.CANCELLED, self._results))
 
-    def failed(self, failure: Failure) -> None:
-        """A partition gave no answer until the deadline."""
-        if not self._is_over:
+    def failed(self, read_id: bytes, failure: Failure) -> None:
+        """A partition has split, or gave no answer until the deadline."""
+        if self._is_over or read_id != self._id:
+            return
+        if failure is Failure.MOVED:
+            self._partitions = regroup(self._actions, self._reader.locate)
+            # The conflicts so far may have been caused by splits.
+            self._conflicts = 0
+            self.begin()
+        else:
             self._finish(Outcome(Ending.FAILED, {}, failure))
 
     def _finish(self, outcome: Outcome) -> None:

@@ -2,7 +2,8 @@
 
 Made once for each router, used by router.operations. Invariants: a transaction is called off only when a partition has
 voted no, for else a leader that recovers may find that all said yes; it is called committed when all partitions have
-applied it, so that every strong read from then on sees it.
+applied it, so that every strong read from then on sees it. MOVED counts as a no, because that partition has not voted
+and never will vote yes.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from router import limits
 from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
 from router.transactions.outcome import Ending, Outcome
-from router.transactions.parts import partitions_of, parts_of
+from router.transactions.parts import Locate, partitions_of, parts_of, regroup
 from topology.transactions import TOKEN_MS, begun_of, commit_time, new_id
 from wire import data_pb2
 
@@ -52,7 +53,10 @@ class _Vote(Pending):
         self.transaction.voted(self.key, self.partition, answer)
 
     def give_up(self, failure: Failure) -> None:
-        self.transaction.vote_failed(self.key, failure)
+        if failure is Failure.MOVED:
+            self.transaction.moved(self.key, self.partition)
+        else:
+            self.transaction.vote_failed(self.key, failure)
 
 
 class _End(Pending):
@@ -84,8 +88,9 @@ class _Applied(Pending):
 class TransactionWriter:
     """The write transactions of one router."""
 
-    def __init__(self, port: TransactionPort, random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(self, port: TransactionPort, random_bytes: Callable[[int], bytes], locate: Locate) -> None:
         self._port = port
+        self.locate = locate
         self._random_bytes = random_bytes
         # Partition -> ids of transactions that all have applied, as far as it was not told.
         self._applied: dict[int, list[bytes]] = {}
@@ -97,7 +102,7 @@ class TransactionWriter:
         """Do all of the actions or none; `ended` is called once, perhaps before this returns.
 
         Each action has its place as `id`, its partition, and an item of its own. `token.key` is what the client's token
-        comes to; where it is kept is found here.
+        comes to; where it is kept is found here. If a partition has split, the actions are readdressed in place.
         """
         partitions = partitions_of(actions)
         if token is None:
@@ -139,7 +144,12 @@ class TransactionWriter:
         return self._port
 
     def end(
-        self, transaction_id: bytes, partitions: Sequence[int], time: int, ended: Callable[[Failure | None], None]
+        self,
+        transaction_id: bytes,
+        partitions: Sequence[int],
+        time: int,
+        ended: Callable[[Failure | None], None],
+        deadline_s: float = 0.0,
     ) -> None:
         """Let all partitions apply a transaction; with time 0 forget it. `ended` gets the first failure."""
         waiting = set(partitions)
@@ -157,7 +167,7 @@ class TransactionWriter:
 
         for partition in partitions:
             end = _End(data_pb2.TRANSACTION_END, partition, 0, transaction_id)
-            end.issued_at = time
+            end.issued_at, end.deadline_s = time, deadline_s
             end.ended = one_ended
             self._port.submit(end)
 
@@ -255,6 +265,31 @@ class _WriteTransaction:
             # The client is told all reasons, if they are known soon.
             self._writer.port.call_later(limits.OTHER_VOTES_MS_MAX, partial(self._waited, transaction_id))
 
+    def moved(self, transaction_id: bytes, partition: int) -> None:
+        """A partition has split and no longer owns all of its items.
+
+        The other votes are discarded. Even a failed condition proves nothing until the token has been checked.
+        """
+        if not self._is_over and transaction_id == self._id:
+            self._votes[partition] = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO)
+            self._retry()
+
+    def _retry(self) -> None:
+        """Cancel this attempt, then start another. Started earlier, it could run into this one's locks or token."""
+        # Late votes are ignored from here on.
+        cancelled, self._id = self._id, b""
+        if others := self._may_hold_locks:
+            self._writer.end(cancelled, others, 0, self._begin_again, self._deadline_s)
+        else:
+            self._begin_again(None)
+
+    def _begin_again(self, failure: Failure | None) -> None:
+        if failure is None:
+            self._partitions = regroup(self._actions, self._writer.locate)
+            self.begin()
+        else:
+            self._finish(Outcome(Ending.FAILED, _NO_RESULTS, Failure.NOT_DONE))
+
     def _waited(self, transaction_id: bytes) -> None:
         if not self._is_over and transaction_id == self._id:
             self._has_waited = True
@@ -300,14 +335,19 @@ class _WriteTransaction:
 
     def _free(self) -> None:
         """One has said no: free the items of the others."""
-        others = [partition for partition in self._partitions if not self._has_said_no(partition)]
-        if others:
+        if others := self._may_hold_locks:
             self._writer.end(self._id, others, 0, lambda _failure: None)
 
     def _cancel(self) -> None:
         """One has said no: tell the client why."""
-        self._free()
         votes = self._votes
+        results = {result.id: result for answer in votes.values() for result in answer.actions}
+        is_token_free = all(answer.token == data_pb2.TOKEN_FREE for answer in votes.values())
+        if is_token_free and all(result.status == data_pb2.OK for result in results.values()):
+            # No reason but that a leader thought this router dead.
+            self._retry()
+            return
+        self._free()
         for answer in votes.values():
             if answer.token == data_pb2.TOKEN_DONE:
                 self._is_over = True
@@ -317,16 +357,13 @@ class _WriteTransaction:
                 is_mismatch = answer.token == data_pb2.TOKEN_MISMATCH
                 self._finish(Outcome(Ending.MISMATCH if is_mismatch else Ending.IN_PROGRESS, _NO_RESULTS))
                 return
-        results = {result.id: result for answer in votes.values() for result in answer.actions}
-        if any(result.status != data_pb2.OK for result in results.values()):
-            self._finish(Outcome(Ending.CANCELLED, results))
-        else:
-            # No reason but that a leader thought this router dead.
-            self.begin()
+        self._finish(Outcome(Ending.CANCELLED, results))
 
-    def _has_said_no(self, partition: int) -> bool:
-        answer = self._votes.get(partition)
-        return answer is not None and answer.vote == data_pb2.VOTE_NO
+    @property
+    def _may_hold_locks(self) -> list[int]:
+        """The partitions that have not voted no."""
+        votes = self._votes
+        return [one for one in self._partitions if one not in votes or votes[one].vote != data_pb2.VOTE_NO]
 
     def _see_done(self, answer: data_pb2.TransactionAnswer) -> None:
         """Call the earlier transaction a success only when all of it can be seen."""

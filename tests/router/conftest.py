@@ -101,8 +101,8 @@ class StoreBench:
             retry=operations.retry,
             run_guarded=operations.run_guarded,
             run_native=operations.run_native,
-            write_together=TransactionWriter(self, random.Random(1).randbytes).write,
-            read_together=TransactionReader(self, random.Random(1).randbytes).read,
+            write_together=TransactionWriter(self, random.Random(1).randbytes, self.locate).write,
+            read_together=TransactionReader(self, random.Random(1).randbytes, self.locate).read,
         )
         return replace(services, **self._replaced)
 
@@ -193,6 +193,10 @@ class StoreBench:
         self.submitted.append(pending)
 
     cluster_time = 1 << 16
+
+    def locate(self, ring_hash: bytes) -> int:
+        assert self.copy.partition_map is not None
+        return self.copy.partition_map.locate(ring_hash)
 
     def new_deadline_s(self) -> float:
         return self.clock.monotonic() + 3

@@ -73,8 +73,8 @@ class Bench:
             retry=operations.retry,
             run_guarded=operations.run_guarded,
             run_native=operations.run_native,
-            write_together=TransactionWriter(self, random.Random(1).randbytes).write,
-            read_together=TransactionReader(self, random.Random(1).randbytes).read,
+            write_together=TransactionWriter(self, random.Random(1).randbytes, self.locate).write,
+            read_together=TransactionReader(self, random.Random(1).randbytes, self.locate).read,
         )
 
     def add_table(self, name: str, table_id: int, state: int = catalog_pb2.TABLE_ACTIVE, **kept: object) -> None:
@@ -98,6 +98,10 @@ class Bench:
         self.submitted.append(pending)
 
     cluster_time = 1 << 16
+
+    def locate(self, ring_hash: bytes) -> int:
+        assert self.copy.partition_map is not None
+        return self.copy.partition_map.locate(ring_hash)
 
     def new_deadline_s(self) -> float:
         return self.clock.monotonic() + 3

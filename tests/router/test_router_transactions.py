@@ -31,6 +31,8 @@ class Port:
         self.waiting: list[Pending] = []
         self.timers: list[tuple[int, Callable[[], None]]] = []
         self.outcomes: list[Outcome] = []
+        # By the first byte of a hash.
+        self.owners = {0: 1, 1: 2}
         self._numbers = 0
 
     def submit(self, pending: Pending) -> None:
@@ -41,6 +43,9 @@ class Port:
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
         self.timers.append((delay_ms, callback))
+
+    def locate(self, ring_hash: bytes) -> int:
+        return self.owners[ring_hash[0]]
 
     def random_bytes(self, count: int) -> bytes:
         self._numbers += 1
@@ -90,7 +95,7 @@ def actions(kind: int = data_pb2.PUT) -> list[data_pb2.Operation]:
 
 
 def write(port: Port, token: data_pb2.TokenClaim | None = None) -> None:
-    TransactionWriter(port, port.random_bytes).write(actions(), token, port.outcomes.append)
+    TransactionWriter(port, port.random_bytes, port.locate).write(actions(), token, port.outcomes.append)
 
 
 def failed(place: int, status: int = data_pb2.CONDITION_FAILED) -> list[data_pb2.Result]:
@@ -198,7 +203,7 @@ def test_a_no_whose_token_nobody_can_judge_frees_the_others(port: Port) -> None:
 
 
 def test_a_router_knows_the_tokens_that_it_carries(port: Port) -> None:
-    writer = TransactionWriter(port, port.random_bytes)
+    writer = TransactionWriter(port, port.random_bytes, port.locate)
     other = data_pb2.TokenClaim(key=TOKEN.key, digest=b"other")
     for token in (TOKEN, TOKEN, other):
         writer.write(actions(), token, port.outcomes.append)
@@ -219,7 +224,7 @@ def look_again(port: Port, partition: int, status: int = data_pb2.OK) -> int:
 
 
 def test_a_read_is_good_when_nothing_has_changed_between_its_rounds(port: Port) -> None:
-    TransactionReader(port, port.random_bytes).read(actions(data_pb2.GET_STRONG), port.outcomes.append)
+    TransactionReader(port, port.random_bytes, port.locate).read(actions(data_pb2.GET_STRONG), port.outcomes.append)
     look(port, 1, 5)
     look(port, 2, 6)
     assert look_again(port, 1) == 5
@@ -233,7 +238,7 @@ def test_a_read_is_good_when_nothing_has_changed_between_its_rounds(port: Port) 
 
 
 def test_a_read_that_always_meets_a_lock_is_a_conflict(port: Port) -> None:
-    TransactionReader(port, port.random_bytes).read(actions(data_pb2.GET_STRONG), port.outcomes.append)
+    TransactionReader(port, port.random_bytes, port.locate).read(actions(data_pb2.GET_STRONG), port.outcomes.append)
     for _ in range(limits.TRANSACTION_READS_MAX):
         assert port.ending is None
         look(port, 1, 5)
@@ -245,7 +250,9 @@ def test_a_read_that_always_meets_a_lock_is_a_conflict(port: Port) -> None:
 
 @pytest.mark.parametrize("status", [data_pb2.OK, data_pb2.TRANSACTION_CONFLICT])
 def test_one_leader_is_asked_for_all_items_and_two_rounds_follow_if_it_cannot(port: Port, status: int) -> None:
-    TransactionReader(port, port.random_bytes, lambda _: True).read(actions(data_pb2.GET_STRONG), port.outcomes.append)
+    TransactionReader(port, port.random_bytes, port.locate, lambda _: True).read(
+        actions(data_pb2.GET_STRONG), port.outcomes.append
+    )
     (pending,) = port.waiting
     port.take(data_pb2.READ_COLOCATED, pending.partition).deadline_s = 1.5
     answer = data_pb2.TransactionAnswer(actions=[data_pb2.Result(id=place, item=b"found") for place in (0, 1)])

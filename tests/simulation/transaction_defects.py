@@ -150,8 +150,8 @@ def answer_before_all_have_applied(patch: Patch) -> None:
     """A router answers as soon as all votes are yes."""
     original = TransactionWriter.end
 
-    def end(self: Any, transaction_id: bytes, partitions: Any, time: int, ended: Callable[[Any], None]) -> None:
-        original(self, transaction_id, partitions, time, lambda _failure: None)
+    def end(self: Any, transaction_id: bytes, partitions: Any, time: int, ended: Any, *more: Any) -> None:
+        original(self, transaction_id, partitions, time, lambda _failure: None, *more)
         ended(None)
 
     patch.setattr(TransactionWriter, "end", end)
