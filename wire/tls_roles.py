@@ -34,6 +34,7 @@ METHOD_ROLES: Final[Mapping[str, tuple[str, ...]]] = {
     "/trizone.v1.Admin/Tune": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/RollOver": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Move": (ROUTER, OPERATOR),
+    "/trizone.v1.Admin/Split": (ROUTER, OPERATOR),
     # `trizone node remove` also runs on the machine of the node that leaves.
     "/trizone.v1.Admin/SetNode": (NODE, ROUTER, OPERATOR),
     "/trizone.v1.Admin/FinishUpgrade": (ROUTER, OPERATOR),
