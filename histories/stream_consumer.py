@@ -39,6 +39,10 @@ class Lineage:
     runs: list[list[Change]] = field(default_factory=lambda: [[]])
 
 
+def _partition_of(shard: str) -> int:
+    return int(shard.rpartition("-")[2], 16)
+
+
 class StreamConsumer:
     def __init__(
         self, arn: str, ask: Ask, gather: Gather, draw: random.Random, last_trimmed: Callable[[int], int] | None = None
@@ -51,6 +55,8 @@ class StreamConsumer:
         self.lineages: dict[int, Lineage] = {}
         self.finished_shards = 0
         self.problems: list[str] = []
+        # By shard, what CHILD_SHARDS said when the shard had been read to its end.
+        self._children: dict[str, list[str]] = {}
         self._ask = ask
         self._gather = gather
         self._draw = draw
@@ -62,8 +68,13 @@ class StreamConsumer:
 
     @property
     def changes(self) -> list[Change]:
-        """All that was read, partition by partition."""
+        """All that was read, partition by partition. A split moves items to a partition with a higher id."""
         return [change for run in self.runs for change in run]
+
+    @property
+    def changes_as_read(self) -> list[Change]:
+        """The same in the order in which it was read."""
+        return [change_of(record) for record in self.records]
 
     @property
     def has_gaps(self) -> bool:
@@ -93,10 +104,24 @@ class StreamConsumer:
         """As `poll`, of shards that were described."""
         listed: dict[int, list[Json]] = {}
         for shard in shards:
-            partition = int(shard["ShardId"].rpartition("-")[2], 16)
+            partition, parent = _partition_of(shard["ShardId"]), shard.get("ParentShardId", "")
+            if parent in self._children and shard["ShardId"] not in self._children[parent]:
+                self.problems.append(f"CHILD_SHARDS of {parent} left out {shard['ShardId']}")
             self.lineages.setdefault(partition, Lineage(partition))
             listed.setdefault(partition, []).append(shard)
-        return all(await self._gather(*(self._follow(self.lineages[one], listed[one], limit) for one in listed)))
+        names = {shard["ShardId"] for shard in shards}
+        ready = [one for one in listed if not self._must_wait(listed[one][0], names)]
+        are_read = await self._gather(*(self._follow(self.lineages[one], listed[one], limit) for one in ready))
+        return all(are_read) and len(ready) == len(listed)
+
+    def _must_wait(self, first: Json, listed: set[str]) -> bool:
+        """Whether the first shard of a partition has a parent in another one that has not been read yet."""
+        parent = first.get("ParentShardId", "")
+        return parent in listed and not self._is_finished(parent)
+
+    def _is_finished(self, shard: str) -> bool:
+        lineage = self.lineages.get(_partition_of(shard))
+        return lineage is not None and shard <= lineage.finished_shard
 
     async def _follow(self, at: Lineage, shards: Sequence[Json], limit: int) -> bool:
         for shard in shards:
@@ -104,9 +129,12 @@ class StreamConsumer:
             if name <= at.finished_shard:
                 continue
             if name != at.shard:
-                may_be_orphan = self._last_trimmed is not None and shard is shards[0]
-                if shard.get("ParentShardId", "") != at.finished_shard and not may_be_orphan:
-                    self.problems.append(f"{shard} is not the child of {at.finished_shard or 'nothing'}")
+                parent = shard.get("ParentShardId", "")
+                is_in_other_partition = bool(parent) and _partition_of(parent) != at.partition
+                if not (self._is_finished(parent) if is_in_other_partition else parent == at.finished_shard):
+                    if self._last_trimmed is None or shard is not shards[0]:
+                        self.problems.append(f"{shard} is not the child of {at.finished_shard or 'nothing'}")
+                    at.runs.append([])
                 at.shard, at.iterator, at.checkpoint = name, None, ""
             if not await self._drain(at, limit):
                 return False
@@ -131,9 +159,17 @@ class StreamConsumer:
             if at.iterator is None:
                 at.finished_shard = at.shard
                 self.finished_shards += 1
+                await self._note_children(at.shard)
             if at.iterator is None or not reply.body["Records"]:
                 return True
         return False
+
+    async def _note_children(self, shard: str) -> None:
+        """Many consumers ask for them only once."""
+        request = {"StreamArn": self.arn, "ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": shard}}
+        reply = await self._call("DescribeStream", request)
+        if reply.outcome is Outcome.OK:
+            self._children[shard] = [child["ShardId"] for child in reply.body["StreamDescription"]["Shards"]]
 
     async def _page(self, at: Lineage, limit: int) -> Reply:
         if at.iterator is None or self._draw.random() < _RESTART_PROBABILITY:

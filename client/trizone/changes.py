@@ -137,7 +137,7 @@ class Changes:
 
     async def _reader(self) -> ShardReader:
         given = (await self.open())._opened
-        ends = {} if self._follows else await Stream(self._ask, given.stream_arn).ends(given.positions)
+        ends = {} if self._follows else await Stream(self._ask, given.stream_arn).ends()
         skips_trimmed, self._skips_trimmed = self._skips_trimmed, False
         return ShardReader(self._ask, given, ends, skips_trimmed=skips_trimmed, patience_s=self._patience_s)
 

@@ -19,6 +19,7 @@ from trizone.errors import TrizoneError
 # Changes that were committed together form a row. A sequence number is its row times this, plus its place in the row.
 PLACES = 1_000_000
 _ITERATOR_VERSION = "1"
+_ITERATOR_VERSION_WITH_BRANCHES = "2"
 _ITERATOR_ROW = struct.Struct(">12xQ")
 _CHECKPOINT_VERSION = 1
 
@@ -33,6 +34,11 @@ def number_of_iterator(iterator: str) -> int:
         raise TrizoneError(f"the cluster uses unsupported shard iterator version {version}; upgrade this client")
     row: int = _ITERATOR_ROW.unpack_from(base64.b64decode(state))[0]
     return row * PLACES
+
+
+def has_branches(iterator: str) -> bool:
+    """Whether a LATEST iterator is of a shard from before a split, so that it does not tell where the stream ends."""
+    return iterator.rsplit("|", 2)[1] == _ITERATOR_VERSION_WITH_BRANCHES
 
 
 def row_start(number: int) -> int:
@@ -62,8 +68,23 @@ def roots(shards: Sequence[Shard]) -> list[Shard]:
     return [shard for shard in shards if shard.parent not in ids]
 
 
+def without_latecomers(shards: Sequence[Shard]) -> list[Shard]:
+    """Leave out the descendants of open shards. They began between two pages of the list, which may lack a sibling."""
+    unfinished: set[str] = set()
+    for shard in shards:
+        if shard.last is None or shard.parent in unfinished:
+            unfinished.add(shard.id)
+    return [shard for shard in shards if shard.parent not in unfinished]
+
+
+def leaves(shards: Sequence[Shard]) -> list[Shard]:
+    """The newest shard of each branch."""
+    parents = {shard.parent for shard in shards}
+    return [shard for shard in shards if shard.id not in parents]
+
+
 def locate(shards: Sequence[Shard], wanted: dict[str, int]) -> dict[str, int]:
-    """Move each position to the descendant of its shard in which it lies, and past what is trimmed.
+    """Move each position to the shard in which it lies, in every branch, and past what is trimmed.
 
     `shards` has parents before their children.
     """

@@ -1,6 +1,6 @@
 """Reads all shards of a stream side by side, and each child behind its parent.
 
-Used by trizone.changes. Invariants: at most one page of each lineage waits in memory; whatever fails, a shard is read
+Used by trizone.changes. Invariants: at most one page of each branch waits in memory; whatever fails, a shard is read
 on from the sequence number behind its last record, so nothing is skipped or read twice.
 """
 
@@ -68,13 +68,14 @@ class ShardReader:
     def __init__(
         self, ask: Ask, start: Checkpoint, ends: Mapping[str, int], *, skips_trimmed: bool, patience_s: float
     ) -> None:
-        """`ends`: where to stop in the lineage of each shard; empty: nowhere."""
+        """`ends`: where to stop in these shards and their descendants. Other shards are read to their end."""
         self.loop = asyncio.get_running_loop()
         self._ask_once = ask
         self._stream = Stream(self._ask, start.stream_arn)
         self._patience_s = patience_s
         self._rng = random.SystemRandom()
-        self._poll_s = max(POLL_S, len(start.positions) / POLLS_A_SECOND_MAX)
+        self._ends = ends
+        self._branches = len(start.positions)
         self._reads: dict[asyncio.Task[ShardPage], _Cursor] = {}
         # In the order in which they ended, so that a busy shard starves no other.
         self._ended: asyncio.Queue[asyncio.Task[ShardPage]] = asyncio.Queue()
@@ -90,8 +91,9 @@ class ShardReader:
                 break  # cancelled
             page = read.result()
             if page.successors is not None:
+                self._branches += len(page.successors) - 1
                 for shard_id, number in page.successors.items():
-                    self._begin(_Cursor(shard_id, number, cursor.end, cursor.skips_trimmed))
+                    self._begin(_Cursor(shard_id, number, self._ends.get(shard_id, cursor.end), cursor.skips_trimmed))
                 return page
             if not cursor.is_at_end:
                 self._begin(cursor)
@@ -121,7 +123,8 @@ class ShardReader:
             return ShardPage(cursor.shard_id, [], await self._children(cursor.shard_id))
         if cursor.is_caught_up:
             # All shards wake together, so that their calls share a frame.
-            await asyncio.sleep(self._poll_s - self.loop.time() % self._poll_s)
+            poll_s = max(POLL_S, self._branches / POLLS_A_SECOND_MAX)
+            await asyncio.sleep(poll_s - self.loop.time() % poll_s)
         try:
             return ShardPage(cursor.shard_id, _advance(cursor, await self._get_records(cursor)))
         except TrimmedDataAccessException:
@@ -153,7 +156,7 @@ class ShardReader:
         return await self._ask("GetRecords", {"ShardIterator": iterator})
 
     async def _children(self, shard_id: str) -> dict[str, int]:
-        """A child begins in the log entry that closes its parent: without one, the stream has ended or was trimmed."""
+        """Children begin in the log entry that closes their parent. Without any, the stream ended or was trimmed."""
         children = await self._stream.shards(parent=shard_id)
         if not children and all(shard.id != shard_id for shard in await self._stream.shards()):
             raise shard_trimmed(shard_id)

@@ -7,13 +7,22 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Collection
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Literal
 
 from trizone.batches import in_parallel
 from trizone.errors import DeadlineExceeded, ResourceNotFoundException, TrimmedDataAccessException
-from trizone.positions import Shard, locate, number_of_iterator, roots, shard_of
+from trizone.positions import (
+    Shard,
+    has_branches,
+    leaves,
+    locate,
+    number_of_iterator,
+    roots,
+    shard_of,
+    without_latecomers,
+)
 from trizone.ranges import Ask
 
 Start = Literal["oldest", "latest"] | datetime
@@ -45,6 +54,10 @@ async def find_stream(ask: Ask, source: str) -> str:
 def shard_trimmed(shard_id: str) -> TrimmedDataAccessException:
     """The error for a position in a shard that is gone."""
     return TrimmedDataAccessException(f"{shard_id} is past the stream's retention period; changes may have been missed")
+
+
+def _numbers_before(iterators: Mapping[str, str]) -> dict[str, int]:
+    return {shard: number_of_iterator(iterator) - 1 for shard, iterator in iterators.items()}
 
 
 class Stream:
@@ -79,13 +92,24 @@ class Stream:
             raise shard_trimmed(shard_id) from gone
         return iterator
 
-    async def ends(self, shard_ids: Collection[str]) -> dict[str, int]:
-        """For each, a number behind all that it and its descendants have now, and in front of all that will come."""
-        return {shard: number - 1 for shard, number in (await self._numbers(shard_ids, "LATEST")).items()}
+    async def ends(self) -> dict[str, int]:
+        """For the newest shard of each branch, a number after all that it has now and before all that will come."""
+        try:
+            return (await self._shards_and_ends())[1]
+        except ResourceNotFoundException as gone:
+            raise shard_trimmed(self._arn) from gone
 
-    async def _numbers(self, shard_ids: Collection[str], kind: str, **members: Any) -> dict[str, int]:
-        iterators = await in_parallel(self.iterator(shard, kind, **members) for shard in shard_ids)
-        return dict(zip(shard_ids, map(number_of_iterator, iterators), strict=True))
+    async def _shards_and_ends(self) -> tuple[list[Shard], dict[str, int]]:
+        # Each further round follows a split, and the number of partitions is limited.
+        while True:
+            shards = without_latecomers(await self.shards())
+            latest = await self._iterators(leaves(shards), "LATEST")
+            if not any(map(has_branches, latest.values())):
+                return shards, _numbers_before(latest)
+
+    async def _iterators(self, shards: Sequence[Shard], kind: str, **members: Any) -> dict[str, str]:
+        iterators = await in_parallel(self.iterator(shard.id, kind, **members) for shard in shards)
+        return {shard.id: iterator for shard, iterator in zip(shards, iterators, strict=True)}
 
     async def positions_at(self, start: Start) -> dict[str, int]:
         """The first shard to read of each lineage, and from which sequence number."""
@@ -98,19 +122,19 @@ class Stream:
         return await self._positions_at(start)
 
     async def _positions_at(self, start: Start) -> dict[str, int]:
-        oldest = {shard.id: shard.first for shard in roots(await self.shards())}
         if start == "oldest":
-            return oldest
-        wanted = await self.ends(oldest)
+            return {shard.id: shard.first for shard in roots(await self.shards())}
+        shards, wanted = await self._shards_and_ends()
         if isinstance(start, datetime):
             # The cluster would round up, and leave out the rest of that second.
-            timed = await self._numbers(oldest, "AT_TIMESTAMP", Timestamp=math.floor(start.timestamp()))
-            wanted = {shard: min(end, timed[shard] - 1) for shard, end in wanted.items()}
+            timed = await self._iterators(roots(shards), "AT_TIMESTAMP", Timestamp=math.floor(start.timestamp()))
+            located = locate(shards, _numbers_before(timed))
+            wanted = {shard: min(number, wanted.get(shard, number)) for shard, number in located.items()}
         # Described again: an end may lie in a child that has begun meanwhile.
-        found = locate(await self.shards(), wanted)
-        if len(found) < len(wanted):
-            raise shard_trimmed("a shard")
-        return found
+        shards = await self.shards()
+        if gone := wanted.keys() - {shard.id for shard in shards}:
+            raise shard_trimmed(min(gone))
+        return locate(shards, wanted)
 
     async def _wait_enabled(self) -> None:
         """Until then some partitions have no shard, and would never be read."""

@@ -1,6 +1,8 @@
 """Shard iterators. Each is its own state, so that any router takes it, also after a restart.
 
-The SDK reads the position out of version 1 (client/trizone/positions.py): the API names none for LATEST.
+The SDK reads the position out of version 1 (client/trizone/positions.py): the API names none for LATEST. Older SDKs
+take that position as the end of all descendants of the shard, which is wrong once these lie in several partitions. Such
+an iterator is marked as version 2, which those SDKs refuse instead of replaying or skipping records.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from dynamo.errors import DynamoError, validation
 from dynamo.limits import SHARD_ITERATOR_MS
 
 _VERSION: Final = "1"
+_VERSION_WITH_BRANCHES: Final = "2"
 _FIELDS: Final = struct.Struct(">IQQI?Q")
 _CHECKSUM_BYTES: Final = 4
 
@@ -30,11 +33,11 @@ class ShardIterator(NamedTuple):
     skips_trimmed: bool
 
 
-def encode_iterator(iterator: ShardIterator, now_ms: int) -> str:
-    """The text of an iterator that is issued now."""
+def encode_iterator(iterator: ShardIterator, now_ms: int, *, has_branches: bool = False) -> str:
+    """The text of an iterator that is issued now. `has_branches`: it is LATEST of a shard from before a split."""
     fields = _FIELDS.pack(*iterator[1:], now_ms)
     state = base64.b64encode(fields + _checksum(iterator.stream_arn, fields))
-    return f"{iterator.stream_arn}|{_VERSION}|{state.decode()}"
+    return f"{iterator.stream_arn}|{_VERSION_WITH_BRANCHES if has_branches else _VERSION}|{state.decode()}"
 
 
 def decode_iterator(text: str, now_ms: int) -> ShardIterator:
@@ -44,7 +47,7 @@ def decode_iterator(text: str, now_ms: int) -> ShardIterator:
         state = base64.b64decode(encoded, validate=True)
         fields = state[:-_CHECKSUM_BYTES]
         *members, issued_at_ms = _FIELDS.unpack(fields)
-        is_ours = version == _VERSION and state[-_CHECKSUM_BYTES:] == _checksum(arn, fields)
+        is_ours = version in (_VERSION, _VERSION_WITH_BRANCHES) and state[-_CHECKSUM_BYTES:] == _checksum(arn, fields)
     except (ValueError, struct.error):
         is_ours = False
     if not is_ours:

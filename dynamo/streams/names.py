@@ -1,7 +1,7 @@
 """Labels, ARNs, view types, shard ids and sequence numbers.
 
 A position is a hybrid time: milliseconds << 16 | counter. Invariant: sequence numbers ascend with position and place,
-and so through all generations of a partition's shards.
+and so from every shard to its children, also at a split.
 """
 
 from __future__ import annotations

@@ -174,7 +174,7 @@ class Streams(Workload):
             for arn, followed in self.followed[table].items():
                 consumer = followed.consumer
                 self._expect_none(arn, consumer.problems)
-                for run in consumer.runs:
+                for run in consumer.runs if consumer.has_gaps else [consumer.changes_as_read]:
                     self._expect_none(arn, check_chains(run, began_empty=table == STEADY and not consumer.has_gaps))
                 self._expect_none(arn, check_writes(consumer.changes, map(followed.owed, writer.writes)))
         self._judge_ends()
@@ -182,11 +182,16 @@ class Streams(Workload):
     def _judge_ends(self) -> None:
         assert self._late is not None, "finish comes first"
         late, live = self._late, self.followed[STEADY][self._late.arn].consumer
+        parents = set(self.scene.checks.ranges.children.values())
         for consumer in (live, late):
             if consumer.is_gone:
                 raise self.violation(f"{consumer.arn} is gone though it is enabled")
-            last = [change for lineage in consumer.lineages.values() for change in lineage.runs[-1]]
-            items = {change.key: self._items[change.key] for change in last} if consumer.has_gaps else self._items
+            last, items = consumer.changes, self._items
+            if consumer.has_gaps:
+                # The later records of an item that a split has moved may be in a gap of the child.
+                unsplit = [lineage for lineage in consumer.lineages.values() if lineage.partition not in parents]
+                last = [change for lineage in unsplit for change in lineage.runs[-1]]
+                items = {change.key: self._items[change.key] for change in last}
             self._expect_none(consumer.arn, consumer.problems + check_chains(last) + check_ends(last, items))
         if not live.has_gaps and not late.has_gaps and live.changes != late.changes:
             raise self.violation(f"{live.arn} has other records when it is read again")

@@ -1,23 +1,21 @@
 """ListStreams and DescribeStream (API reference).
 
 Both read the catalog first, and shards are asked of their leaders: a reader that has finished a shard must find its
-child. Invariant: shards are in the order of their ids, in which a parent comes before its child.
+children. Invariant: shards are in the order of their ids, in which a parent comes before its child.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import orjson
 
 from dynamo.errors import invalid_parameter, validation
 from dynamo.limits import STREAM_LIST_MAX
-from dynamo.streams.names import sequence_number, shard_id
 from router.operations.call import Call, NeedsCatalog, Services
-from router.operations.streams.partitions import Question, data_partitions, find_stream, stream_arn_in
+from router.operations.streams.partitions import ask_shards, find_stream, stream_arn_in
+from router.operations.streams.shards import ShardsByPartition, listed_shards
 from topology.streams import StreamInfo
-from wire import data_pb2
 
 
 def list_streams(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -44,8 +42,7 @@ def describe_stream(services: Services, call: Call, request: dict[str, Any]) -> 
     stream = find_stream(services, call, request["StreamArn"])
     if not call.catalog_confirmed:
         raise NeedsCatalog
-    question = Question(services, call, lambda answers: call.succeed(_description(stream, request, answers)))
-    question.ask(data_pb2.STREAM_SHARDS, stream, data_partitions(services))
+    ask_shards(services, call, stream, None, lambda stored: call.succeed(_description(stream, request, stored)))
 
 
 def _check_limit(request: dict[str, Any]) -> None:
@@ -53,12 +50,8 @@ def _check_limit(request: dict[str, Any]) -> None:
         raise invalid_parameter(f"Limit cannot be greater than the maximum allowed size: {STREAM_LIST_MAX}")
 
 
-def _description(stream: StreamInfo, request: dict[str, Any], answers: dict[int, bytes]) -> bytes:
-    shards = [
-        shard
-        for partition, answer in answers.items()
-        for shard in _shards(partition, data_pb2.StreamShards.FromString(answer))
-    ]
+def _description(stream: StreamInfo, request: dict[str, Any], stored: ShardsByPartition) -> bytes:
+    shards = listed_shards(stored)
     if "ShardFilter" in request:
         shards = [shard for shard in shards if shard.get("ParentShardId") == request["ShardFilter"]["ShardId"]]
     description = {
@@ -71,24 +64,6 @@ def _description(stream: StreamInfo, request: dict[str, Any], answers: dict[int,
         "KeySchema": stream.key_schema.key_schema_json(),
     }
     return orjson.dumps({"StreamDescription": description | _page(request, "Shards", "ShardId", shards)})
-
-
-def _shards(partition: int, stored: data_pb2.StreamShards) -> Iterator[dict[str, Any]]:
-    parent = stored.trimmed_shard_start
-    # Consumers begin AT_SEQUENCE_NUMBER with what they are told here: it must not be trimmed.
-    horizon = sequence_number(stored.trimmed_position, stored.trimmed_changes)
-    for shard in stored.shards:
-        first = max(sequence_number(shard.start), horizon)
-        numbers = {"StartingSequenceNumber": str(first)}
-        if shard.end:
-            # A node of an older version does not report the last record.
-            last = sequence_number(shard.last_position or shard.end, shard.last_place)
-            numbers["EndingSequenceNumber"] = str(max(first, last))
-        shown: dict[str, Any] = {"ShardId": shard_id(shard.start, partition), "SequenceNumberRange": numbers}
-        if parent:
-            shown["ParentShardId"] = shard_id(parent, partition)
-        parent = shard.start
-        yield shown
 
 
 def _page(request: dict[str, Any], member: str, key: str, listed: list[dict[str, Any]]) -> dict[str, Any]:

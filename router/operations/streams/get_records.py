@@ -11,13 +11,13 @@ from typing import Any, Final
 
 import orjson
 
-from dynamo.errors import invalid_parameter, trimmed_data_access, validation
+from dynamo.errors import DynamoError, invalid_parameter, trimmed_data_access, validation
 from dynamo.limits import STREAM_PAGE_BYTES_MAX, STREAM_RECORDS_MAX
 from dynamo.streams import records
 from dynamo.streams.iterators import ShardIterator, decode_iterator, encode_iterator
 from router import limits
 from router.operations.call import Call, Services
-from router.operations.streams.partitions import Question, data_partitions, find_stream
+from router.operations.streams.partitions import Question, find_stream, with_partition
 from router.operations.tables import check_access
 from topology.streams import StreamInfo
 from wire import changes, data_pb2
@@ -46,8 +46,6 @@ def get_records(services: Services, call: Call, request: dict[str, Any]) -> None
     stream = find_stream(services, call, iterator.stream_arn)
     if (table := services.copy.tables.by_id.get(stream.table_id)) is not None:
         check_access(call, table)
-    if iterator.partition not in data_partitions(services):
-        raise validation("Invalid ShardIterator")
     asked = data_pb2.StreamRead(
         shard_ms=iterator.shard_ms,
         position=iterator.position,
@@ -63,9 +61,16 @@ def get_records(services: Services, call: Call, request: dict[str, Any]) -> None
             raise trimmed_data_access()
         _Answer(services, call, stream, iterator, page, limit).go_on()
 
-    Question(services, call, answered).ask(
-        data_pb2.STREAM_READ, stream, [iterator.partition], asked.SerializeToString()
-    )
+    def ask() -> None:
+        # The records of a shard stay in its partition, however often that splits.
+        question = Question(services, call, answered)
+        question.ask(data_pb2.STREAM_READ, stream, {iterator.partition: 0}, asked.SerializeToString())
+
+    with_partition(services, call, stream, iterator.partition, _unknown_partition, ask)
+
+
+def _unknown_partition() -> DynamoError:
+    return validation("Invalid ShardIterator")
 
 
 class _Answer:

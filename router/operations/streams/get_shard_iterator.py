@@ -14,7 +14,8 @@ from dynamo.errors import DynamoError, invalid_parameter, resource_not_found, tr
 from dynamo.streams.iterators import ShardIterator, encode_iterator
 from dynamo.streams.names import PLACES, partition_of, shard_id
 from router.operations.call import Call, Services
-from router.operations.streams.partitions import Question, data_partitions, find_stream
+from router.operations.streams.partitions import ask_shards, children_of, find_stream, with_partition
+from router.operations.streams.shards import ShardsByPartition
 from wire import data_pb2
 
 _NOT_IN_SHARD: Final = "Invalid SequenceNumber for the shard"
@@ -31,20 +32,36 @@ def get_shard_iterator(services: Services, call: Call, request: dict[str, Any]) 
     not_found = resource_not_found("Requested resource not found: Stream does not exist")
     stream = find_stream(services, call, request["StreamArn"], not_found)
     partition = partition_of(request["ShardId"])
-    if partition is None or partition not in data_partitions(services):
+    if partition is None:
         raise _no_shard()
 
-    def answered(answers: dict[int, bytes]) -> None:
-        stored = data_pb2.StreamShards.FromString(answers[partition])
+    def succeed(iterator: ShardIterator, *, has_branches: bool) -> None:
+        text = encode_iterator(iterator, services.clock.wall_ms(), has_branches=has_branches)
+        call.succeed(orjson.dumps({"ShardIterator": text}))
+
+    def answered(answers: ShardsByPartition) -> None:
+        stored = answers[partition]
         shard = next((one for one in stored.shards if shard_id(one.start, partition) == request["ShardId"]), None)
         if shard is None:
             raise _no_shard()
         skips_trimmed = request["ShardIteratorType"] in ("TRIM_HORIZON", "AT_TIMESTAMP")
         position, place = _start(request, stored, shard)
         iterator = ShardIterator(stream.arn, partition, shard.start >> 16, position, place, skips_trimmed)
-        call.succeed(orjson.dumps({"ShardIterator": encode_iterator(iterator, services.clock.wall_ms())}))
+        if request["ShardIteratorType"] == "LATEST" and shard.end and (children := children_of(services, partition)):
+            ask_shards(
+                services, call, stream, children, lambda found: succeed(iterator, has_branches=_branches(shard, found))
+            )
+        else:
+            succeed(iterator, has_branches=False)
 
-    Question(services, call, answered).ask(data_pb2.STREAM_SHARDS, stream, [partition])
+    with_partition(
+        services, call, stream, partition, _no_shard, lambda: ask_shards(services, call, stream, [partition], answered)
+    )
+
+
+def _branches(shard: data_pb2.Shard, children: ShardsByPartition) -> bool:
+    """Whether a split has closed this shard or one of its descendants."""
+    return any(child.parent_shard_start >= shard.start for child in children.values())
 
 
 def _check(request: dict[str, Any], now_ms: int) -> None:

@@ -1,18 +1,21 @@
 """Finding the stream that a request names, and asking partitions about it.
 
-Invariant: a stream is denied only on the word of a catalog read that began after the request did.
+Invariants: a stream is denied only on the word of a catalog read that began after the request did. A partition is
+denied only after all known partitions have named their children.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from dynamo.errors import DynamoError, resource_not_found, validation
 from router.operations.call import Call, Services
 from router.operations.items import failure_error, result_error
+from router.operations.streams.shards import ShardsByPartition
 from router.operations.tables import denied, own_arn
+from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure, Pending
 from topology.placement import CATALOG_PARTITION
 from topology.streams import StreamInfo
@@ -38,29 +41,84 @@ def find_stream(services: Services, call: Call, arn: str, not_found: DynamoError
     return stream
 
 
-def data_partitions(services: Services) -> list[int]:
-    """Each has a line of shards in every stream."""
+def children_of(services: Services, partition: int) -> list[int]:
+    """The partitions that were split from this one, as far as the router knows."""
+    return [child for child, parent in _map(services).parents.items() if parent == partition]
+
+
+def with_partition(
+    services: Services,
+    call: Call,
+    stream: StreamInfo,
+    partition: int,
+    unknown: Callable[[], DynamoError],
+    then: Callable[[], None],
+) -> None:
+    """Call `then` once the router's map has a partition that a client has named. Raises NeedsCatalog, or `unknown`."""
+    if partition in _map(services).splits:
+        then()
+        return
+    if partition == CATALOG_PARTITION or not call.catalog_confirmed:
+        raise denied(call, unknown())
+
+    def answered(_shards: ShardsByPartition) -> None:
+        if partition not in _map(services).splits:
+            raise unknown()
+        then()
+
+    # The catalog records a split some time after it has happened. Until then only the parent can name the child.
+    ask_shards(services, call, stream, None, answered)
+
+
+def ask_shards(
+    services: Services,
+    call: Call,
+    stream: StreamInfo,
+    partitions: Sequence[int] | None,
+    answered: Callable[[ShardsByPartition], None],
+) -> None:
+    """Ask the leaders of some partitions (None: of all) for their shards. Afterwards the map has their children."""
+    splits = _map(services).splits
+
+    def decode(answers: dict[int, bytes]) -> None:
+        answered({partition: data_pb2.StreamShards.FromString(answer) for partition, answer in answers.items()})
+
+    # Each further round follows a split, and the number of partitions is limited.
+    question = Question(services, call, decode, lambda: ask_shards(services, call, stream, partitions, answered))
+    question.ask(data_pb2.STREAM_SHARDS, stream, splits if partitions is None else {p: splits[p] for p in partitions})
+
+
+def _map(services: Services) -> PartitionMap:
     partition_map = services.copy.partition_map
     assert partition_map is not None, "a stream and the map come from the same catalog"
-    return [partition for partition in partition_map.replicas if partition != CATALOG_PARTITION]
+    return partition_map
 
 
 class Question:
     """One operation for several partitions: `answered` gets what each said, or the call gets the first error."""
 
-    def __init__(self, services: Services, call: Call, answered: Callable[[dict[int, bytes]], None]) -> None:
+    def __init__(
+        self,
+        services: Services,
+        call: Call,
+        answered: Callable[[dict[int, bytes]], None],
+        on_split: Callable[[], None] | None = None,
+    ) -> None:
+        """`on_split` is called instead of `answered` if a partition has more children than the map showed."""
         self._services = services
         self._call = call
         self._answered = answered
+        self._on_split = on_split
         self._answers: dict[int, bytes] = {}
         self._asked = 0
         self._has_failed = False
 
-    def ask(self, kind: int, stream: StreamInfo, partitions: Sequence[int], item: bytes = b"") -> None:
+    def ask(self, kind: int, stream: StreamInfo, partitions: Mapping[int, int], item: bytes = b"") -> None:
+        """`partitions` has the `Pending.splits` of each."""
         self._asked = len(partitions)
-        for partition in partitions:
+        for partition, splits in partitions.items():
             part = _Part(kind, partition, stream.stream_id)
-            part.item, part.question = item, self
+            part.item, part.splits, part.question = item, splits, self
             self._services.port.submit(part)
 
     def take(self, partition: int, answer: bytes) -> None:
@@ -68,10 +126,14 @@ class Question:
         if len(self._answers) == self._asked:
             self._services.run_guarded(self._call, lambda: self._answered(self._answers))
 
-    def fail(self, error: DynamoError) -> None:
-        """One will not."""
-        if not self._has_failed:
-            self._has_failed = True
+    def fail(self, error: DynamoError, *, has_split: bool = False) -> None:
+        """A partition gives no answer. Only the first failure counts."""
+        if self._has_failed:
+            return
+        self._has_failed = True
+        if has_split and self._on_split is not None:
+            self._services.run_guarded(self._call, self._on_split)
+        else:
             self._call.fail(error)
 
 
@@ -89,4 +151,4 @@ class _Part(Pending):
 
     def give_up(self, failure: Failure) -> None:
         """Say that there is none."""
-        self.question.fail(failure_error(failure))
+        self.question.fail(failure_error(failure), has_split=failure is Failure.MOVED)

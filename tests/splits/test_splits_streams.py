@@ -1,0 +1,209 @@
+"""Stream readers across splits on real processes: the API, functions, and the current and the released SDK."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trizone
+from botocore.exceptions import ClientError
+from in_process_cli import run_trizone
+from stream_reader import StreamReader
+
+from dynamo.streams.iterators import decode_iterator, encode_iterator
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+ROOT = Path(__file__).parents[2]
+RELEASED = "df8d258"
+TABLE = "Orders"
+KEYS = [str(number) for number in range(40)]
+ROUNDS = [0, 1, 2, 3]
+Json = dict[str, Any]
+
+FUNCTION = """
+import json, pathlib
+
+def handler(event, context):
+    with pathlib.Path(__file__).with_suffix(".jsonl").open("a") as file:
+        for record in event["Records"]:
+            item = record["dynamodb"]["NewImage"]
+            file.write(json.dumps([item["pk"]["S"], int(item["n"]["N"])]) + "\\n")
+            file.flush()
+    return {"state": {}}
+"""
+READ_WITH_RELEASED_SDK = """
+import datetime, itertools, json, sys, trizone
+
+def read(db, count, options):
+    if options.get("start") == "now":
+        options["start"] = datetime.datetime.now()
+    try:
+        return [(one.key["pk"], one.new["n"]) for one in itertools.islice(db.changes("Orders", **options), count)]
+    except trizone.errors.TrizoneError as error:
+        return str(error)
+
+assert trizone.__file__.startswith(sys.argv[1])
+with trizone.Client(sys.argv[2]) as db:
+    print(json.dumps([read(db, *case) for case in json.loads(sys.argv[3])], default=int))
+"""
+
+
+@dataclass
+class Scene:
+    """A table whose items got the next number before a rollover, before each of two splits, and after them."""
+
+    cluster: LocalCluster
+    db: trizone.Client
+    functions: Path
+    # A checkpoint at the end of the stream, for each number that came next.
+    checkpoints: list[str]
+
+    def run(self, *words: object) -> str:
+        ended = run_trizone(*words, "--data", self.cluster.data)
+        assert ended.code == 0, ended.err
+        return ended.out
+
+    def write(self) -> None:
+        self.checkpoints.append(self.db.changes(TABLE, start="latest").open().checkpoint)
+        self.db.batch_write(TABLE, [{"pk": key, "n": len(self.checkpoints) - 1} for key in KEYS])
+
+    def read(self, **options: Any) -> list[int]:
+        return rounds_of(pairs(self.db.changes(TABLE, follow=False, **options)))
+
+
+def pairs(changes: Iterable[trizone.Change]) -> list[tuple[str, int]]:
+    return [(change.key["pk"], change.new["n"]) for change in changes]
+
+
+def rounds_of(seen: Iterable[tuple[str, int]]) -> list[int]:
+    """The numbers that each item got, which must be the same for all."""
+    by_key: dict[str, list[int]] = {key: [] for key in KEYS}
+    for key, number in seen:
+        by_key[key].append(number)
+    assert all(numbers == by_key["0"] for numbers in by_key.values()), by_key
+    return by_key["0"]
+
+
+@pytest.fixture(scope="module")
+def scene(make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    cluster = make_cluster(overrides={"partitions": {"count": 1}})
+    with trizone.Client(cluster.settings.routers[0].grpc_address, timeout_s=30) as db:
+        db.create_table(TABLE, "pk", stream="NEW_AND_OLD_IMAGES")
+        db.wait_active(TABLE)
+        scene = Scene(cluster, db, tmp_path_factory.mktemp("functions"), [])
+        for name, options in (("lanes", ("--lanes", 3)), ("windows", ("--tumbling-window", 60))):
+            (scene.functions / f"{name}.py").write_text(FUNCTION)
+            scene.run("trigger", "add", TABLE, f"{scene.functions / name}.py:handler", *options)
+        scene.write()
+        scene.run("stream", "rollover", TABLE)
+        scene.write()
+        child = cluster.split(1)
+        scene.write()
+        cluster.split(child)
+        scene.write()
+        yield scene
+
+
+def test_a_split_closes_a_shard_and_gives_it_two_children(scene: Scene) -> None:
+    reader = StreamReader(scene.cluster.endpoint(), TABLE)
+    shards = reader.describe()["Shards"]
+    ids = [shard["ShardId"] for shard in shards]
+    assert [int(one[-8:], 16) for one in ids] == [1, 1, 1, 2, 2, 3]
+    assert [shard.get("ParentShardId") for shard in shards] == [None, ids[0], ids[1], ids[1], ids[3], ids[3]]
+    ranges = {shard["ShardId"]: shard["SequenceNumberRange"] for shard in shards}
+    for shard in shards[1:]:
+        parent_end = int(ranges[shard["ParentShardId"]]["EndingSequenceNumber"])
+        assert int(shard["SequenceNumberRange"]["StartingSequenceNumber"]) > parent_end
+    assert reader.describe(ShardFilter={"Type": "CHILD_SHARDS", "ShardId": ids[1]})["Shards"] == shards[2:4]
+    assert [reader.describe(Limit=1, ExclusiveStartShardId=one)["Shards"][0] for one in ids[:-1]] == shards[1:]
+    images = [record["dynamodb"]["NewImage"] for record in reader.everything()]
+    assert rounds_of((image["pk"]["S"], int(image["n"]["N"])) for image in images) == ROUNDS
+    # Other clients than the SDK ask for LATEST of closed shards too.
+    assert "NextShardIterator" not in reader.client.get_records(ShardIterator=reader.iterator(shards[1], "LATEST"))
+    (listed,) = json.loads(scene.run("stream", "list", "--json"))["streams"]
+    assert (listed["shards"], listed["open_shards"]) == (6, 3)
+
+
+@pytest.mark.parametrize("partition", [0, 4])
+def test_a_shard_of_a_partition_that_does_not_exist_is_denied(scene: Scene, partition: int) -> None:
+    reader = StreamReader(scene.cluster.endpoint(), TABLE)
+    shard = reader.describe()["Shards"][-1]
+    with pytest.raises(ClientError, match="Shard does not exist"):
+        reader.iterator({"ShardId": f"{shard['ShardId'][:-8]}{partition:08x}"})
+    misplaced = decode_iterator(reader.iterator(shard), 0)._replace(partition=partition)
+    with pytest.raises(ClientError, match="Invalid ShardIterator"):
+        reader.drain(encode_iterator(misplaced, 1 << 60))
+
+
+@pytest.mark.parametrize("name", ["lanes", "windows"])
+def test_a_function_gets_every_record_in_order(scene: Scene, name: str) -> None:
+    path = scene.functions / f"{name}.jsonl"
+    count = len(KEYS) * len(ROUNDS)
+    wait_until(lambda: path.exists() and path.read_text().count("\n") >= count, timeout_s=60, what="all records")
+    assert rounds_of(map(json.loads, path.read_text().splitlines())) == ROUNDS
+
+
+def test_the_sdk_reads_every_branch_from_any_start(scene: Scene) -> None:
+    assert scene.read() == scene.read(start=datetime(2001, 1, 1, tzinfo=UTC)) == ROUNDS
+    assert [scene.read(checkpoint=one) for one in scene.checkpoints] == [ROUNDS[first:] for first in ROUNDS]
+    assert scene.read(start="latest") == []
+    seen, checkpoint = [], None
+    for _ in range(10):
+        changes = scene.db.changes(TABLE, checkpoint=checkpoint, follow=False)
+        seen += islice(changes, 17)
+        checkpoint = changes.checkpoint
+    assert rounds_of(pairs(seen)) == ROUNDS
+
+
+def test_the_released_sdk_reads_every_branch_or_asks_for_an_upgrade(scene: Scene, tmp_path: Path) -> None:
+    packed = subprocess.run(["git", "archive", RELEASED, "client"], cwd=ROOT, capture_output=True, check=False)
+    if packed.returncode:
+        pytest.skip(f"this checkout has no commit {RELEASED}")
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=packed.stdout, check=True)
+    before, after = scene.checkpoints[1], scene.checkpoints[3]
+    working = [(160, {}), (120, {"checkpoint": before}), (None, {"checkpoint": after, "follow": False})]
+    refused = [{"start": "latest"}, {"start": "now"}, {"follow": False}, {"checkpoint": before, "follow": False}]
+    cases = json.dumps(working + [(1, options) for options in refused])
+    address, sdk = scene.cluster.settings.routers[0].grpc_address, str(tmp_path / "client")
+    command = [sys.executable, "-P", "-c", READ_WITH_RELEASED_SDK, sdk, address, cases]
+    results = json.loads(subprocess.check_output(command, env=os.environ | {"PYTHONPATH": sdk}, timeout=60))
+    assert [rounds_of(result) for result in results[:3]] == [ROUNDS, ROUNDS[1:], ROUNDS[3:]]
+    assert all(error.endswith("upgrade this client") for error in results[3:]), results[3:]
+
+
+def test_the_sdk_finds_the_end_of_a_shard_that_splits_while_it_asks(scene: Scene) -> None:
+    """The last test, because it changes the cluster."""
+
+    def write_and_split() -> None:
+        scene.cluster.split(1)
+        scene.write()
+
+    async def open_latest() -> str:
+        steps = [write_and_split]
+        async with trizone.AsyncClient(scene.cluster.settings.routers[0].grpc_address, timeout_s=30) as db:
+
+            async def ask(operation: str, request: Json) -> Json:
+                answer = await db.call(operation, request)
+                if steps and operation == "DescribeStream" and "Limit" not in request:
+                    await asyncio.to_thread(steps.pop())
+                return answer
+
+            changes = trizone.Changes(ask, TABLE, start="latest", checkpoint=None, follow=False, patience_s=30)
+            return (await changes.open()).checkpoint
+
+    latest = asyncio.run(open_latest())
+    scene.write()
+    assert scene.read(checkpoint=latest) == [5]

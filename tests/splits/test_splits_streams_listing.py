@@ -1,0 +1,55 @@
+"""Which shards and parents DescribeStream lists when the two halves of a split are trimmed at different times."""
+
+from __future__ import annotations
+
+import pytest
+from trizone.positions import Shard, leaves, locate, without_latecomers
+
+from dynamo.streams.names import shard_id
+from router.operations.streams.shards import listed_shards
+from wire import data_pb2
+
+pytestmark = pytest.mark.unit
+
+# Partition 1 splits at 3, and its child at 4. A shard is named by its partition and its start.
+STARTS = {1: (1, 2, 3, 6), 2: (3, 4, 6), 3: (4, 6)}
+PARENTS = {1: (0, 0), 2: (1, 2), 3: (2, 3)}
+NAMES = {shard_id(start << 16, partition): f"{partition}{start}" for partition in STARTS for start in STARTS[partition]}
+
+
+def stored(partition: int, trimmed: int) -> data_pb2.StreamShards:
+    parent, parent_start = PARENTS[partition]
+    return data_pb2.StreamShards(
+        shards=[data_pb2.Shard(start=start << 16) for start in STARTS[partition] if start > trimmed],
+        trimmed_shard_start=trimmed << 16,
+        parent_partition=parent,
+        parent_shard_start=parent_start << 16,
+    )
+
+
+@pytest.mark.parametrize(
+    ("trimmed", "listed"),
+    [
+        pytest.param({}, "11 11>12 12>13 13>16 12>23 23>24 24>26 23>34 34>36", id="nothing is trimmed"),
+        pytest.param({1: 2}, "12>13 13>16 12>23 23>24 24>26 23>34 34>36", id="both children name a trimmed parent"),
+        pytest.param({1: 3}, "13>16 23 23>24 24>26 23>34 34>36", id="the moved half has lost its sibling"),
+        pytest.param({2: 3}, "13 13>16 23>24 24>26 23>34 34>36", id="a trimmed child hides its ancestors"),
+        pytest.param({3: 4}, "13 13>16 24 24>26 34>36", id="so does a trimmed grandchild"),
+    ],
+)
+def test_a_shard_is_listed_with_all_its_children_or_not_as_a_parent(trimmed: dict[int, int], listed: str) -> None:
+    shards = listed_shards({partition: stored(partition, trimmed.get(partition, 0)) for partition in STARTS})
+    links = [">".join(NAMES[one[key]] for key in ("ParentShardId", "ShardId") if key in one) for one in shards]
+    assert " ".join(links) == listed
+
+
+def test_the_sdk_moves_a_position_into_every_branch() -> None:
+    shards = [Shard("parent", None, 100, 150), Shard("low", "parent", 200, 250), Shard("high", "parent", 200, None)]
+    shards.append(Shard("next", "low", 300, None))
+    assert locate(shards, {"parent": 260}) == {"high": 260, "next": 300}
+
+
+def test_the_sdk_ignores_a_child_that_began_between_two_pages() -> None:
+    parent = Shard("parent", None, 100, None)
+    shards = [parent, Shard("high", "parent", 200, 250), Shard("next", "high", 300, None)]
+    assert leaves(without_latecomers(shards)) == [parent]
