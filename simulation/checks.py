@@ -137,6 +137,7 @@ class Checks:
 
     def disk_lost(self, node_id: str) -> None:
         """A candidacy ends with the life of its candidate: nobody can count the vote it gave itself any more."""
+        self.ranges.disk_lost(node_id)
         for key, candidate in list(self._votes.items()):
             if candidate == node_id == key[2] and self._leaders.get(key[:2]) != node_id:
                 del self._votes[key]
@@ -147,6 +148,7 @@ class Checks:
 
         def watch_replica(replica: Replica) -> None:
             replica.group.before_apply = partial(self._check_applied, node_id, replica.group.group_id)
+            self.ranges.opened(node_id, replica)
 
         for opened in host.replicas.values():
             watch_replica(opened)
@@ -275,7 +277,7 @@ class Checks:
         self.trims.look(group_id, replica.state.history, self._world.now)
         self.on_state(replica)
         assert isinstance(store.sums, RangeSums)
-        prefix = keyspace.prefix(group_id, applied.generation)
+        prefix = keyspace.prefix(group_id, replica.state.generation)
         checksum = (applied.hybrid_time, store.sums.of_replica(prefix, replica.state.lineage))
         agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
         if agreed != checksum:

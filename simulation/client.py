@@ -108,6 +108,8 @@ class Clients(Life):
         self.refused = 0
         self.unknown = 0
         self.asked = 0
+        # The most recent request that failed, or was not completed, because the cluster was not available.
+        self.last_failure = ""
         self.routers = routers
         self._timeout_s = knobs.client_timeout_s
         # Tables that are created encrypted have a secret hash, so clients do not know the partition of a key.
@@ -152,6 +154,8 @@ class Clients(Life):
         self.refused += answer.outcome is Outcome.REFUSED
         self.unknown += answer.outcome is Outcome.UNKNOWN
         text = answer.code or answer.outcome.value
+        if answer.outcome is Outcome.UNKNOWN or text == "ServiceUnavailable" or answer.body.get("UnprocessedItems"):
+            self.last_failure = f"{action} at {self.now:.6f} s: {text} {answer.body}"
         self._world.witness(text.encode() + orjson.dumps(answer.body))
         if self._world.story is not None:
             key, group = _place_of(request, self._ring)

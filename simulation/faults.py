@@ -96,7 +96,8 @@ class Faults:
         self.node_changes.begin()
         self.key_changes.begin()
         self._splitter.begin()
-        self._act_soon()
+        if self._knobs.faults:
+            self._act_soon()
 
     def _act_soon(self) -> None:
         self._world.at(self._randomness.expovariate(1 / self._knobs.fault_interval_s), self._act)

@@ -77,6 +77,7 @@ class Run:
         world, pace = self.world, self.knobs.pace
         self.cluster.start()
         self._do([workload.setup() for workload in self.workloads], SETUP_BOUND_S * pace, "set up")
+        self.cluster.clients.last_failure = ""
         for workload in self.workloads:
             self.cluster.clients.begin(workload.start)
         self.faults.begin()
@@ -94,6 +95,8 @@ class Run:
         self._converge()
         bound_s = FINAL_READS_BOUND_S * pace + self.knobs.jobs_bound_s
         self._do([workload.finish() for workload in self.workloads], bound_s, "read what is there")
+        if not self.knobs.faults and self.cluster.clients.last_failure:
+            raise world.violation(f"a request failed without any fault: {self.cluster.clients.last_failure}")
         left = self.cluster.left_behind()
         if left:
             raise world.violation(left)

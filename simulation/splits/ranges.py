@@ -5,6 +5,7 @@ Told by simulation.checks of every entry and leader. Invariant: the ranges are d
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from node.host import NodeHost
@@ -32,6 +33,9 @@ class RangeChecks:
         self._ranges: dict[int, tuple[bytes, bytes]] = {}
         # The leader of the highest term of each group.
         self._leaders: dict[int, tuple[int, str, Replica]] = {}
+        # By node, the children that it has had, and those that it has not opened again since it lost its disk.
+        self._held: defaultdict[str, set[int]] = defaultdict(set)
+        self._lost: defaultdict[str, set[int]] = defaultdict(set)
 
     def applied(self, group_id: int, entry: log_pb2.LogEntry) -> None:
         """Take an entry when the first replica applies it."""
@@ -63,6 +67,18 @@ class RangeChecks:
             is_serving = parent.group.is_ready_leader and parent.group.term == parent_term
             if is_serving and is_in_range(replica.state.lineage.first_hash, parent.state.lineage):
                 raise self._world.violation(f"group {group_id} on {node_id} and its parent on {parent_node} overlap")
+
+    def disk_lost(self, node_id: str) -> None:
+        self._lost[node_id] |= self._held[node_id]
+
+    def opened(self, node_id: str, replica: Replica) -> None:
+        """A child that was on a lost disk must be rebuilt, even if the node applies its parent's Split entry again."""
+        group_id = replica.group.group_id
+        if group_id in self._lost[node_id] and replica.group.rebuild is None:
+            raise self._world.violation(f"{node_id} has lost group {group_id}, and opens it without a rebuild")
+        self._lost[node_id].discard(group_id)
+        if group_id in self.children:
+            self._held[node_id].add(group_id)
 
     def check_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         """The partitions cover the ring once, and each child is one that its parent's log has created."""

@@ -9,12 +9,15 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
+from zlib import crc32
 
 import pytest
 
+from router.routing.state import RoutingState
 from simulation import knobs, run
 from simulation.knobs import Fault, Knobs, Load, draw_knobs
 from simulation.run import run_seed
+from wire import data_pb2
 
 Patch = pytest.MonkeyPatch
 # Enough to break things a few times; whoever lets a defect in finds it in longer runs as well.
@@ -22,10 +25,31 @@ _FAULTS_END_S = 8.0
 _REQUEST_RATE = 80.0
 # A defect that so many seeds do not notice is one that the simulation does not find.
 _SEEDS_MAX = 60
+# The seeds and clusters that have been run without a defect. Cases often share one.
+_good_runs: set[str] = set()
 
 
 def nothing(_patch: Patch) -> None:
     """The code as it is."""
+
+
+def lose_answers(patch: Patch) -> None:
+    """No defect: a third of the answers to writes are lost on the way, and their repeats are late."""
+    original = RoutingState.result
+
+    def result(self: Any, node_id: str, result: data_pb2.Result, now_s: float) -> None:
+        outstanding = self._outstanding.get(node_id, {})
+        pending = outstanding.get(result.id)
+        lot = crc32(pending.request_id) if pending is not None else 0
+        if pending is None or lot % 3 or pending.in_doubt or not (pending.is_remembered and pending.term):
+            original(self, node_id, result, now_s)
+            return
+        del outstanding[result.id]
+        pending.node, pending.sent, pending.in_doubt = "", False, True
+        self._waiting += 1
+        self._delayed.append((now_s + (pending.deadline_s - now_s) * (lot % 80) / 100, pending))
+
+    patch.setattr(RoutingState, "result", result)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,9 +92,13 @@ def must_be_caught(patch: Patch, case: Defect) -> None:
         case.defect(broken)
         seed, violation = _first_caught(case)
     assert re.search(case.found_as, violation), f"seed {seed} finds something else: {violation}"
+    shape = repr((seed, replace(case, defect=nothing, found_as="")))
+    if shape in _good_runs:
+        return
     control = run_seed(seed)
     assert not control.violation, f"seed {seed} finds something without the defect too: {control.violation}"
     assert not control.undecided, f"seed {seed} is undecided without the defect"
+    _good_runs.add(shape)
 
 
 def _first_caught(case: Defect) -> tuple[int, str]:

@@ -6,10 +6,9 @@ Answers are made to be lost in all these seeds, so that routers repeat writes th
 from __future__ import annotations
 
 from typing import Any
-from zlib import crc32
 
 import pytest
-from defect_support import Defect, Patch, must_be_caught, name_of, nothing
+from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of, nothing
 
 from node.leader.leadership import Leadership
 from node.machine.installer import Installer
@@ -18,31 +17,11 @@ from node.machine.state import PartitionState
 from node.replica import Replica
 from node.storage import keyspace
 from replication.ports import Family
-from router.routing.state import RoutingState
 from simulation.knobs import Fault, Load
 from simulation.run import run_seed
 from wire import data_pb2
 
 pytestmark = pytest.mark.simulation
-
-
-def lose_answers(patch: Patch) -> None:
-    """No defect: a third of the answers to writes are lost on the way, and their repeats are late."""
-    original = RoutingState.result
-
-    def result(self: Any, node_id: str, result: data_pb2.Result, now_s: float) -> None:
-        outstanding = self._outstanding.get(node_id, {})
-        pending = outstanding.get(result.id)
-        lot = crc32(pending.request_id) if pending is not None else 0
-        if pending is None or lot % 3 or pending.in_doubt or not (pending.is_remembered and pending.term):
-            original(self, node_id, result, now_s)
-            return
-        del outstanding[result.id]
-        pending.node, pending.sent, pending.in_doubt = "", False, True
-        self._waiting += 1
-        self._delayed.append((now_s + (pending.deadline_s - now_s) * (lot % 80) / 100, pending))
-
-    patch.setattr(RoutingState, "result", result)
 
 
 def forget_requests_at_failover(patch: Patch) -> None:
