@@ -163,7 +163,7 @@ def _new_run(
         case "everything":
             return EverythingRun(seed, story, splits=splits)
         case "dax":
-            return DaxRun(seed, story)
+            return DaxRun(seed, story, splits=splits)
     return Run(seed, story, only=only, splits=splits)
 
 

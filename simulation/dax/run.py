@@ -17,6 +17,7 @@ from simulation.dax.plan import Plan, draw_plan
 from simulation.dax.scenarios import Scenarios
 from simulation.dax.stored import StoredDatabase, storage_knobs
 from simulation.jobs import Workers
+from simulation.knobs import with_splits
 from simulation.report import Report, new_report
 from simulation.story import Story
 from simulation.world import World
@@ -29,10 +30,11 @@ _RECOVERY_S_MAX = 30.0
 class DaxRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None) -> None:
+    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
+        """`splits` forces or forbids splits of the storage cluster, if the seed has one."""
         self.world = world = World(seed, story)
         self.plan = plan = draw_plan(seed, world.random_stream("dax/plan"))
-        self.knobs = storage_knobs(world)
+        self.knobs = with_splits(storage_knobs(world), seed, splits)
         self._history = History(world, plan.doubt_s)
         self._conditions = Conditions()
         self._database: Database

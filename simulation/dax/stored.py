@@ -52,6 +52,8 @@ def storage_knobs(world: World) -> Knobs:
         latency_s=0.001,
         sync_s=0.002,
         fault_interval_s=3.0,
+        # Splits are spread over this time.
+        faults_end_s=20.0,
         loads=(),
     )
 
