@@ -53,11 +53,18 @@ def _process_names(context: typer.Context) -> list[str]:
     return [*regions, *within] or list(_settings(context).zones)
 
 
+def _partitions(context: typer.Context) -> list[int]:
+    return [
+        *range(_settings(context).partitions.count + 1),
+        *ClusterFolder(data_folder(context)).members().added_partitions,
+    ]
+
+
 complete_process = quietly(_process_names)
 complete_node = quietly(_node_ids)
 complete_router = quietly(lambda context: [router.id for router in _settings(context).routers])
 complete_az = quietly(lambda context: sorted(set(_settings(context).zones.values())))
-complete_partition = quietly(lambda context: range(_settings(context).partitions.count + 1))
+complete_partition = quietly(_partitions)
 
 
 def _node_list(context: typer.Context, incomplete: str) -> list[str]:

@@ -116,7 +116,7 @@ COMMANDS = {
     "Operate a cluster": (
         Command("node", "cli.members.nodes:app", "Add, drain, remove and list the nodes of a running cluster."),
         Command("router", "cli.members.routers:app", "Add and remove the routers of a running cluster."),
-        Command("partition", "cli.partitions:partition", "Manage the placement of partition replicas."),
+        Command("partition", "cli.partitions:partition", "Split partitions, and move their replicas."),
         Command(
             "region",
             "cli.regions.commands:region",

@@ -1,22 +1,32 @@
-"""`trizone partition`: where the replicas of a partition are.
+"""`trizone partition`: splits a partition, or moves its replicas.
 
 Added to the command by cli.main. Invariant: as there: expected failures are CommandErrors that say what to do next.
 """
 
 from __future__ import annotations
 
+import json
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
 from cli.completion import complete_node_list, complete_partition
-from cli.console import say
-from cli.options import DataOption
+from cli.console import note, say
+from cli.members.waiting import POLL_S, until_complete
+from cli.options import DataOption, JsonOption
+from cli.region_option import RegionOption, region_in
+from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
-from local.survey import operator_for
+from local.processes import wait_for_end
+from local.signals import StopRequests
+from local.splitting import Split, hash_of_key, layout_to_split, split_progress, start_split
+from local.survey import Surveyor, operator_for
+from runtime.clock import SystemClock
+from topology.family import family_of
 
-partition = typer.Typer(no_args_is_help=True, help="Manage the placement of partition replicas.")
+partition = typer.Typer(no_args_is_help=True, help="Split partitions, and move their replicas.")
 
 
 @partition.command("move")
@@ -51,3 +61,83 @@ def move(
     with operator_for(folder) as operator:
         operator.move(number, target)
     say(f"moving partition {number} to {', '.join(target)}; `{TRIZONE} status{folder.option}` shows the progress")
+
+
+@partition.command("split")
+def split(
+    number: Annotated[
+        int | None,
+        typer.Argument(
+            metavar="PARTITION",
+            min=0,
+            help="Partition number, as shown by `trizone status`. Optional with --at.",
+            autocompletion=complete_partition,
+        ),
+    ] = None,
+    at: Annotated[
+        tuple[str, str] | None,
+        typer.Option(
+            metavar="TABLE KEY",
+            help="Start the new partition at this partition key value (base64 if binary) instead of in the middle.",
+        ),
+    ] = None,
+    region: RegionOption = "",
+    as_json: JsonOption = False,
+    data: DataOption = DEFAULT_FOLDER,
+) -> None:
+    """Split a partition in two while it keeps serving requests, and wait until that is done.
+
+    The partition keeps the lower part of its hash range, and a new partition takes the rest.
+
+    A split affects all tables, and cannot be undone.
+
+    Example: trizone partition split 3
+    Example: trizone partition split --at Orders customer-17
+    """
+    if number is None and at is None:
+        hint = "pass a partition number, or --at TABLE KEY to split the partition that holds a key"
+        raise CommandError("no partition was specified", hint=hint, exit_code=EXIT_USAGE)
+    folder = ClusterFolder(data)
+    if region and (regions := folder.regions()):
+        if region not in regions:
+            raise unknown_name("region", region, regions)
+        folder = regions[region]
+    surveyor = Surveyor(folder)
+    region = region_in(folder, region) if at or region else ""
+    layout = layout_to_split(surveyor)
+    first_hash = hash_of_key(folder, region, *at) if at else b""
+    with StopRequests() as stops:
+        started = start_split(surveyor, layout, number, first_hash)
+        _await_split(surveyor, started, stops)
+    _show_split(surveyor, started, as_json=as_json)
+
+
+def _await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
+    """Raises CommandError or InterruptedByUser, neither of which cancels the split."""
+    status, has_told = surveyor.folder.commands.status, False
+    hint = f"the split stays planned, and happens once that is resolved; see `{status}`"
+    for state in until_complete(lambda: split_progress(surveyor.poll(), started), SystemClock.monotonic, hint):
+        if state.is_complete:
+            return
+        if state.waits_for_move and not has_told:
+            note(f"waiting until partition {started.parent} has finished moving")
+            has_told = True
+        wait_for_end([], POLL_S, stops.wake)
+        if stops.take():
+            note(f"stopped waiting; partition {started.parent} will still be split, and `{status}` shows the progress")
+            raise InterruptedByUser
+
+
+def _show_split(surveyor: Surveyor, done: Split, *, as_json: bool) -> None:
+    survey = surveyor.poll()
+    members = {one.id: one for one in family_of(survey.layout, survey.statuses.values())}
+    parent, child = members[done.parent], members[done.child]
+    if as_json:
+        document = {"changed": not done.is_repeat, "parent": asdict(parent), "child": asdict(child)}
+        typer.echo(json.dumps(document, indent=2))
+    elif done.is_repeat:
+        say(f"partition {child.id} already starts at this key; nothing was changed")
+    else:
+        say(f"partition {parent.id} was split")
+        for one, verb in ((parent, "keeps"), (child, "takes")):
+            say(f"partition {one.id} {verb} the hashes {one.range_text} ({one.share_text} of all keys)")

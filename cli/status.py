@@ -33,6 +33,7 @@ from local.status_text import (
     advice_lines,
     cache_lines,
     damage_lines,
+    family_table,
     fault_lines,
     form_lines,
     history_lines,
@@ -43,6 +44,7 @@ from local.status_text import (
     next_lines,
     partition_table,
     process_table,
+    split_lines,
     summary,
     trouble_lines,
 )
@@ -158,7 +160,10 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     show(out, process_table(found))
     _require_own_certificate(folder, settings)
     show(out, partition_table(found))
-    for lines in (form_lines, leader_lines, move_lines, damage_lines, loss_lines, fault_lines, cache_lines):
+    if any(one.parent for one in found.ranges):
+        show(out, family_table(found))
+    changes = (move_lines, split_lines)
+    for lines in (form_lines, leader_lines, *changes, damage_lines, loss_lines, fault_lines, cache_lines):
         for line in lines(found):
             say(line)
     for line in (*notes, *history_lines(found, settings.streams.when_full), summary(found), *trouble_lines(found)):

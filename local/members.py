@@ -45,6 +45,8 @@ class Members(BaseModel):
     removed_nodes: tuple[str, ...] = ()
     added_routers: tuple[RouterSettings, ...] = ()
     removed_routers: tuple[str, ...] = ()
+    # The partitions that were created by splits, for shell completion.
+    added_partitions: tuple[int, ...] = ()
 
     def nodes(self, founders: Sequence[NodeSettings]) -> tuple[NodeSettings, ...]:
         """The current nodes."""
@@ -87,7 +89,7 @@ class Members(BaseModel):
         return self.model_copy(update={"added_routers": added, "removed_routers": tuple(removed)})
 
     def with_layout(self, layout: pb.Catalog, founders: Sequence[NodeSettings]) -> Members:
-        """The record after a node reported `layout`. It is unchanged if the layout tells nothing new about nodes."""
+        """The record after a node reported `layout`. It is unchanged if the layout tells nothing new."""
         if not layout.nodes or layout.version < self.layout_version:
             return self
         removed = tuple(dict.fromkeys((*self.removed_nodes, *layout.former_nodes)))
@@ -100,7 +102,15 @@ class Members(BaseModel):
         )
         known = {*removed, *(node.id for node in (*founders, *added))}
         remote = tuple(_remote(node) for node in layout.nodes if node.id not in known)
-        changed = self.model_copy(update={"added_nodes": added, "remote_nodes": remote, "removed_nodes": removed})
+        children = tuple(partition.id for partition in layout.partitions if partition.parent)
+        changed = self.model_copy(
+            update={
+                "added_nodes": added,
+                "remote_nodes": remote,
+                "removed_nodes": removed,
+                "added_partitions": children,
+            }
+        )
         return self if changed == self else changed.model_copy(update={"layout_version": layout.version})
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from local.survey import Survey
-from topology import balance, nodes
+from topology import balance, nodes, splits
 from topology.progress import WAITING, Move, moves_in_progress
 from wire import catalog_pb2 as pb
 
@@ -40,12 +40,12 @@ def replicas_on(layout: pb.Catalog, node_id: str) -> set[int]:
 
 
 def is_settled(layout: pb.Catalog) -> bool:
-    """Whether no replica is moving or about to, and no node is joining or leaving."""
+    """Whether no replica is moving or about to, no node is joining or leaving, and no split is pending."""
     is_changing = any(
         nodes.state_name(layout, node) == "joining" or node.state == pb.NODE_LEAVING for node in layout.nodes
     )
     is_moving = any(one.target_replicas for one in layout.partitions) or balance.planned_moves(layout)
-    return bool(layout.nodes) and not is_changing and not is_moving
+    return bool(layout.nodes) and not is_changing and not is_moving and not splits.has_plans(layout)
 
 
 def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Progress:
@@ -60,17 +60,18 @@ def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Prog
     else:
         is_drained = goal == "drained" and not nodes.held_by(layout, node_id)
         is_complete, done = is_drained or node_id in layout.former_nodes, len(before - held)
-    obstacle = _cluster_obstacle(survey) or _node_obstacle(survey, node_id, goal)
+    obstacle = cluster_obstacle(survey) or _node_obstacle(survey, node_id, goal)
     return Progress(
         is_complete=is_complete,
         running=[move for move in started if node_id in (move.source, move.destination)],
         planned=[move for move in planned if node_id in (move.source, move.destination)],
         done=done,
-        obstacle=obstacle or _move_obstacle(survey, [*started, *planned]),
+        obstacle=obstacle or move_obstacle(survey, [*started, *planned]),
     )
 
 
-def _cluster_obstacle(survey: Survey) -> str:
+def cluster_obstacle(survey: Survey) -> str:
+    """Why the catalog cannot change."""
     if not survey.statuses:
         return "no node is responding"
     return "" if survey.has_catalog_leader else "the catalog has no leader"
@@ -91,7 +92,7 @@ def _node_obstacle(survey: Survey, node_id: str, goal: Goal) -> str:
     return ""
 
 
-def _move_obstacle(survey: Survey, moves: list[Move]) -> str:
+def move_obstacle(survey: Survey, moves: list[Move]) -> str:
     """Why none of the moves can continue."""
     statuses, leaders = survey.statuses, survey.leaders
     if not moves or any(move.destination in statuses and move.partition in leaders for move in moves):

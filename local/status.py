@@ -16,6 +16,7 @@ from local.probe import NodeAnswer, RouterAnswer
 from topology import balance, progress
 from topology.catalog import bootstrap_catalog
 from topology.condition import Figures, best_informed, leader_of, role_of
+from topology.family import Member, family_of
 from topology.settings import ClusterSettings
 from wire import catalog_pb2
 from wire import data_pb2 as pb
@@ -127,6 +128,8 @@ class ClusterStatus:
     planned_moves: int = 0
     zones_in_need: tuple[str, ...] = ()
     cache_nodes: tuple[CacheNodeRow, ...] = ()
+    # The data partitions in the order of the ring. Empty if no node reported a layout.
+    ranges: tuple[Member, ...] = ()
     # The newest that a node reported. It is not part of the JSON.
     layout: catalog_pb2.Catalog | None = None
 
@@ -238,6 +241,7 @@ def collect(
         planned_moves=len(balance.planned_moves(catalog)),
         zones_in_need=tuple(balance.zones_in_need(catalog)),
         cache_nodes=tuple(_cache_node_row(settings, answer, pids.get(answer.node_id)) for answer in cache_nodes),
+        ranges=() if layout is None else tuple(family_of(layout, statuses)),
         layout=layout,
     )
 

@@ -16,6 +16,7 @@ from local.tables import FittedTable
 from runtime.compiled import COMPILED, INTERPRETED
 from topology import progress
 from topology.condition import named
+from topology.family import CAUSES, branches
 
 HISTORY_WARNING_PERCENT = 80
 
@@ -84,6 +85,38 @@ def partition_table(status: ClusterStatus) -> FittedTable:
                 end_section=number == len(partition.replicas) - 1,
             )
     return table
+
+
+def family_table(status: ClusterStatus) -> FittedTable:
+    """The data partitions as a tree, each below the one that it was split from."""
+    table = FittedTable(
+        *("partition", "hashes", "share", "MiB", "ops/s", "split by", "split at"),
+        title="hash ranges",
+        numbers=("share", "MiB", "ops/s"),
+        drops=("split at", "hashes", "split by"),
+    )
+    lines = branches(status.ranges)
+    for one in status.ranges:
+        table.add_row(
+            "".join(f"{line} " for line in lines[one.id]) + str(one.id),
+            one.range_text,
+            one.share_text,
+            "-" if one.size_bytes is None else f"{one.size_bytes / (1 << 20):.1f}",
+            "-" if one.operations_per_s is None else f"{one.operations_per_s:.0f}",
+            one.reason or "",
+            "" if one.created_at_ms is None else _moment(one.created_at_ms),
+        )
+    return table
+
+
+def split_lines(status: ClusterStatus) -> list[str]:
+    """A line for every pending split."""
+    return [
+        f"partition {one.id} is being split {CAUSES[plan.reason]}: "
+        f"partition {plan.child} will take the hashes {plan.first_hash[:8]}-{one.last_hash[:8]}"
+        for one in status.ranges
+        if (plan := one.pending_split)
+    ]
 
 
 def index_lag_table(status: ClusterStatus) -> FittedTable:

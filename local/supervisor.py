@@ -276,7 +276,7 @@ class Supervisor:
             self._reload()
             return collect(self._settings, self._folder.cluster_id(), answers, (), {})
 
-        await_leaders(poll, partial(self._pause, started, deadline), self._say, self._settings.partitions.count)
+        await_leaders(poll, partial(self._pause, started, deadline), self._say)
         if is_new:
             await_preferred_leaders(poll, partial(self._pause, started, math.inf), self._clock)
 

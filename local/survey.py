@@ -97,6 +97,13 @@ class Surveyor:
             raise CommandError("no node is responding", hint=hint)
         return survey
 
+    def operator(self) -> Operator:
+        """An operator for the current nodes, except for those that the cluster has written off."""
+        survey = self.poll()
+        gone = survey.written_off
+        nodes = [node for node in survey.nodes if node.id not in gone]
+        return Operator(nodes, self.folder.commands, certificates=self.certificates)
+
 
 def current_settings(folder: ClusterFolder) -> ClusterSettings:
     """`folder.settings()` with the nodes that the cluster has now, as far as any node responds."""
@@ -104,10 +111,5 @@ def current_settings(folder: ClusterFolder) -> ClusterSettings:
 
 
 def operator_for(folder: ClusterFolder) -> Operator:
-    """An operator for the current nodes, except for those that the cluster has written off."""
-    surveyor = Surveyor(folder)
-    survey = surveyor.poll()
-    gone = survey.written_off
-    return Operator(
-        [node for node in survey.nodes if node.id not in gone], folder.commands, certificates=surveyor.certificates
-    )
+    """An operator for the current nodes of the cluster in a data directory."""
+    return Surveyor(folder).operator()

@@ -38,6 +38,7 @@ from runtime.clock import SystemClock
 from runtime.listening import reachable_host
 from topology.addresses import join_address
 from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN
+from topology.splits import data_partitions
 from topology.stream_readers import partial_read_warning, unread_partitions
 from wire import catalog_pb2 as pb
 
@@ -128,11 +129,14 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
     """
     folder = ClusterFolder(data)
     settings, region = folder.settings(), region_in(folder, region)
-    nodes = list(Surveyor(folder).poll().statuses.values())
+    survey = Surveyor(folder).poll()
+    nodes = list(survey.statuses.values())
     replicas = best_replicas(nodes)
+    # Older programs report no layout.
+    partitions = len(data_partitions(survey.layout)) or settings.partitions.count
     api = StreamsApi(settings, region, folder.commands)
     rows = [
-        stream_row(described, replicas, settings.partitions.count, unread_partitions(described["StreamArn"], nodes))
+        stream_row(described, replicas, partitions, unread_partitions(described["StreamArn"], nodes))
         for described in api.streams()
     ]
     if not rows:

@@ -80,6 +80,13 @@ dashboards:
     about: Each partition is a Raft group. Partition 0 is the catalog.
     panels:
       - {title: Leaders, kind: table, queries: {leader: "max by (partition, process, az) (trizone_node_is_leader) == 1"}}
+      - title: Data partitions and planned splits
+        about: The catalog's leader reports this. A planned split waits for moves and for open transactions.
+        queries: {partitions: max(trizone_cluster_partitions), planned splits: max(trizone_cluster_splits_planned)}
+      - title: Pause at a split
+        about: How long the range of a new partition could not be served.
+        unit: s
+        queries: {p99: "histogram_quantile(0.99, sum by (le) (rate(trizone_node_split_pause_seconds_bucket[$__rate_interval])))"}
       - title: Log entries proposed
         unit: ops
         queries: {"{{partition}}": "sum by (partition) (rate(trizone_node_proposals[$__rate_interval]))"}

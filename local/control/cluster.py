@@ -17,11 +17,13 @@ from local.control.faults import Delay, Fault, rules_of
 from local.control.snapshot import Snapshot
 from local.control.throttles import Throttles
 from local.control.waiting import TIMEOUT_S, Waiter
-from local.errors import CommandError
+from local.errors import EXIT_USAGE, CommandError
 from local.faults import FaultClient
 from local.folder import ClusterFolder
 from local.probe import NodeProbe, ask_routers, node_channels
+from local.splitting import hash_of_key, layout_to_split, split_progress, start_split
 from local.supervisor import Supervisor
+from local.survey import Surveyor
 from topology.certificates import operator_certificates
 from wire import catalog_pb2, data_pb2
 from wire.services import ADMIN_TRANSFER
@@ -134,17 +136,40 @@ class ControlledCluster:
         with self._operator() as operator:
             return operator.sweep()
 
+    def split(self, partition: int | None, region: str, table: str | None, key: str) -> int:
+        """Split a partition, at a key if `table` is given. Returns the child's id once it serves requests."""
+        self.require_majority("split a partition")
+        surveyor = Surveyor(self.folder)
+        first_hash = b"" if table is None else hash_of_key(self.folder, region, table, key)
+        split = start_split(surveyor, layout_to_split(surveyor), partition, first_hash)
+        if split.is_repeat:
+            text = f"cannot split at this key: partition {split.child} already starts there"
+            raise CommandError(text, hint="use another key", exit_code=EXIT_USAGE)
+
+        def missing() -> str:
+            state = split_progress(surveyor.poll(), split)
+            return "" if state.is_complete else state.obstacle or f"partition {split.parent} is moving"
+
+        self._waiter.until(missing)
+        self.await_catalog()
+        if self._will_recover():
+            self._await_service()
+        self.catch_up(indexes=False)
+        return split.child
+
     def repair(self) -> None:
         """End all faults, also those that were injected with the `trizone` command.
 
         Raises CommandError if the cluster cannot become what it was at the start.
         """
         if self.folder.members() != self._members:
-            raise CommandError("nodes or routers were added or removed", hint=_REPLACE)
+            raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
         was_broken = self._applied != Fault(cluster=self._applied.cluster)
         down = self.processes - self.supervisor.running()
         self._applied = Fault()
         snapshot = self.snapshot()
+        if any(one.parent or one.split.child for one in snapshot.layout.partitions):
+            raise CommandError("a partition was split", hint=_REPLACE)
         if silent := sorted({node.id for node in self.settings.nodes} - snapshot.statuses.keys() - down):
             raise CommandError(f"node {silent[0]} is not responding", hint=_REPLACE)
         faulty = [node for node, status in snapshot.statuses.items() if status.faults]

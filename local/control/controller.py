@@ -187,6 +187,16 @@ class Controller:
     def leader(self, region: str | None) -> str:
         return self._clusters[self._key_of(region)].leader()
 
+    def split(self, partition: object, table: object, key: str | None, region: str | None) -> int:
+        """Split a partition, and return the id of the new one."""
+        if (table is None) != (key is None):
+            hint = "pass both to split at a key, or neither to split in the middle"
+            raise CommandError("split() needs table and key together", hint=hint, exit_code=EXIT_USAGE)
+        if not (partition is None or type(partition) is int) or not isinstance(table, str | None):
+            hint = "call split(), split(1) or split(table='orders', key='o1')"
+            raise CommandError("split() takes a partition number and a table name", hint=hint, exit_code=EXIT_USAGE)
+        return self._clusters[self._key_of(region)].split(partition, region or self._region, table, key or "")
+
     def expire_items(self) -> int:
         """Delete the expired items in every region that is not lost."""
         serving = [cluster for cluster in self._clusters.values() if cluster.is_serving]

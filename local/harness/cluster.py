@@ -24,7 +24,6 @@ import yaml
 
 from access.signing import Credentials
 from local import membership
-from local.admin import Operator
 from local.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.folder import ClusterFolder, read_settings
 from local.harness.forks import shared_fork_server
@@ -46,6 +45,7 @@ from local.region_layout import ports_of
 from local.secure_settings import SECURITY_DIRECTORY
 from local.security import prepare_files
 from local.signals import StopRequests
+from local.splitting import layout_to_split, split_progress, start_split
 from local.starting import resolve_here
 from local.status import ClusterStatus
 from local.supervisor import Supervisor
@@ -54,9 +54,7 @@ from runtime.clock import SystemClock
 from runtime.files import write_whole
 from topology.catalog import bootstrap_catalog
 from topology.certificates import operator_certificates
-from topology.moves import find
 from topology.settings import ClusterSettings
-from topology.splits import middle_of
 from wire import catalog_pb2, data_pb2
 
 WHOLE_TIMEOUT_S = 30.0
@@ -255,21 +253,19 @@ class LocalCluster:
         membership.remove_node(Surveyor(self._folder), node_id, self.supervisor)
 
     def split(self, partition: int, first_hash: bytes = b"") -> int:
-        """Split a partition, by default in the middle. Returns the child's id once the catalog has it."""
-        layout = self.layout()
-        certificates = operator_certificates(self.settings)
-        with Operator(self.settings.nodes, certificates=certificates) as operator:
-            child = operator.split(partition, first_hash or middle_of(layout, partition))
+        """Split a partition, by default in the middle. Returns the child's id once it is in the catalog and led."""
+        surveyor = Surveyor(self._folder)
+        split = start_split(surveyor, layout_to_split(surveyor), partition, first_hash)
         what = f"partition {partition} has split"
-        wait_until(lambda: find(self.layout(), child) is not None, timeout_s=SETTLED_TIMEOUT_S, what=what)
-        return child
+        wait_until(lambda: split_progress(surveyor.poll(), split).is_complete, timeout_s=SETTLED_TIMEOUT_S, what=what)
+        return split.child
 
     def layout(self) -> catalog_pb2.Catalog:
         """The cluster's nodes and partitions. This also updates `settings`."""
         return Surveyor(self._folder).poll().layout
 
     def wait_settled(self, timeout_s: float = SETTLED_TIMEOUT_S) -> catalog_pb2.Catalog:
-        """Wait until all joins, drains and removals are complete, and return the layout."""
+        """Wait until all joins, drains, removals and splits are complete, and return the layout."""
         surveyor = Surveyor(self._folder)
 
         def settled() -> catalog_pb2.Catalog | None:
@@ -348,20 +344,26 @@ class LocalCluster:
         return wait_until(look, timeout_s=timeout_s, what="all processes are serving and all replicas have caught up")
 
     def wait_spread(self, timeout_s: float = WHOLE_TIMEOUT_S) -> ClusterStatus:
-        """Whole, and every node leads a third of the data partitions again."""
+        """Whole, and the leaders of the data partitions are spread as evenly as their number allows."""
 
         def look() -> ClusterStatus | None:
             status = self.wait_whole(timeout_s)
             led = [sum(part.leader == node.id for part in status.partitions if part.id) for node in status.nodes]
-            return status if max(led) == min(led) else None
+            return status if max(led) - min(led) <= 1 else None
 
         return wait_until(look, timeout_s=timeout_s, what="leaders are spread over the nodes")
 
     def wait_preferred(self, timeout_s: float = WHOLE_TIMEOUT_S) -> None:
-        """Until every leader, the catalog's too, is where the first catalog wants it: no transfer comes any more."""
-        first = bootstrap_catalog(self._folder.founding_settings(), self.cluster_id)
-        wanted = {one.id: one.preferred_leader for one in first.partitions}
-        wait_until(lambda: self.leaders() == wanted, timeout_s=timeout_s, what="leaders are on their preferred nodes")
+        """Until every leader, the catalog's too, is where the catalog wants it: no transfer comes any more."""
+
+        def is_preferred() -> bool:
+            status = self.status()
+            # Older programs report no layout.
+            layout = status.layout or bootstrap_catalog(self._folder.founding_settings(), self.cluster_id)
+            wanted = {one.id: one.preferred_leader for one in layout.partitions}
+            return {one.id: one.leader for one in status.partitions} == wanted
+
+        wait_until(is_preferred, timeout_s=timeout_s, what="leaders are on their preferred nodes")
 
     def leaders(self) -> dict[int, str]:
         """Leader by partition, "" for none; 0 is the catalog."""

@@ -25,6 +25,7 @@ from server.admin.replies import Refusal, Reply
 from server.admin.reset import ResetBridge
 from server.admin.rights import Rights, SnapshotFilter
 from server.admin.sign_in import SignIn, Visitor
+from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
 from server.admin.watcher import TooManyViewers
 
@@ -71,6 +72,7 @@ class Console(Protocol):
     dax: DaxBridge
     keys: KeysBridge
     resets: ResetBridge
+    splits: SplitBridge
     throttling: ThrottlingBridge
 
     def snapshots(self) -> Generator[bytes]:
@@ -207,6 +209,7 @@ class Application:
             "/api/dax-ttls": lambda: console.dax.set_ttls(_object(body)),
             "/api/encryption": console.encryption,
             "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
+            "/api/key-hash": lambda: console.splits.key_hash(_object(body), region or console.own_region),
             "/api/keys": lambda: console.keys.report(caller, _object(body), region),
             "/api/links": lambda: console.link(body),
             "/api/regions": console.regions,
@@ -215,6 +218,7 @@ class Application:
             "/api/schedules": lambda: console.schedule(caller, _object(body), region),
             "/api/session": lambda: self._session(caller),
             "/api/sign-out": lambda: Reply(b"{}", headers=[console.sign_in.end_session(visitor)]),
+            "/api/split": lambda: console.splits.split(_object(body)),
             "/api/throttle": lambda: console.throttling.switch(_object(body)),
             "/api/throttling": lambda: console.throttling.report(),
             # For commands. Who gets this far could read the token from the page as well.

@@ -47,6 +47,7 @@ from server.admin.routes import backup_needs, schedule_needs
 from server.admin.server import AdminServer
 from server.admin.sign_in import ROUTER_HEADER, SignIn, router_proof
 from server.admin.snapshots import ClusterSnapshots, Surroundings
+from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
 from server.admin.traffic import read_counters
 from server.admin.transactions import TransactionReports
@@ -120,6 +121,7 @@ class RouterConsole:
         self.dax = DaxBridge(core.cluster, wait_s)
         self.keys = KeysBridge(core.cluster, self.own_region, wait_s)
         self.resets = ResetBridge(core.cluster, self.rights, wait_s)
+        self.splits = SplitBridge(core.cluster, wait_s)
         self.throttling = ThrottlingBridge(
             core.cluster, wait_s, self.own_region, lambda: self._surroundings.places().addresses
         )

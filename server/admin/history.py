@@ -15,6 +15,7 @@ from server.admin import limits
 from server.admin.cluster_view import UP
 from topology import progress
 from topology.condition import named
+from topology.family import CAUSES, REASONS
 from topology.problems import Problem
 from wire.catalog_pb2 import Catalog
 
@@ -114,6 +115,7 @@ def _changes(before: Observation | None, now: Observation) -> Iterator[Change]:
     if now.layout.version != before.layout.version:
         yield from _membership_changes(before.layout, now.layout)
         yield from _moves(before.layout, now.layout)
+        yield from _splits(before.layout, now.layout)
     yield from (Change(BAD, f"router {name} is not responding") for name in now.silent_routers - before.silent_routers)
     yield from (Change(GOOD, f"router {name} is responding") for name in before.silent_routers - now.silent_routers)
     yield from _fault_changes(before, now)
@@ -168,6 +170,17 @@ def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
             yield from (Change(GOOD, f"{named([partition.id])} {verb} from {one} to {other}") for one, other in found)
 
 
+def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
+    """A split usually starts and ends between two samples. Those in the first layout are not news."""
+    earlier = {partition.id: partition for partition in before.partitions}
+    for one in now.partitions:
+        if earlier and one.parent and one.id not in earlier:
+            cause = CAUSES[REASONS[one.reason]]
+            yield Change(GOOD, f"partition {one.parent} was split {cause}, creating partition {one.id}")
+        if one.split.child and (one.id not in earlier or earlier[one.id].split != one.split):
+            yield Change(GOOD, f"partition {one.id} is being split {CAUSES[REASONS[one.split.reason]]}")
+
+
 def _faults(nodes: Sequence[Json]) -> set[str]:
     """Injected faults in words. The many rules that cut off or delay an AZ count as one fault."""
     zone_faults = {
@@ -199,7 +212,8 @@ def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
     moves: dict[tuple[str, str], dict[int, int]] = {}
     for partition in now.partitions:
         old, new = leaders.get(partition["id"], ""), partition["leader"]
-        if old != new:
+        # A partition that a split has just created had no leader to take over from.
+        if old != new and partition["id"] in leaders:
             moves.setdefault((old, new), {})[partition["id"]] = partition["term"]
     for (old, new), terms in moves.items():
         if not new:

@@ -57,6 +57,8 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/encryption": Route("POST", "trizone:DescribeEncryption", reads=_DESCRIBE),
     # The handler checks the permissions on the one table and its keys.
     "/api/keys": Route("POST", "trizone:DescribeHotKeys"),
+    # The hashes of an encrypted table would confirm a guessed key.
+    "/api/key-hash": Route("POST", "trizone:SplitPartition", reads=(("dynamodb:Scan", ""),)),
     "/api/regions": Route("POST", "trizone:DescribeRegions", reads=_DESCRIBE),
     # The report shows the keys of items.
     "/api/transactions": Route("POST", "trizone:DescribeTransactions", reads=(("dynamodb:Scan", ""),)),
@@ -84,6 +86,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     ),
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
     "/api/schedules": Route("POST", "trizone:UpdateBackupSchedule"),
+    "/api/split": Route("POST", "trizone:SplitPartition"),
     "/api/throttle": Route("POST", "trizone:UpdateThrottling", reads=_DESCRIBE),
     "/api/throttling": Route("POST", "trizone:DescribeThrottling", reads=_DESCRIBE),
 }

@@ -24,6 +24,7 @@ from server.admin.history import History, Observation
 from server.admin.nodes import StateReader
 from server.admin.problems import ProblemReader, utc_text
 from server.admin.routers import CounterReader, HealthReader, RouterProof
+from server.admin.splits import family_view
 from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
 from server.core import RouterCore
@@ -88,9 +89,6 @@ class ClusterSnapshots:
         self._process_id = process_id
         self._clock = clock
         settings = surroundings.settings
-        self.record_interval_s = max(
-            limits.RECORD_INTERVAL_S, limits.RECORD_INTERVAL_S_PER_PARTITION * settings.partitions.count
-        )
         own = settings.router(surroundings.router_id)
         others = [router for router in settings.routers if router.id != own.id]
         self._states = StateReader(cluster_id, clock, surroundings.proof.certificates)
@@ -104,6 +102,11 @@ class ClusterSnapshots:
         self._history = History(own.id)
         # A layout's version and the number of its planned moves, which takes a while to compute.
         self._planned = (0, 0)
+
+    @property
+    def record_interval_s(self) -> float:
+        count = len(self._surroundings.layout.partitions) - 1
+        return max(limits.RECORD_INTERVAL_S, limits.RECORD_INTERVAL_S_PER_PARTITION * count)
 
     def record(self) -> None:
         """Only add to the history. Routers are not asked whether they take writes, which reads every partition."""
@@ -176,6 +179,8 @@ class ClusterSnapshots:
                 "nodes": seen.nodes,
                 "routers": self._routers(health),
                 "partitions": seen.partitions,
+                "family": family_view(seen.layout, heard),
+                "partitions_max": settings.partitions.count_limit,
                 **self._changes(seen.layout, heard),
                 "traffic": seen.traffic,
                 "history": self._history.to_json(),

@@ -44,7 +44,7 @@ async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Js
         is_frozen=given.get("frozen", False),
     )
     if "table" in given:
-        table = _find_table(cluster, given.get("region") or own_region, given["table"])
+        table = find_table(cluster, given.get("region") or own_region, given["table"])
         entry.table_id = table.table_id
         entry.index_id = _index_id(table, given["index"]) if "index" in given else 0
     setting, keeps_tables = cluster.settings.capacity.throttling, given.get("keep_tables", False)
@@ -74,7 +74,8 @@ def checked_request(request: Json) -> Json:
     return given
 
 
-def _find_table(cluster: Cluster, region: str, name: str) -> TableInfo:
+def find_table(cluster: Cluster, region: str, name: str) -> TableInfo:
+    """A table that a user has named. The error suggests another name or region."""
     tables = cluster.copy.tables
     usable = [key for key, table in tables.by_name.items() if key[0] != SYSTEM_REGION and table.state != DELETING]
     if (region, name) in usable:

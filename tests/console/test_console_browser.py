@@ -279,7 +279,7 @@ def test_links_between_regions_are_seen_and_changed(
         play(session, browser, cluster, tmp_path)
 
 
-def test_added_and_drained_nodes_are_shown(
+def test_added_and_drained_nodes_and_splits_are_shown(
     browser: str, npm_packages: Callable[[Path], Path], make_cluster: Callable[..., LocalCluster], tmp_path: Path
 ) -> None:
     session = beside(npm_packages(SOURCE), "nodes.mjs")
@@ -297,6 +297,7 @@ def test_added_and_drained_nodes_are_shown(
             cluster.add_node(az)
         cluster.wait_settled()
         play(session, browser, cluster, tmp_path, "7", "n7 joined in az-c")
+    play(beside(Path(session).parent, "splits.mjs"), browser, cluster, tmp_path, "1", "3")
 
 
 def test_the_dax_cache_is_shown_and_flushed(

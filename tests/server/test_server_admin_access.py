@@ -58,11 +58,13 @@ ACTIONS = {
     "/api/dax-flush": "trizone:FlushDax",
     "/api/dax-ttls": "trizone:UpdateDaxTtls",
     "/api/faults": "trizone:InjectFault",
+    "/api/key-hash": "trizone:SplitPartition",
     "/api/keys": "trizone:DescribeHotKeys",
     "/api/links": "trizone:UpdateRegionLink",
     "/api/reset": "trizone:ResetCluster",
     "/api/root-key": "trizone:RotateRootKey",
     "/api/schedules": "trizone:UpdateBackupSchedule",
+    "/api/split": "trizone:SplitPartition",
     "/api/throttle": "trizone:UpdateThrottling",
     "/api/throttling": "trizone:DescribeThrottling",
 }
@@ -92,7 +94,7 @@ class StubConsole:
 
     def __init__(self, sign_in: SignIn, rights: Rights) -> None:
         self.sign_in, self.rights, self.dax, self.resets = sign_in, rights, self, self
-        self.keys = self.throttling = self
+        self.keys = self.splits = self.throttling = self
 
     def snapshots(self) -> Generator[bytes]:
         while True:

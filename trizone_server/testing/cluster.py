@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections.abc import Callable
+from decimal import Decimal
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
@@ -197,6 +199,26 @@ class Cluster:
         never gains more, so the test does not depend on timing.
         """
         return self._inject(table or "", "throttle", table=table, left=left, frozen=frozen, index=index, region=region)
+
+    # --- Partitions
+
+    def split(
+        self,
+        partition: int | None = None,
+        *,
+        table: str | None = None,
+        key: str | int | Decimal | bytes | None = None,
+        region: str | None = None,
+    ) -> int:
+        """Split a partition, so that its shard in every stream closes and gets two children. Returns the new partition.
+
+        By default, the widest partition is split in the middle. With `table` and `key`, the new partition starts at
+        that partition key value. The child shards exist when this returns. A split cannot be undone, so the next test
+        gets a new cluster.
+        """
+        __tracebackhide__ = True
+        text = b64encode(key).decode() if isinstance(key, bytes) else None if key is None else str(key)
+        return int(self._call("split", partition=partition, table=table, key=text, region=region))
 
     # --- Staleness and time
 

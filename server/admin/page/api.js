@@ -64,6 +64,7 @@ export const triggers = () => report("/api/triggers");
 export const hotKeys = (request, region) => report("/api/keys", request, region);
 export const throttling = () => report("/api/throttling");
 export const setThrottling = (request) => report("/api/throttle", request);
+export const splitPartition = (request) => report("/api/split", request);
 export const dax = () => report("/api/dax");
 export const flushDax = () => report("/api/dax-flush");
 export const encryption = () => report("/api/encryption");

@@ -1,0 +1,220 @@
+"""What users see of splits: the command, the fixture's method, the status and the console's data."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from in_process_cli import run_trizone
+from layouts import layout_of, survey_of
+from plugin_helpers import ORDERS, as_a_test, options, order
+
+from dynamo.errors import DynamoError
+from dynamo.keys import KeyAttribute, KeySchema, KeyType, partition_hash
+from local.errors import CommandError
+from local.invocation import DEFAULT_COMMANDS
+from local.members import Members
+from local.node_changes import is_settled
+from local.splitting import Split, choose_point, require_splits, split_progress
+from local.status import ClusterStatus
+from local.status_text import split_lines
+from server.admin.history import History, Observation
+from server.admin.splits import hash_of, plan_of
+from topology import splits
+from topology.family import branches, family_of
+from topology.ring import initial_boundaries
+from trizone_server.testing import Cluster, TrizoneError
+from trizone_server.testing.shared import SharedCluster
+from wire import catalog_pb2 as pb
+from wire.levels import SPLITS_LEVEL
+
+
+def at(byte: int) -> bytes:
+    return bytes([byte]).ljust(16, b"\0")
+
+
+def layout_with(*done: tuple[int, int], planned: tuple[int, int] | None = None) -> pb.Catalog:
+    """Four founding partitions after some splits, each given as the parent and the first byte of the child."""
+    layout = layout_of(version=1 + 2 * len(done) + bool(planned))
+    layout.level = SPLITS_LEVEL
+    for partition, first_hash in zip(layout.partitions[1:], initial_boundaries(4), strict=True):
+        partition.first_hash = first_hash
+    for parent, byte in (*done, *filter(None, [planned])):
+        plan = pb.SplitPartition(partition=parent, first_hash=at(byte), count_max=64, reason=pb.SPLIT_BY_SIZE)
+        splits.apply(layout, pb.CatalogCommand(split_partition=plan))
+        if (parent, byte) != planned:
+            child = splits.child_at(layout, parent, at(byte))
+            record = pb.SetSplit(parent=parent, child=child, first_hash=at(byte), replicas=["n1", "n2", "n3"])
+            splits.apply(layout, pb.CatalogCommand(set_split=record))
+    return layout
+
+
+@pytest.mark.unit
+def test_the_family_is_a_tree_that_covers_the_ring() -> None:
+    layout = layout_with((1, 0x20), (1, 0x10), (6, 0x18), (5, 0x30))
+    survey = survey_of(layout, leaderless=[5])
+    family = family_of(layout, survey.statuses.values())
+    lines = branches(family)
+    assert [(lines[one.id], one.id, one.range_text) for one in family] == [
+        ("", 1, "00000000-0fffffff"),
+        ("├", 6, "10000000-17ffffff"),
+        ("│└", 7, "18000000-1fffffff"),
+        ("└", 5, "20000000-2fffffff"),
+        (" └", 8, "30000000-3fffffff"),
+        ("", 2, "40000000-7fffffff"),
+        ("", 3, "80000000-bfffffff"),
+        ("", 4, "c0000000-ffffffff"),
+    ]
+    assert sum(one.share for one in family) == 1
+    assert [one.id for one in family if one.size_bytes is None] == [5]
+    assert Members().with_layout(layout, ()).added_partitions == (5, 6, 7, 8)
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    ("partition", "first_hash", "expected"),
+    [
+        pytest.param(1, b"", (1, at(0x10)), id="the middle of what is left"),
+        pytest.param(None, b"", (2, at(0x60)), id="the widest partition"),
+        pytest.param(None, at(0x21), (5, at(0x21)), id="the owner of the key"),
+        pytest.param(None, at(0x20), (1, at(0x20)), id="a repeat"),
+        pytest.param(1, at(0x20), (1, at(0x20)), id="a repeat that names the parent"),
+    ],
+)
+def test_the_split_point(partition: int | None, first_hash: bytes, expected: tuple[int, bytes]) -> None:
+    assert choose_point(layout_with((1, 0x20)), partition, first_hash) == expected
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    ("partition", "first_hash", "message"),
+    [(0, b"", "it holds the catalog"), (5, b"", "it does not exist"), (1, at(0x90), "is in partition 3")],
+)
+def test_a_wrong_partition_is_a_usage_error(partition: int, first_hash: bytes, message: str) -> None:
+    with pytest.raises(CommandError, match=message) as raised:
+        choose_point(layout_with(), partition, first_hash)
+    assert (raised.value.exit_code, bool(raised.value.hint)) == (2, True)
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(("program", "hint"), [(SPLITS_LEVEL, "trizone upgrade finish"), (1, "trizone upgrade")])
+def test_an_unfinished_upgrade_names_its_next_step(program: int, hint: str) -> None:
+    survey = survey_of(layout_of())
+    for status in survey.statuses.values():
+        status.program_level = program
+    with pytest.raises(CommandError, match="until the cluster's upgrade is finished") as raised:
+        require_splits(survey, DEFAULT_COMMANDS)
+    assert raised.value.hint == hint
+
+
+@pytest.mark.unit
+def test_a_wait_says_what_holds_the_split_up() -> None:
+    split, pending, done = Split(1, 5), layout_with(planned=(1, 0x20)), layout_with((1, 0x20))
+    assert (is_settled(pending), split_progress(survey_of(done), split).is_complete) == (False, True)
+    for survey, obstacle in (
+        (survey_of(pending, silent=["n1", "n2", "n3"]), "no node is responding"),
+        (survey_of(pending, leaderless=[0]), "the catalog has no leader"),
+        (survey_of(pending, leaderless=[1]), "partition 1 has no leader"),
+        (survey_of(pending), "partition 1 is waiting for open transactions"),
+        (survey_of(done, leaderless=[5]), "partition 5 has no leader"),
+    ):
+        state = split_progress(survey, split)
+        assert (state.is_complete, state.obstacle) == (False, obstacle)
+    pending.nodes.add(id="n4", az="az-a", address="127.0.0.1:7104")
+    pending.partitions[1].target_replicas.extend(["n4", "n2", "n3"])
+    state = split_progress(survey_of(pending), split)
+    assert (state.waits_for_move, state.obstacle) == (True, "")
+
+
+@pytest.mark.unit
+def test_the_status_and_the_events_report_splits() -> None:
+    pending = layout_with((1, 0x20), planned=(2, 0x50))
+    status = ClusterStatus("", "", (), (), (), ranges=tuple(family_of(pending)))
+    assert split_lines(status) == [
+        "partition 2 is being split because of its size: partition 6 will take the hashes 50000000-7fffffff"
+    ]
+    history = History("r1")
+    traffic = dict.fromkeys(("per_s", "errors_per_s", "p50_ms", "p99_ms", "throttled_per_s"), 0)
+    for layout in (layout_with((1, 0x20)), pending, layout_with((1, 0x20), (2, 0x50))):
+        rows = [{"id": one.id, "leader": "n1", "term": 1, "replicas": []} for one in layout.partitions]
+        history.add(Observation(0, [], rows, traffic, layout=layout))
+    assert [event["text"] for event in history.to_json()["events"][1:]] == [
+        "partition 2 is being split because of its size",
+        "partition 2 was split because of its size, creating partition 6",
+    ]
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(("kind", "text", "stored"), [("S", "é", "é"), ("N", "1.50", "1.5"), ("B", "AAE=", "AAE=")])
+def test_a_key_has_the_hash_of_its_items(kind: KeyType, text: str, stored: str) -> None:
+    schema = KeySchema(KeyAttribute("pk", kind), KeyAttribute("sk", "S"), b"secret")
+    assert hash_of(schema, text) == partition_hash(schema.item_key_of_key({"pk": {kind: stored}, "sk": {"S": "a"}}))
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(("kind", "text"), [("S", ""), ("N", "one"), ("B", "?"), ("S", "x" * 2049)], ids=range(4))
+def test_an_invalid_key_names_the_attribute_and_its_type(kind: KeyType, text: str) -> None:
+    with pytest.raises(DynamoError, match=f"partition key pk of type {kind}"):
+        hash_of(KeySchema(KeyAttribute("pk", kind)), text)
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    "body", [{"partition": 1}, {"partition": 1, "first_hash": "80"}, {"partition": -1, "first_hash": "8" * 32}]
+)
+def test_the_console_must_name_a_partition_and_a_hash(body: dict[str, Any]) -> None:
+    with pytest.raises(DynamoError, match="must be"):
+        plan_of(body)
+
+
+def keys_by_shard(cluster: Cluster, arn: str) -> list[tuple[bool, list[str]]]:
+    """For each shard, whether it has a parent, and the keys in its records."""
+    streams, found = cluster.streams, []
+    for shard in streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]:
+        start = streams.get_shard_iterator(StreamArn=arn, ShardId=shard["ShardId"], ShardIteratorType="TRIM_HORIZON")
+        records = streams.get_records(ShardIterator=start["ShardIterator"])["Records"]
+        found.append(("ParentShardId" in shard, [record["dynamodb"]["Keys"]["id"]["S"] for record in records]))
+    return sorted(found)
+
+
+def split_with_the_command(data: Path) -> None:
+    def split(*words: str) -> Any:
+        return run_trizone("partition", "split", *words, "--data", data)
+
+    assert split("--at", "orders", "o1").out == "partition 2 already starts at this key; nothing was changed\n"
+    report = json.loads(split("2", "--json").out)
+    assert (report["changed"], report["child"]["id"], report["child"]["parent"]) == (True, 3, 2)
+    assert report["child"]["share"] == pytest.approx(report["parent"]["share"])
+    assert split("1").out.startswith("partition 1 was split\npartition 1 keeps the hashes 00000000-")
+    for words, code, message in (
+        (["1"], 1, "next: raise partitions.count_max"),
+        (["--at", "order", "o1"], 2, "table 'order' not found"),
+        ([], 2, "no partition was specified"),
+    ):
+        result = split(*words)
+        assert (result.code, message in result.err) == (code, True), result.err
+    status = json.loads(run_trizone("status", "--json", "--data", data).out)
+    assert [(one["id"], one["parent"]) for one in status["ranges"]] == [(1, None), (4, 1), (2, 1), (3, 2)]
+    assert "  └ 3" in run_trizone("status", "--data", data).out
+
+
+@pytest.mark.cluster
+def test_a_secure_cluster_is_split_by_the_fixture_and_the_command(tmp_path: Path) -> None:
+    config = tmp_path / "cluster.yaml"
+    config.write_text("partitions: {count_max: 4}")
+    with closing(SharedCluster(options(secure=True, config=config))) as shared:
+        with as_a_test(shared) as cluster:
+            orders = cluster.resource.create_table(**ORDERS)
+            orders.put_item(Item=order("o1"))
+            with pytest.raises(TrizoneError, match="table and key together"):
+                cluster.split(table="orders")
+            assert cluster.split(table="orders", key="o1") == 2
+            orders.delete_item(Key={"id": "o1"})
+            cluster.settle()
+            assert keys_by_shard(cluster, orders.latest_stream_arn) == [(False, ["o1"]), (True, []), (True, ["o1"])]
+            split_with_the_command(cluster.data_directory)
+        # The next test must not inherit the partitions.
+        assert not cluster.data_directory.exists()
