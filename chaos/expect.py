@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from chaos.result import Expectation, FaultSpan, Gap, LeaderChange, Locks, Total
 from chaos.scenario import Bounds, Effect, Expectations
+from chaos.splits import Relief
 from histories.percentiles import percentile
 from runtime.plurals import counted
 
@@ -36,6 +37,8 @@ class Measured:
     rebuilt: Sequence[str] = ()
     # Troubles with injecting and healing, and what was left behind.
     troubles: Sequence[str] = ()
+    # None: no hot partition has split.
+    relief: Relief | None = None
 
 
 def judge(expect: Expectations, seen: Measured) -> list[Expectation]:
@@ -53,6 +56,8 @@ def judge(expect: Expectations, seen: Measured) -> list[Expectation]:
         failed = sum(total.failed + total.unknown + total.not_sent for total in seen.totals)
         wanted = f"at most {expect.failed_requests}"
         found.append(_line("failed_requests", wanted, str(failed), failed <= expect.failed_requests))
+    if expect.throttled_percent_after_split is not None:
+        found += _throttling(expect.throttled_percent_after_split, seen.relief)
     for name in expect.rebuilt:
         victims = list(seen.hit.get(name, ()))
         held = bool(victims) and all(victim in seen.rebuilt for victim in victims)
@@ -82,6 +87,22 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
         held = locks.recovered >= expect.recovered_transactions
         found.append(_line("recovered_transactions", wanted_text, str(locks.recovered), held))
     return found
+
+
+def _throttling(percent_max: float, relief: Relief | None) -> list[Expectation]:
+    """The hot partition was throttled until it split, and hardly at all afterwards."""
+    wanted = "at least one hot write before its partition splits"
+    if relief is None:
+        return [_line("throttled", wanted, "the partition did not split", False)]
+    before, after = (
+        f"{throttled} of {counted(count, 'hot write')} ({throttled / max(1, count):.1%})"
+        for throttled, count in ((relief.throttled_before, relief.before), (relief.throttled_after, relief.after))
+    )
+    has_ended = relief.after > 0 and 100 * relief.throttled_after <= percent_max * relief.after
+    return [
+        _line("throttled", wanted, before, relief.throttled_before > 0),
+        _line("throttled_percent_after_split", f"at most {percent_max:g}%", after, has_ended),
+    ]
 
 
 def _line(name: str, wanted: str, measured: str, held: bool) -> Expectation:

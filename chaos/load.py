@@ -31,6 +31,7 @@ from chaos.workloads.counters import Counters
 from chaos.workloads.encryption import Encryption
 from chaos.workloads.eventual import EventualReaders
 from chaos.workloads.everything import Everything
+from chaos.workloads.hot import HotPartition
 from chaos.workloads.probes import Probes
 from chaos.workloads.regions import Regions
 from chaos.workloads.registers import Registers
@@ -204,6 +205,8 @@ def make_workloads(spec: WorkloadSpec, session: Session, zones: dict[str, str], 
         made.append(Streams(session, seed=seed, **dict(spec.streams)))
     if spec.probes is not None:
         made.append(Probes(session, **dict(spec.probes)))
+    if spec.hot is not None:
+        made.append(HotPartition(session, **dict(spec.hot)))
     return made
 
 

@@ -30,7 +30,8 @@ def samples(operations: Iterable[Operation]) -> list[Sample]:
         slices[int(operation.ended_s // SAMPLE_S), operation.kind].append(operation)
     found = []
     for (number, kind), ended in sorted(slices.items()):
-        found.append(Sample(at_s=round(number * SAMPLE_S, 3), width_s=SAMPLE_S, kind=kind, **_figures(ended)))
+        at_s, throttled = round(number * SAMPLE_S, 3), sum(one.is_throttled for one in ended)
+        found.append(Sample(at_s=at_s, width_s=SAMPLE_S, kind=kind, throttled=throttled, **_figures(ended)))
     return found
 
 
@@ -91,26 +92,30 @@ def gaps(
 
     `led_by_victims`: the partitions that the fault's victims led when it came, by the fault's position. Only probes
     count: the other clients wait for each other. A partition in which no probe ever succeeded has a row too: it is the
-    worst of all, and must not pass as one that was never asked.
+    worst of all, and must not pass as one that was never asked. Each key is measured alone, because a split may
+    separate them, and the worst one counts.
     """
-    successes: dict[tuple[str, int], list[float]] = defaultdict(list)
+    successes: dict[tuple[str, int], dict[str, list[float]]] = defaultdict(dict)
     for operation in operations:
         if operation.is_probe:
-            moments = successes[operation.kind, operation.partition]
+            moments = successes[operation.kind, operation.partition].setdefault(operation.key, [])
             if operation.told is Told.OK:
                 moments.append(operation.ended_s)
-    for moments in successes.values():
-        moments.sort()
+    for by_key in successes.values():
+        for moments in by_key.values():
+            moments.sort()
     return [
         Gap(
             kind=kind,
             partition=partition,
             fault=number,
-            ms=round(longest_s(moments, fault.began_s, fault.ended_s + AFTERMATH_S) * 1000, 1),
+            ms=round(
+                max(longest_s(one, fault.began_s, fault.ended_s + AFTERMATH_S) for one in keys.values()) * 1000, 1
+            ),
             led_by_victim=partition in led_by_victims.get(number, frozenset()),
         )
         for number, fault in enumerate(faults)
-        for (kind, partition), moments in sorted(successes.items())
+        for (kind, partition), keys in sorted(successes.items())
     ]
 
 

@@ -1,4 +1,4 @@
-"""Watches leaders and the moves of replicas while a run goes on, on a thread of its own.
+"""Watches leaders, splits and the moves of replicas while a run goes on, on a thread of its own.
 
 Made by chaos.runner. Invariant: nothing is invented: a node that is silent says nothing, so a change is only what
 somebody said, in the newest term.
@@ -11,9 +11,11 @@ import time
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from chaos.moves import MoveLog
 from chaos.result import LeaderChange
+from chaos.splits import SplitLog
 from chaos.targets.base import Target
 from local.status import ClusterStatus
 
@@ -26,8 +28,8 @@ END_TIMEOUT_S = 10.0
 class Monitor:
     """Leaders and moves over time."""
 
-    def __init__(self, target: Target, say_move: Callable[[str], None]) -> None:
-        """`say_move` is called on the monitor's thread when a move starts or ends."""
+    def __init__(self, target: Target, say: Callable[[str, str], None]) -> None:
+        """`say` is called on the monitor's thread, with the kind and the text of an event."""
         self._target = target
         self._ending = threading.Event()
         # The zero of time moves while the other thread looks.
@@ -38,7 +40,8 @@ class Monitor:
         self._terms: dict[int, int] = {}
         self.leaders: dict[int, str] = {}
         self.changes: list[LeaderChange] = []
-        self.move_log = MoveLog(say_move)
+        self.move_log = MoveLog(partial(say, "move"))
+        self.split_log = SplitLog(partial(say, "split"))
 
     def start(self) -> None:
         """Look once now, then again and again."""
@@ -71,13 +74,13 @@ class Monitor:
         return time.monotonic() - self._zero_s - last_s
 
     def led_at(self, names: frozenset[str], moment_s: float) -> frozenset[int]:
-        """The partitions that one of `names` led at a moment."""
+        """The founding partitions of which one of `names` led any part at a moment."""
         found = set()
         for partition in self.leaders:
             own = [change for change in self.changes if change.partition == partition]
             position = bisect_right([change.at_s for change in own], moment_s)
             if position and own[position - 1].leader in names:
-                found.add(partition)
+                found.add(self.split_log.founder_of(partition))
         return frozenset(found)
 
     def _run(self) -> None:
@@ -92,12 +95,16 @@ class Monitor:
     def _note(self, status: ClusterStatus) -> None:
         at_s = round(time.monotonic() - self._zero_s, 3)
         self.move_log.note(self._target.roster.layout, at_s)
+        self.split_log.note(self._target.roster.layout, at_s)
         for row in status.partitions:
             known = self._terms.get(row.id, -1)
             # A paused leader that is back may say for a moment that it still leads: an older term is no news.
             if row.term < known:
                 continue
             self._terms[row.id] = row.term
+            if row.leader:
+                # The first election of a new partition does not count.
+                self._terms_before.setdefault(row.id, row.term)
             if self.leaders.get(row.id) != row.leader:
                 self.leaders[row.id] = row.leader
                 self.changes.append(LeaderChange(at_s=at_s, partition=row.id, leader=row.leader, term=row.term))

@@ -30,6 +30,7 @@ _TIMING = frozenset(
         "elections",
         "failed_requests",
         "leads_again",
+        "throttled_percent_after_split",
     )
 )
 
@@ -61,6 +62,7 @@ class Sample:
     p99_ms: float
     max_ms: float
     not_sent: int = 0  # never reached a router
+    throttled: int = 0  # included in `failed`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,6 +89,19 @@ class Move:
     requests: int = 0
     failed_requests: int = 0
     p99_ms: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Split:
+    """The split of a partition, by command or by the cluster itself."""
+
+    parent: int
+    child: int
+    reason: str
+    at_s: float
+    # Of the requests to any partition, within chaos.splits.AROUND_S.
+    throttled_before: int = 0
+    throttled_after: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,7 +161,7 @@ class Gap:
     """The longest time without a success in one partition after one fault was injected."""
 
     kind: str  # write, read, eventual
-    partition: int
+    partition: int  # as of the start of the run; it includes the partitions that were split from it
     fault: int  # position in RunResult.faults
     ms: float
     led_by_victim: bool  # the fault hit the partition's leader
@@ -190,7 +205,7 @@ class Event:
     """Something worth a line beside the charts."""
 
     at_s: float
-    kind: str  # fault, heal, process, leader, move, note, error
+    kind: str  # fault, heal, process, leader, move, split, note, error
     text: str
 
 
@@ -258,6 +273,7 @@ class RunResult:
     moves: tuple[Move, ...] = ()
     # The nodes that the scenario added, with their AZs. `cluster.nodes` has those that the run started with.
     added_nodes: dict[str, str] = field(default_factory=dict)
+    splits: tuple[Split, ...] = ()
 
     @computed_field  # type: ignore[prop-decorator]
     @property

@@ -30,6 +30,7 @@ from chaos.result import FORMAT, Cluster, Event, FaultSpan, RunResult, Verdict
 from chaos.saved import Saved
 from chaos.scenario import Scenario
 from chaos.schedule import plan
+from chaos.splits import relief, with_throttling
 from chaos.staleness import by_zone
 from chaos.targets.base import Target, TargetError, behind
 from chaos.targets.local import LocalTarget
@@ -38,6 +39,7 @@ from local.harness.machine_watch import MachineWatch
 from reports.machine_load import MachineLoad
 from runtime.plurals import counted
 from topology.nodes import state_name
+from topology.splits import has_plans
 
 WHOLE_TIMEOUT_S = 60.0
 # Load before the first fault's time begins to count: caches and connections are warm.
@@ -141,7 +143,7 @@ class Run:
         self._load.setup()
         for fault in self._scenario.faults:
             fault.prepare(self._arena)
-        self._monitor = self.live.monitor = Monitor(target, lambda text: self._arena.say("move", text))
+        self._monitor = self.live.monitor = Monitor(target, self._arena.say)
         self._monitor.start()
         if self._scenario.workload.transfers is not None:
             self._locks = LockWatch(target, target.roster.access.certificates)
@@ -281,6 +283,7 @@ class Run:
         gaps = metrics.gaps(operations, spans, led)
         totals = metrics.totals(operations)
         locks = self._locks.result(spans) if self._locks is not None else None
+        splits = list(self._monitor.split_log.by_child.values()) if self._monitor is not None else []
         seen = expect.Measured(
             faults=spans,
             gaps=gaps,
@@ -294,6 +297,7 @@ class Run:
             hit=self._arena.hit,
             rebuilt=self._rebuilt,
             troubles=self._executor.troubles,
+            relief=relief(splits, operations),
         )
         moves = self._monitor.move_log.moves if self._monitor is not None else []
         judged = expect.judge(self._scenario.expect, seen)
@@ -327,6 +331,7 @@ class Run:
             machine_load=self._machine_load(),
             moves=tuple(metrics.with_requests(move, operations) for move in moves),
             added_nodes=self._added_nodes(),
+            splits=tuple(with_throttling(split, operations) for split in splits),
         )
 
     def _added_nodes(self) -> dict[str, str]:
@@ -354,6 +359,8 @@ def lacking(target: Target) -> str:
     layout = target.roster.layout
     if changing := [f"{one.id} is {state}" for one in layout.nodes if (state := state_name(layout, one)) != "active"]:
         return ", ".join(changing)
+    if has_plans(layout):
+        return "a partition is being split"
     routers = sum(member.is_router for member in target.members)
     apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
     if apart:

@@ -15,7 +15,7 @@ from pydantic_core import ErrorDetails
 
 from chaos import victims
 from chaos.faults.base import Fault
-from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode
+from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
 from local.harness.settings import settings_text
@@ -122,11 +122,20 @@ class EventualSpec(Section):
 
 
 class ProbesSpec(Section):
-    """Open-loop probes, in requests per second and partition."""
+    """Open-loop probes, in requests per second and key. With more keys, probes also reach both halves of a split."""
 
+    keys_each: Annotated[int, Field(ge=1, le=16)] = 1
     writes: Rate = 20
     reads: Rate = 10
     eventual: Rate = 10
+
+
+class HotSpec(Section):
+    """Open-loop writes, in requests per second, to many keys in one of the partitions that the cluster starts with."""
+
+    partition: int = Field(default=1, ge=1)
+    writes: float = Field(default=40, gt=0, le=2000)
+    item_bytes: int = Field(default=4500, ge=0, le=100_000)
 
 
 class WorkloadSpec(Section):
@@ -144,6 +153,7 @@ class WorkloadSpec(Section):
     encryption: EncryptionSpec | None = None
     eventual: EventualSpec | None = None
     probes: ProbesSpec | None = None
+    hot: HotSpec | None = None
 
 
 class Bounds(Section):
@@ -183,6 +193,8 @@ class Expectations(Section):
     recovered_transactions: int | None = Field(default=None, ge=0)
     # The most requests that may be refused, have an unknown outcome, or not be sent.
     failed_requests: int | None = Field(default=None, ge=0)
+    # The partition of the `hot` workload must be throttled and then split. This much may be throttled afterwards.
+    throttled_percent_after_split: float | None = Field(default=None, ge=0, le=100)
     # Maps a fault's name to the status with which its victims must exit. Any other exit fails the run.
     node_exits: dict[str, int] = Field(default_factory=dict)
     # Names of faults whose victims must have rebuilt a replica from its peers.
@@ -257,7 +269,7 @@ def load(text: str | bytes, source: str) -> Scenario:
         scenario = scenario.model_copy(update={"faults": tuple(faults)})
         problems += _relations(document, scenario) + _regions(document, scenario)
         if not problems:
-            problems = _membership(document, scenario)
+            problems = _membership(document, scenario) + _hot_partition(document, scenario)
     if scenario is None or problems:
         raise ScenarioError(source, problems)
     return scenario
@@ -300,7 +312,7 @@ def _faults(document: Document, given: Any) -> tuple[list[Fault], list[Problem]]
         if fault.needs_length and fault.for_ is None:
             problems.append(Problem(line, path, "`for:` is required; set it to the fault's duration in seconds"))
         if fault.is_permanent and fault.for_ is not None:
-            reason = f"{word} is never undone and ends when the replicas have moved; remove `for:`"
+            reason = f"{word} is never undone and ends by itself; remove `for:`"
             problems.append(Problem(document.line_of((*path, "for")), (*path, "for"), reason))
         if fault.times > 1 and fault.every is None:
             problems.append(Problem(line, path, "`times:` requires `every:`, the interval in seconds"))
@@ -369,7 +381,7 @@ def _membership(document: Document, scenario: Scenario) -> list[Problem]:
     spare = sum(fault.times for fault in scenario.faults if isinstance(fault, AddNode))
     wrong: list[tuple[KeyPath, str]] = []
     for number, fault in enumerate(scenario.faults):
-        if fault.is_permanent and not isinstance(fault, AddNode):
+        if isinstance(fault, RemoveNode | LoseNode):
             spare -= fault.times
             if spare < 0:
                 reason = "this would leave fewer than three nodes, but each AZ needs one; add an `add_node` step"
@@ -381,6 +393,23 @@ def _membership(document: Document, scenario: Scenario) -> list[Problem]:
             )
             wrong.append((("faults", number), reason))
     return [Problem(document.line_of(path), path, reason) for path, reason in wrong]
+
+
+def _hot_partition(document: Document, scenario: Scenario) -> list[Problem]:
+    """What is wrong with the `hot` workload of an otherwise valid scenario."""
+    hot, count = scenario.workload.hot, _cluster_settings(scenario.settings).partitions.count
+    path: KeyPath
+    if hot is None and scenario.expect.throttled_percent_after_split is not None:
+        path, reason = ("expect", "throttled_percent_after_split"), "this measures a hot partition; add `hot:`"
+    elif hot is not None and hot.partition > count:
+        path, reason = ("workload", "hot", "partition"), f"the cluster starts with partitions 1 to {count}"
+    else:
+        return []
+    return [Problem(document.line_of(path), path, reason)]
+
+
+def _cluster_settings(given: dict[str, Any]) -> ClusterSettings:
+    return load_settings(settings_text(nodes=3, routers=1, overrides=given, data_folders={}), "settings")
 
 
 def _wrong_victims(fault: Fault, labels: Sequence[str]) -> list[str]:
@@ -402,7 +431,7 @@ def _settings(document: Document, given: dict[str, Any]) -> list[Problem]:
         known = f"unknown key; expected one of: {', '.join(sorted(SETTINGS))}"
         return [Problem(document.line_of(("settings", key)), ("settings", key), known) for key in unknown]
     try:
-        load_settings(settings_text(nodes=3, routers=1, overrides=given, data_folders={}), "settings")
+        _cluster_settings(given)
     except SettingsError as error:
         paths: list[tuple[KeyPath, str]] = [(("settings", *one.path), one.reason) for one in error.problems]
         return [Problem(document.line_of(path), path, reason) for path, reason in paths]

@@ -27,7 +27,8 @@ class Told(enum.Enum):
 class Operation:
     """One request for the charts. Times in seconds since the load began."""
 
-    kind: str  # write, read, eventual; transfer, total (chaos.workloads.transfers)
+    kind: str  # write, read, eventual; transfer, total (chaos.workloads.transfers); hot
+    # The one that had the key when the run began.
     partition: int
     # Of an open loop: when it was due, not when it could be sent.
     began_s: float
@@ -37,6 +38,8 @@ class Operation:
     is_probe: bool
     # False: no router took a connection, or the client was too far behind to send it.
     was_sent: bool = True
+    key: str = ""
+    is_throttled: bool = False
 
 
 @dataclass(slots=True)

@@ -39,8 +39,10 @@ IN_PROGRESS = "TransactionInProgressException"
 # A transaction holds the item.
 CONFLICT = "TransactionConflictException"
 STREAM_OPERATIONS = frozenset(("DescribeStream", "GetShardIterator", "GetRecords"))
+# The kind of the writes to a hot partition (chaos.workloads.hot).
+HOT = "hot"
 # Kinds of requests that change something.
-WRITES = frozenset(("write", "transfer"))
+WRITES = frozenset(("write", "transfer", HOT))
 # Errors with which a request is refused before anything happened.
 REFUSED = frozenset({(503, "ServiceUnavailable"), *((400, code) for code in THROTTLING_CODES)})
 
@@ -121,7 +123,7 @@ class Session:
         return list(chosen)
 
     def partition(self, key: str) -> int:
-        """The partition of a key of the table. If its hash is secret, this is exact only for chosen keys."""
+        """The partition of a key before any split. If the table's hash is secret, it is exact only for chosen keys."""
         known = self._partition_of.get(key)
         if known is None:
             known = self._partition_of[key] = self._chosen.get(key) or partition_of_key(key, self.partitions)
@@ -164,7 +166,10 @@ class Session:
             self.log.errors[f"{kind} {label}"] += 1
             if label.startswith("unexpected") and len(self.log.unexpected) < UNEXPECTED_MAX:
                 self.log.unexpected.append(f"{began_s:.3f} s {operation} {key}: {label} {document}")
-        self.log.add(Operation(kind, self.partition(key), began_s, ended_s, told, pool.name, is_probe, was_sent))
+        partition, is_throttled = self.partition(key), _code_of(document) in THROTTLING_CODES
+        self.log.add(
+            Operation(kind, partition, began_s, ended_s, told, pool.name, is_probe, was_sent, key, is_throttled)
+        )
         return Answer(told, document, condition_failed, began_s, ended_s, pool.az, served_by)
 
     async def ask(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
@@ -188,7 +193,9 @@ class Session:
         """A request of an open loop was due, but too many before it have no answer yet."""
         self.log.errors[f"{kind} not sent: too many before it have no answer"] += 1
         partition, now_s = self.partition(key), self.now_s()
-        self.log.add(Operation(kind, partition, due_s, now_s, Told.FAILED, "", is_probe=True, was_sent=False))
+        self.log.add(
+            Operation(kind, partition, due_s, now_s, Told.FAILED, "", is_probe=kind != HOT, was_sent=False, key=key)
+        )
 
 
 def judge_reply(reply: Reply, kind: str) -> tuple[Told, str, dict[str, Any], bool]:

@@ -94,7 +94,7 @@ class Fault(Section):
     needs_containers: ClassVar[bool] = False
     # Hits nodes only: a victim that can be nothing but a router is refused.
     hits_nodes: ClassVar[bool] = False
-    # Changes the cluster's nodes, and is never healed.
+    # Changes the cluster's nodes or partitions, and is never healed.
     is_permanent: ClassVar[bool] = False
 
     at: SpanField = Field(description="Seconds from the start of the workload until the fault is injected.")

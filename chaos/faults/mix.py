@@ -40,7 +40,7 @@ class Mix(Fault):
         if word not in cls.known:
             raise ValueError(f"unknown fault {word!r}; expected one of: {', '.join(cls.known)}")
         if cls.known[word].is_permanent:
-            raise ValueError(f"{word} changes the cluster's nodes permanently, so it cannot be part of a mix")
+            raise ValueError(f"{word} changes the cluster permanently, so it cannot be part of a mix")
         return cls.known[word].model_validate({**values, "at": 0, "for": 0})
 
     @property

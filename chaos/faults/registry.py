@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import get_args
 
-from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions
+from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions, splits
 from chaos.faults.base import Fault
 
 CLASSES: tuple[type[Fault], ...] = (
@@ -30,6 +30,7 @@ CLASSES: tuple[type[Fault], ...] = (
     membership.AddNode,
     membership.RemoveNode,
     membership.LoseNode,
+    splits.SplitPartition,
     background.KillWorkers,
     background.ArchiveAway,
     regions.KillRegion,

@@ -20,6 +20,7 @@ KIND_COLORS = {"write": "#0072B2", "read": "#E69F00", "eventual": "#009E73"}
 OTHER_KIND_COLORS = ("#56B4E9", "#999999", "#CC79A7")
 COLORS = ("#88CCEE", "#AA4499", "#999933", "#CC6677", "#44AA99", "#6A6ACD", "#DDCC77", "#882255")
 FAILED_COLOR, UNKNOWN_COLOR, NOT_SENT_COLOR = "#8A8F98", "#D55E00", "#882255"
+THROTTLED_COLOR, SPLIT_COLOR = "#DDAA33", "#009988"
 FAULT_FILL, FAULT_LINE = "rgba(213, 94, 0, 0.14)", "rgba(213, 94, 0, 0.65)"
 # Names that would lie upon each other go up by a line.
 FAULT_LABEL_LINES_MAX = 4
@@ -56,7 +57,7 @@ def timeline(result: RunResult) -> Figure:
     if moved:
         rows["replica moves, in the colour of the destination"] = max(2, len(moved)) * _LANE_PX
     layout = stacked(rows, time_span(result))
-    layout["shapes"] = fault_shades(result)
+    layout["shapes"] = fault_shades(result) + _split_lines(result)
     layout["yaxis2"] |= logarithmic(traces, "y2")
     lanes = {"type": "category", "autorange": "reversed", "showgrid": False}
     layout["yaxis4"] |= lanes | {"categoryarray": [_lane(partition) for partition in partitions]}
@@ -103,6 +104,13 @@ def fault_shades(result: RunResult) -> list[dict[str, Any]]:
         }
         for fault in result.faults
     ]
+
+
+def _split_lines(result: RunResult) -> list[dict[str, Any]]:
+    """A dashed line across all rows for each split."""
+    across = {"type": "line", "xref": "x", "yref": "paper", "y0": 0, "y1": 1}
+    style = {"color": SPLIT_COLOR, "width": 2, "dash": "dash"}
+    return [across | {"x0": split.at_s, "x1": split.at_s, "line": style} for split in result.splits]
 
 
 def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str, Any]], int]:
@@ -210,14 +218,17 @@ def _latency(samples: Sequence[Sample]) -> list[Trace]:
 
 
 def _errors(samples: Sequence[Sample]) -> list[Trace]:
-    """Stacked bars of all kinds together: refused, unknown and not sent."""
-    slices: dict[float, tuple[float, int, int, int]] = {}
+    """Stacked bars of all kinds together: refused, unknown, not sent and, if there are any, throttled."""
+    slices: dict[float, tuple[float, int, int, int, int]] = {}
     for one in samples:
-        width, failed, unknown, not_sent = slices.get(one.at_s, (one.width_s, 0, 0, 0))
-        slices[one.at_s] = (width, failed + one.failed, unknown + one.unknown, not_sent + one.not_sent)
+        width, failed, unknown, not_sent, throttled = slices.get(one.at_s, (one.width_s, 0, 0, 0, 0))
+        failed += one.failed - one.throttled
+        slices[one.at_s] = (width, failed, unknown + one.unknown, not_sent + one.not_sent, throttled + one.throttled)
     ordered = sorted(slices.items())
     traces = []
-    bars = ("refused", FAILED_COLOR), ("unknown", UNKNOWN_COLOR), ("not sent", NOT_SENT_COLOR)
+    bars = [("refused", FAILED_COLOR), ("unknown", UNKNOWN_COLOR), ("not sent", NOT_SENT_COLOR)]
+    if any(one.throttled for one in samples):
+        bars.append(("throttled", THROTTLED_COLOR))
     for column, (name, color) in enumerate(bars, start=1):
         traces.append(
             {

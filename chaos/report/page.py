@@ -10,6 +10,7 @@ from typing import Any
 
 from chaos.report import figures, regions
 from chaos.result import Gap, RunResult
+from chaos.splits import AROUND_S
 from histories.percentiles import percentile
 from reports.page import draw
 
@@ -40,6 +41,9 @@ def render(result: RunResult) -> str:
         failed_color=figures.FAILED_COLOR,
         not_sent_color=figures.NOT_SENT_COLOR,
         unknown_color=figures.UNKNOWN_COLOR,
+        throttled_color=figures.THROTTLED_COLOR,
+        split_color=figures.SPLIT_COLOR,
+        around_s=f"{AROUND_S:g}",
         gap_rows=gap_rows(result.gaps),
         region_colors=regions.region_colors(result),
         lag_rows=regions.lag_rows(result),

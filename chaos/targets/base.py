@@ -59,7 +59,7 @@ class Target(Protocol):
 
     @property
     def partitions(self) -> int:
-        """Data partitions; they are numbered from 1."""
+        """The data partitions that the cluster starts with; they are numbered from 1."""
 
     @property
     def members(self) -> Sequence[Member]:

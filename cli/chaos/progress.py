@@ -19,7 +19,7 @@ from local.tables import FittedTable
 
 LOOK_BACK_S = 2.0
 REFRESHES_PER_S = 4
-COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan"}
+COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan", "split": "cyan"}
 
 
 class Progress:

@@ -36,7 +36,7 @@ def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
     assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
 
-@pytest.mark.parametrize("name", ["my-own", "replace-a-node"])
+@pytest.mark.parametrize("name", ["my-own", "replace-a-node", "hot-and-split"])
 def test_the_example_of_a_scenario_loads(name: str) -> None:
     text = (ROOT / "docs" / "guides" / "breaking.md").read_text(encoding="utf-8")
     example = re.search(rf"```yaml\n(name: {name}.*?)```", text, re.DOTALL)

@@ -30,6 +30,7 @@ from chaos.result import (
     Move,
     RunResult,
     Sample,
+    Split,
     Staleness,
     Total,
     Verdict,
@@ -412,3 +413,14 @@ def test_moves_are_shown_on_the_timeline_and_in_tables(tmp_path: Path) -> None:
     shown = run_trizone("chaos", "report", path).out
     assert re.search(r"n4\W+3\.5\W+12\.0\W+completed", shown)
     assert "added     n4 in az-a" in shown
+
+
+def test_splits_and_throttled_requests_are_drawn_and_listed() -> None:
+    split = Split(parent=1, child=7, reason="throttling", at_s=2.5, throttled_before=1234)
+    result = replace(RESULT, samples=(replace(sample(1.0, "hot", failed=5), throttled=4),), splits=(split,))
+    figure = figures.timeline(result)
+    bars = {trace["name"]: trace["y"] for trace in figure["data"] if trace.get("yaxis") == "y3"}
+    assert (bars["refused"], bars["throttled"]) == ([2.0], [8.0])
+    assert [shape["x0"] for shape in figure["layout"]["shapes"] if shape["type"] == "line"] == [2.5]
+    assert '<td>7</td><td>throttling</td><td class="n">2.5</td><td class="n">1,234</td>' in render(result)
+    assert "Partition splits" not in render(RESULT)

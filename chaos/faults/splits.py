@@ -1,0 +1,43 @@
+"""The step that splits a partition.
+
+Invariant: it is never undone. It ends when the catalog has the new partition, and fails if that does not happen.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Literal
+
+from pydantic import Field
+
+from chaos.faults.base import Arena, Fault, State, Steps
+from chaos.targets.base import TargetError
+from local.admin import Operator
+from topology.moves import find
+from topology.splits import middle_of
+
+SPLIT_TIMEOUT_S = 60.0
+
+
+class SplitPartition(Fault):
+    """Split a partition in the middle of its range, and wait until the catalog has the new one."""
+
+    needs_length: ClassVar[bool] = False
+    is_permanent: ClassVar[bool] = True
+
+    fault: Literal["split"]
+    partition: int = Field(ge=1)
+
+    def inject(self, arena: Arena, state: State) -> Steps:
+        roster = arena.target.roster
+        state.shown = f"partition {self.partition}"
+        if find(roster.layout, self.partition) is None:
+            raise TargetError(f"there is no partition {self.partition}")
+        with Operator(roster.nodes, certificates=roster.access.certificates) as operator:
+            child = operator.split(self.partition, middle_of(roster.layout, self.partition))
+        state.detail = f"the new partition is {child}"
+        yield
+        what = f"partition {self.partition} has split"
+        yield from arena.wait(lambda: find(roster.layout, child) is not None, what, SPLIT_TIMEOUT_S)
+
+    def heal(self, arena: Arena, state: State) -> None:
+        """Partitions never merge."""

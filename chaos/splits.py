@@ -1,0 +1,70 @@
+"""Derives the splits of a run from successive layouts of the cluster, and measures the throttling around them. Pure.
+
+Called by chaos.monitor and chaos.runner. Invariant: the time of a split is that at which the catalog was first seen to
+have the child.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from chaos.clients.log import Operation
+from chaos.clients.session import HOT
+from chaos.result import Split
+from topology.family import REASONS
+from wire import catalog_pb2 as pb
+
+# The report counts the throttled requests of this long before and after each split.
+AROUND_S = 5.0
+# Routers get this long to draw from the buckets of both halves.
+RELIEF_S = 1.0
+
+
+class SplitLog:
+    """The splits of one run."""
+
+    def __init__(self, say: Callable[[str], None]) -> None:
+        self._say = say
+        self.by_child: dict[int, Split] = {}
+
+    def note(self, layout: pb.Catalog, at_s: float) -> None:
+        for one in layout.partitions:
+            if one.parent and one.id not in self.by_child:
+                reason = REASONS.get(one.reason, "unknown")
+                self.by_child[one.id] = Split(parent=one.parent, child=one.id, reason=reason, at_s=at_s)
+                self._say(f"partition {one.parent} split, and its upper half is partition {one.id} ({reason})")
+
+    def founder_of(self, partition: int) -> int:
+        """The partition whose range had that of this one when the run began."""
+        while partition in self.by_child:
+            partition = self.by_child[partition].parent
+        return partition
+
+
+def with_throttling(split: Split, operations: Iterable[Operation]) -> Split:
+    """The split with the numbers of requests that were throttled shortly before and after it."""
+    offsets_s = [one.ended_s - split.at_s for one in operations if one.is_throttled]
+    before = sum(-AROUND_S <= offset_s < 0 for offset_s in offsets_s)
+    return replace(split, throttled_before=before, throttled_after=sum(0 <= one < AROUND_S for one in offsets_s))
+
+
+class Relief(NamedTuple):
+    """The writes of the `hot` workload before and after the first split of its partition."""
+
+    before: int
+    throttled_before: int
+    after: int
+    throttled_after: int
+
+
+def relief(splits: Iterable[Split], operations: Sequence[Operation]) -> Relief | None:
+    """None if there is no such workload, or if its partition has not split."""
+    hot = [one for one in operations if one.kind == HOT]
+    at_s = min((split.at_s for split in splits if hot and split.parent == hot[0].partition), default=None)
+    if at_s is None:
+        return None
+    before = [one.is_throttled for one in hot if one.began_s < at_s]
+    after = [one.is_throttled for one in hot if one.began_s >= at_s + RELIEF_S]
+    return Relief(len(before), sum(before), len(after), sum(after))
