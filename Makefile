@@ -174,6 +174,11 @@ bench-backups: $(STAMP)
 bench-membership: $(STAMP)
 	@$(BIN)/python tests/bench/node_changes.py $(ARGS)
 
+# Measure how long requests wait when their partition splits, at half of the peak rate.
+.PHONY: bench-splits
+bench-splits: $(STAMP)
+	@$(BIN)/python tests/bench/split_pause.py $(ARGS)
+
 # Compare PutItem on a global table and an ordinary table, and measure the lag between two clusters.
 .PHONY: bench-regions
 bench-regions: $(STAMP)

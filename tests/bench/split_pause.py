@@ -1,0 +1,214 @@
+"""`make bench-splits`: how long requests wait when their partition splits, at half of the peak rate.
+
+Invariants: each cluster splits each of its founding partitions once, so the peak rate stays representative. The probes
+of both halves have their own connections, and a probe's latency counts from the time at which it was due.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import itertools
+import json
+import sys
+import tempfile
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from bench_cluster import Client, Target, own_cluster, pause
+from bench_generators import SILENCE_S, CpuMeter, Load, OwnGenerator
+from bench_load import percentile
+from bench_program import IN_MEMORY, machine, run_program, say, say_about
+from bench_requests import CHANGE_PLAIN, REGION
+from streams import now_s
+
+from dynamo.keys import KeyAttribute, KeySchema
+from local.errors import CommandError
+from local.harness.connection import Lost, Pool, Routers, Unsent
+from local.harness.http import request_bytes
+from local.signals import StopRequests
+from local.survey import Surveyor
+from runtime.clock import SystemClock
+from topology.moves import find
+from topology.splits import middle_of, ring_of
+
+KEYS = 1000
+PROBES_PER_S = 200
+PROBE_TIMEOUT_S = 10.0
+# One window has one split, this long after its start.
+WINDOW_S, SPLIT_AT_S = 1.5, 0.5
+# A split must start this long before its window ends, and is otherwise left out.
+AFTER_SPLIT_S = 0.3
+WAIT_S_MAX = 60.0
+GENERATOR = OwnGenerator()
+SCHEMA = KeySchema(KeyAttribute("pk", "S"))
+# The latencies of the probes in one window, in milliseconds. None is a failed request.
+Latencies = list[float | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    staying: Latencies
+    moving: Latencies
+    # Of the load generator.
+    errors: int
+
+
+class StartSignal(CpuMeter):
+    """Tells another thread when the load generator starts to send."""
+
+    def __init__(self) -> None:
+        super().__init__({})
+        self.has_started = threading.Event()
+
+    def start(self, generator_pid: int) -> None:
+        super().start(generator_pid)
+        self.has_started.set()
+
+
+def key_between(first_hash: bytes, end: bytes | None) -> str:
+    """A partition key whose hash is in this range."""
+    names = (f"probe-{number}" for number in itertools.count())
+    hashed = ((name, SCHEMA.item_key_of_key({"pk": {"S": name}})) for name in names)
+    return next(name for name, key in hashed if key >= first_hash and (end is None or key < end))
+
+
+async def probe(target: Target, key: str) -> Latencies:
+    """Write one item at a fixed rate for one window."""
+    pool = Pool("r1", "", target.host, target.port)
+    routers, began_s = Routers([pool]), now_s()
+
+    async def put(number: int) -> float | None:
+        due_s = began_s + number / PROBES_PER_S
+        await asyncio.sleep(due_s - now_s())
+        item = {"pk": {"S": key}, "number": {"N": str(number)}}
+        body = json.dumps({"TableName": CHANGE_PLAIN.table, "Item": item}).encode()
+        try:
+            _, reply = await routers.call(0, request_bytes("PutItem", body, region=REGION), PROBE_TIMEOUT_S)
+        except (Lost, Unsent):
+            return None
+        return (now_s() - due_s) * 1000 if reply.status == 200 else None
+
+    try:
+        return await asyncio.gather(*map(put, range(int(WINDOW_S * PROBES_PER_S))))
+    finally:
+        pool.close()
+
+
+class Cluster:
+    """One temporary cluster with one table."""
+
+    def __init__(self, target: Target, connections: int, stops: StopRequests) -> None:
+        assert target.folder is not None, "a cluster of our own"
+        self._target = target
+        self._stops = stops
+        self._surveyor = Surveyor(target.folder)
+        self._load = Load(target.host, target.port, CHANGE_PLAIN, connections, KEYS, WINDOW_S)
+        Client(target, stops).create_table(CHANGE_PLAIN.table)
+        self._founding = self._surveyor.poll().layout
+        self.partitions = ring_of(self._founding).ids
+
+    def peak_rate(self, seconds: float) -> float:
+        return GENERATOR.run(replace(self._load, seconds=seconds), CpuMeter({}), self._stops).operations_per_s
+
+    def calm(self, rate: float) -> Window:
+        """A window without a split."""
+        return self._window(self.partitions[0], rate, lambda: None)
+
+    def split(self, partition: int, rate: float) -> Window | None:
+        """A window in which the partition splits. None if the split came too late for it."""
+        children: list[int] = []
+        with self._surveyor.operator() as operator:
+            middle = middle_of(self._founding, partition)
+            window = self._window(partition, rate, lambda: children.append(operator.split(partition, middle)))
+        ended_ms, deadline_s = SystemClock.wall_ms(), now_s() + WAIT_S_MAX
+        while (child := find(self._surveyor.poll().layout, children[0])) is None:
+            if now_s() > deadline_s:
+                raise CommandError(f"partition {partition} did not split within {WAIT_S_MAX:g} s")
+            pause(self._stops, 0.1)
+        return window if child.created_at_ms <= ended_ms - AFTER_SPLIT_S * 1000 else None
+
+    def _window(self, partition: int, rate: float, act: Callable[[], None]) -> Window:
+        first_hash, end = ring_of(self._founding).range_of(partition)
+        middle, signal = middle_of(self._founding, partition), StartSignal()
+        staying, moving = key_between(first_hash, middle), key_between(middle, end)
+
+        async def watch() -> tuple[Latencies, Latencies]:
+            await asyncio.to_thread(signal.has_started.wait, SILENCE_S)
+            probes = asyncio.gather(probe(self._target, staying), probe(self._target, moving))
+            await asyncio.sleep(SPLIT_AT_S)
+            await asyncio.to_thread(act)
+            return await probes
+
+        with ThreadPoolExecutor(1) as thread:
+            watched = thread.submit(partial(asyncio.run, watch()))
+            try:
+                load = replace(self._load, rate=max(1.0, rate - 2 * PROBES_PER_S))
+                errors = GENERATOR.run(load, signal, self._stops).errors
+            finally:
+                signal.has_started.set()
+            return Window(*watched.result(), errors)
+
+
+def half_line(title: str, windows: list[Latencies]) -> str:
+    """The pause of a window is the latency of its slowest probe."""
+    answered = [[one for one in window if one is not None] for window in windows]
+    figures = []
+    for name, values in (("pause", [max(one) for one in answered if one]), ("latency", itertools.chain(*answered))):
+        ordered = sorted(values)
+        p50, p99, longest = (percentile(ordered, share) for share in (0.5, 0.99, 1.0))
+        figures.append(f"{name} p50 {p50:.1f} ms, p99 {p99:.1f} ms, max {longest:.1f} ms")
+    return f"{title}: {'; '.join(figures)}"
+
+
+def result_lines(calm: list[Window], splits: list[Window | None]) -> list[str]:
+    measured = [window for window in splits if window is not None]
+    failed = sum(one.errors + one.staying.count(None) + one.moving.count(None) for one in (*calm, *measured))
+    return [
+        f"splits: {len(measured)} measured, {len(splits) - len(measured)} left out because they started too late",
+        half_line("moving half", [window.moving for window in measured]) + " (goal: a pause of about 50 ms at p99)",
+        half_line("staying half", [window.staying for window in measured]),
+        half_line("without a split", [half for window in calm for half in (window.staying, window.moving)]),
+        f"failed requests: {failed}",
+    ]
+
+
+def main(arguments: list[str]) -> int:
+    """Entry point; the exit status."""
+    parser = argparse.ArgumentParser(prog="make bench-splits", description=__doc__.splitlines()[0])
+    parser.add_argument("--clusters", type=int, default=8, help="how many clusters to start, one after the other")
+    parser.add_argument("--partitions", type=int, help="the partitions of each cluster, which all split once")
+    parser.add_argument("--seconds", type=int, default=5, help="the time for which the peak rate is measured")
+    parser.add_argument("--connections", type=int, default=64, help="the most puts in flight")
+    parser.add_argument("--folder", type=Path, default=Path(tempfile.gettempdir()), help="where to store the data")
+    options = parser.parse_args(arguments)
+    if any(value < 1 for value in vars(options).values() if isinstance(value, int)):
+        parser.error("every number must be at least 1")
+
+    def program(stops: StopRequests) -> int:
+        rate, calm, splits = 0.0, [], []
+        for number in range(options.clusters):
+            with own_cluster(options.folder, "sync", stops, lambda _: None, partitions=options.partitions) as target:
+                cluster = Cluster(target, options.connections, stops)
+                # In later clusters, this is only a warm-up.
+                peak = cluster.peak_rate(1 if number else options.seconds)
+                if not number:
+                    say_about(machine(GENERATOR) | dict(target.environment))
+                    if target.environment["file_system"] == "tmpfs":
+                        say(IN_MEMORY)
+                    rate = peak / 2
+                    say(f"PutItem: peak {peak:,.0f}/s, splitting at {rate:,.0f}/s")
+                calm.append(cluster.calm(rate))
+                splits += [cluster.split(partition, rate) for partition in cluster.partitions]
+        say("\n".join(result_lines(calm, splits)))
+        return 0
+
+    return run_program(program)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
