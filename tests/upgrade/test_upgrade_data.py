@@ -1,4 +1,7 @@
-"""Data that an earlier version stored opens whole: every folder in this directory, whatever format it has."""
+"""Data that an earlier version stored opens whole: every folder in this directory, whatever format it has.
+
+The folder of the latest release also gives the same answers after its partitions have split.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +38,10 @@ def test_a_folder_of_an_earlier_version_answers_as_it_did(packed: Path, tmp_path
             for question, answer in expected.items():
                 assert found[question] == answer, question
             if packed.name in RELEASED:
+                if packed.name == RELEASED[-1]:
+                    trizone(data, "upgrade", "finish")
+                    for partition in ("1", "2"):
+                        trizone(data, "partition", "split", partition)
                 # Again, with what this version has written over it: one that was stopped in the middle starts, too.
                 trizone(data, "kill", "n1")
                 trizone(data, "start", "n1")

@@ -109,6 +109,18 @@ def expect_refusals_of_latest(client: Any, _data: Path, items: list[Any]) -> Non
         client.export_table_to_point_in_time(TableArn=arn, S3Bucket="exports", S3SseAlgorithm="AES256")
 
 
+def split_and_scan(client: Any, data: Path) -> None:
+    """Rows that the version before has written end up in both halves, and are still read once."""
+
+    def keys() -> list[str]:
+        return [item["pk"]["S"] for item in client.scan(TableName=TABLE, ConsistentRead=True)["Items"]]
+
+    before = keys()
+    assert len(before) > 50
+    trizone(data, "partition", "split", "1")
+    assert keys() == before
+
+
 def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, tmp_path: Path) -> None:
     data, config = tmp_path / "data", tmp_path / "cluster.yaml"
     # The file names the ports: those versions would choose them outside this worker's range.
@@ -136,6 +148,10 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         (expect_refusals_of_first if earlier.name == FIRST else expect_refusals_of_latest)(client, data, items)
         with pytest.raises(AssertionError, match=r"next: trizone upgrade finish"):
             trizone(data, "node", "add")
+        with pytest.raises(
+            AssertionError, match=r"until the cluster's upgrade is finished\s+next: trizone upgrade fin"
+        ):
+            trizone(data, "partition", "split", "1")
         assert "is at level" in trizone(data, "upgrade", "finish")
         trizone(data, "stop", "n3")
         with pytest.raises(AssertionError, match=f"storage format {storage_format(LEVEL)}"):
@@ -143,6 +159,7 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         trizone(data, "start", "n3")
         client.transact_write_items(TransactItems=items)
         if earlier.name == LATEST:
+            split_and_scan(client, data)
             assert "node n4 has joined" in trizone(data, "node", "add")
             assert json.loads(trizone(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
         load.stop()
