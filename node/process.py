@@ -57,6 +57,7 @@ from runtime import compiled, logs
 from runtime.clock import Clock, SystemClock
 from runtime.files import write_whole
 from runtime.garbage import end_start_up
+from runtime.machine import this_machine
 from runtime.pacing import Pacer
 from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner
@@ -288,6 +289,7 @@ class NodeProcess:
         owner.start("leaders", self.leaders.run())
         owner.start("replicas", self.replicas.run())
         owner.start("expiry", self.sweeper.run())
+        owner.start("split-watch", self.tables.split_watch.run(this_machine(), self.store))
         owner.start("compaction", keep_compacting(self.store, self.host, SystemClock.monotonic))
         HostTimer(self.host, asyncio.get_running_loop().call_later)
         stop = self._stopping

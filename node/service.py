@@ -69,6 +69,7 @@ class NodeService:
         this node's store was set aside at its start. `settings_json`: the settings for joining nodes."""
         self._host = host
         self._tables = tables
+        self._load = tables.split_watch.meter
         self._sweeper = sweeper
         self._az = az
         self._cluster_id = cluster_id
@@ -201,6 +202,9 @@ class NodeService:
         if frame.is_encrypting:
             self._host.expect_encryption()
         self._host.metrics.frame_operations.observe(len(operations))
+        self._load.countdown -= len(operations)
+        if self._load.countdown < 0:
+            self._load.sample(operations)
         is_full = session.queued_bytes >= QUEUED_BYTES_MAX or not self._host.memory.has_room(0)
         room = 0 if is_full else self._in_flight_max - session.in_flight
         if len(operations) <= room:
@@ -271,6 +275,7 @@ class NodeService:
                 copies=self._copies(group_id),
                 written_index=partition.state.written_index,
             )
+        self._tables.split_watch.describe(status.replicas)
         return status
 
     def _copies(self, group_id: int) -> list[data_pb2.CopyProgress]:

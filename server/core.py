@@ -45,6 +45,7 @@ from runtime.threads import RunBlocking, Threads
 from server import features
 from services.auto_scaling.scaler import Scaler
 from services.capacity.bucket_store import BucketStore
+from services.capacity.range_splitter import RangeSplitter
 from services.capacity.recorder import Recorder
 from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
@@ -227,5 +228,6 @@ def build_core(
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
     recorder = Recorder(cluster, meter, lambda: dispatcher.reaches_majority)
+    RangeSplitter(cluster, recorder, tasks)
     parts = copy, reader, counts, dispatcher, operations, memory, write_check, transactions
     return RouterCore(*parts, cluster, meter, recorder, Scaler(cluster, recorder, tasks))

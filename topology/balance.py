@@ -1,19 +1,22 @@
-"""Decides which replicas move next when nodes join, drain or are lost. Pure.
+"""Decides which replicas move next when nodes join, drain or are lost, and after a split. Pure.
 
 Called by node.membership.planner on the catalog's leader. Invariants: the plan depends only on the catalog and on which
 nodes are alive, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three in
-different AZs. Replicas move only off nodes that do not serve and onto nodes that are joining, so a manual move stays.
+different AZs. Replicas move only off nodes that do not serve, onto nodes that are joining, and once for the child of a
+split, so a manual move stays.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Set
+from types import MappingProxyType
 from typing import Final
 
 from topology.moves import wanted_replicas
-from topology.nodes import is_serving
+from topology.nodes import is_changing, is_serving
 from topology.placement import CATALOG_PARTITION, preferred_leaders
+from topology.room import NodeLoad, nodes_with_room
 from wire import catalog_pb2 as pb
 
 # In the whole cluster. Each node receives one replica at a time.
@@ -98,19 +101,39 @@ class _Plan:
         )
 
 
+def has_work(catalog: pb.Catalog) -> bool:
+    """Whether replicas may have to move, so that the sizes of partitions and disks must be known."""
+    return is_changing(catalog) or _has_unsettled_children(catalog)
+
+
+def _has_unsettled_children(catalog: pb.Catalog) -> bool:
+    return any(one.awaits_placement or (one.parent and one.target_replicas) for one in catalog.partitions)
+
+
 def next_commands(
-    catalog: pb.Catalog, alive: Set[str], sizes: Mapping[int, int], leaders_az: str = ""
+    catalog: pb.Catalog,
+    alive: Set[str],
+    sizes: Mapping[int, int],
+    leaders_az: str = "",
+    cpu_loads: Mapping[str, NodeLoad] = MappingProxyType({}),
 ) -> list[pb.CatalogCommand]:
-    """The moves to start or cancel now or, if there are none, the commands that complete a join.
+    """The moves to start or cancel now or, if there are none, the commands that place a child or complete a join.
 
     `sizes` holds the estimated bytes of each partition. `leaders_az` is that of the settings.
     """
-    if all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes):
+    is_steady = all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes)
+    if is_steady and not _has_unsettled_children(catalog):
         return []
     plan = _Plan(catalog, alive, sizes)
     if hopeless := [partition for partition in catalog.partitions if plan.is_hopeless(partition)]:
         return [_move(partition, tuple(partition.replicas)) for partition in hopeless]
-    return list(_new_moves(plan)) or _completed_joins(plan, leaders_az)
+    if moves := list(_new_moves(plan)):
+        return moves
+    for child in (one for one in catalog.partitions if one.awaits_placement and alive >= set(one.replicas)):
+        rooms = nodes_with_room(catalog, child, cpu_loads) if child.reason == pb.SPLIT_BY_LOAD else []
+        if commands := _placement(plan, child, [node_id for node_id in rooms if node_id in alive], leaders_az):
+            return commands
+    return _completed_joins(plan, leaders_az)
 
 
 def receivers(catalog: pb.Catalog) -> set[str]:
@@ -151,6 +174,51 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
             yield *donation, receiver
         else:
             del donations[receiver]
+
+
+def _placement(plan: _Plan, child: pb.Partition, rooms: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
+    """Move one replica of a new child or else its leadership, or leave it where it is. Empty if that has to wait.
+
+    `rooms` are the nodes with CPU time to spare, if the split was caused by load.
+    """
+    replicas, leader = tuple(child.replicas), child.preferred_leader
+    if rooms:
+        outsider = next((node_id for node_id in rooms if node_id not in replicas), "")
+        old, new, next_leader = leader, outsider, outsider or rooms[0]
+    else:
+        old, new = _emptier_node(plan, child)
+        next_leader = _emptier_leader(plan, child, leaders_az)
+    if new and (new in plan.receivers or len(plan.receivers) >= MOVES_MAX):
+        return []
+    move = _move(child, tuple(new if new and node_id == old else node_id for node_id in replicas))
+    move.move_partition.is_placement = True
+    # A node that replaces the preferred leader becomes the preferred leader.
+    if (new and old == leader) or next_leader in (leader, old if new else ""):
+        return [move]
+    return [move, pb.CatalogCommand(set_preferred_leaders=pb.SetPreferredLeaders(leaders={child.id: next_leader}))]
+
+
+def _emptier_node(plan: _Plan, child: pb.Partition) -> tuple[str, str]:
+    """A node that holds both halves, and one with fewer replicas that can take over from it. Empty if there is none."""
+    options = [
+        (plan.loads[new] - plan.loads[old], old != child.preferred_leader, old, new)
+        for old in child.replicas
+        if old in plan.replicas[child.parent]
+        and (new := plan.successor(child.id, old)) is not None
+        and plan.loads[new] < plan.loads[old]
+    ]
+    return min(options)[2:] if options else ("", "")
+
+
+def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
+    """The replica that leads the fewest partitions. The parent's leader keeps the child only if it leads fewer."""
+    others = [one for one in plan.partitions.values() if one.id not in (CATALOG_PARTITION, child.id)]
+    led = Counter(one.preferred_leader for one in others)
+    eligible = [
+        node for node_id in child.replicas if is_serving(node := plan.nodes[node_id]) and leaders_az in ("", node.az)
+    ]
+    ranked = [(led[node.id], node.id == child.preferred_leader, node.id) for node in eligible]
+    return min(ranked)[2] if ranked else child.preferred_leader
 
 
 def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:

@@ -76,6 +76,8 @@ def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, pe
 
     DynamoDB gives a table as many partitions as its throughput needs. Here, all tables share the cluster's partitions,
     so each partition is divided into enough key ranges instead. One key can never exceed the limit of its key range.
+
+    `partitions` is the number that the cluster started with. If splits counted, each would make all key ranges wider.
     """
     if capacity.provisioned:
         ceiling = float(capacity.provisioned)

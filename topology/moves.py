@@ -50,6 +50,8 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
 
     The way back is always open: a target among the replicas that the catalog knows ends a move that cannot go on.
     """
+    if command.is_placement and not partition.awaits_placement:
+        return Placed(pb.CATALOG_OK)
     known = {node.id: node for node in nodes}
     az_of = {node.id: node.az for node in known.values()}
     reason = _refusal(command.target_replicas, az_of) or next(
@@ -60,18 +62,24 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
         ),
         "",
     )
+    if reason and command.is_placement:
+        # The child stays where it is. Otherwise the balancer would try again for ever.
+        changed = _copy(partition)
+        changed.awaits_placement = False
+        return Placed(pb.CATALOG_OK, changed)
     if reason:
         return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=reason)
     if command.if_generation != partition.generation:
         moved = f"its replicas have changed: they are at generation {partition.generation}, not {command.if_generation}"
         return Placed(pb.CATALOG_CONFLICT, reason=moved)
     target = _by_az(command.target_replicas, az_of)
-    if target == wanted_replicas(partition):
+    if target == wanted_replicas(partition) and not partition.awaits_placement:
         return Placed(pb.CATALOG_OK)
     if partition.target_replicas and not set(target) <= set(partition.replicas):
         under_way = f"it is being moved to {', '.join(partition.target_replicas)}"
         return Placed(pb.CATALOG_CONFLICT, reason=under_way)
     changed = _copy(partition)
+    changed.awaits_placement = False
     del changed.target_replicas[:]
     if set(target) != set(partition.replicas):
         changed.target_replicas.extend(target)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from topology.moves import find
+from topology.nodes import layout_of
 from topology.placement import CATALOG_PARTITION
 from topology.ring import HASH_BYTES, PARTITIONS_MAX, RING_SIZE, PartitionRing
 from wire import catalog_pb2 as pb
@@ -55,6 +56,22 @@ def child_at(catalog: pb.Catalog, parent_id: int, first_hash: bytes) -> int:
     return 0
 
 
+def children_of(catalog: pb.Catalog, partition_id: int) -> list[pb.Partition]:
+    """The partitions that were split from this one."""
+    return [partition for partition in catalog.partitions if partition.parent == partition_id != CATALOG_PARTITION]
+
+
+def last_split_ms(catalog: pb.Catalog, partition_id: int) -> int:
+    """When a partition got its current range; 0 if it has had it from the start."""
+    related = [one for one in catalog.partitions if partition_id in (one.id, one.parent)]
+    return max((partition.created_at_ms for partition in related), default=0)
+
+
+def planned_count(catalog: pb.Catalog) -> int:
+    """The number of data partitions once all plans are carried out."""
+    return sum(1 + bool(partition.split.child) for partition in data_partitions(catalog))
+
+
 def has_plans(catalog: pb.Catalog) -> bool:
     return any(partition.split.child for partition in catalog.partitions)
 
@@ -66,12 +83,23 @@ def apply(catalog: pb.Catalog, command: pb.CatalogCommand) -> bool:
     return _record(catalog, command.set_split)
 
 
+def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:
+    """Why the catalog would refuse the command. Empty if it would not."""
+    try:
+        apply(layout_of(catalog), command)
+    except Refused as error:
+        return str(error)
+    return ""
+
+
 def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
     if child_at(catalog, command.partition, command.first_hash):
         return False
     parent = _parent(catalog, command.partition, command.first_hash)
     if parent.split.child:
         raise Refused(f"partition {parent.id} is already being split")
+    if command.HasField("if_children") and command.if_children != len(children_of(catalog, parent.id)):
+        raise Refused(f"partition {parent.id} has been split in the meantime")
     ids = [number for one in data_partitions(catalog) for number in (one.id, one.split.child) if number]
     count_max = min(command.count_max, PARTITIONS_MAX)
     if max(ids) >= count_max:
@@ -97,6 +125,7 @@ def _record(catalog: pb.Catalog, command: pb.SetSplit) -> bool:
         parent=parent.id,
         created_at_ms=command.created_at_ms,
         reason=parent.split.reason,
+        awaits_placement=True,
     )
     parent.ClearField("split")
     catalog.partitions.append(child)

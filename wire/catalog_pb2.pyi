@@ -476,7 +476,7 @@ class Node(_message.Message):
     def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ..., full: bool = ...) -> None: ...
 
 class Partition(_message.Message):
-    __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas", "parent", "split", "created_at_ms", "reason")
+    __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas", "parent", "split", "created_at_ms", "reason", "awaits_placement")
     ID_FIELD_NUMBER: _ClassVar[int]
     FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
@@ -487,6 +487,7 @@ class Partition(_message.Message):
     SPLIT_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_PLACEMENT_FIELD_NUMBER: _ClassVar[int]
     id: int
     first_hash: bytes
     replicas: _containers.RepeatedScalarFieldContainer[str]
@@ -497,7 +498,8 @@ class Partition(_message.Message):
     split: SplitPlan
     created_at_ms: int
     reason: SplitReason
-    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., split: _Optional[_Union[SplitPlan, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., reason: _Optional[_Union[SplitReason, str]] = ...) -> None: ...
+    awaits_placement: bool
+    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., split: _Optional[_Union[SplitPlan, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., awaits_placement: bool = ...) -> None: ...
 
 class SplitPlan(_message.Message):
     __slots__ = ("child", "first_hash", "reason")
@@ -756,14 +758,16 @@ class Bootstrap(_message.Message):
     def __init__(self, catalog: _Optional[_Union[Catalog, _Mapping]] = ...) -> None: ...
 
 class MovePartition(_message.Message):
-    __slots__ = ("partition", "target_replicas", "if_generation")
+    __slots__ = ("partition", "target_replicas", "if_generation", "is_placement")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     TARGET_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     IF_GENERATION_FIELD_NUMBER: _ClassVar[int]
+    IS_PLACEMENT_FIELD_NUMBER: _ClassVar[int]
     partition: int
     target_replicas: _containers.RepeatedScalarFieldContainer[str]
     if_generation: int
-    def __init__(self, partition: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., if_generation: _Optional[int] = ...) -> None: ...
+    is_placement: bool
+    def __init__(self, partition: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., if_generation: _Optional[int] = ..., is_placement: bool = ...) -> None: ...
 
 class SetReplicas(_message.Message):
     __slots__ = ("partition", "replicas", "generation")
@@ -776,16 +780,18 @@ class SetReplicas(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., replicas: _Optional[_Iterable[str]] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class SplitPartition(_message.Message):
-    __slots__ = ("partition", "first_hash", "reason", "count_max")
+    __slots__ = ("partition", "first_hash", "reason", "count_max", "if_children")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     COUNT_MAX_FIELD_NUMBER: _ClassVar[int]
+    IF_CHILDREN_FIELD_NUMBER: _ClassVar[int]
     partition: int
     first_hash: bytes
     reason: SplitReason
     count_max: int
-    def __init__(self, partition: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., count_max: _Optional[int] = ...) -> None: ...
+    if_children: int
+    def __init__(self, partition: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., count_max: _Optional[int] = ..., if_children: _Optional[int] = ...) -> None: ...
 
 class SetSplit(_message.Message):
     __slots__ = ("parent", "child", "first_hash", "replicas", "created_at_ms")

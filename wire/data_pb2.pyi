@@ -826,7 +826,7 @@ class StreamProgress(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., partition: _Optional[int] = ..., state: _Optional[_Union[_catalog_pb2.StreamState, str]] = ...) -> None: ...
 
 class NodeReport(_message.Message):
-    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits")
+    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent")
     class PartitionBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -852,6 +852,9 @@ class NodeReport(_message.Message):
     ENCRYPTING_FIELD_NUMBER: _ClassVar[int]
     PURGED_TABLES_FIELD_NUMBER: _ClassVar[int]
     SPLITS_FIELD_NUMBER: _ClassVar[int]
+    WANTED_SPLITS_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
+    CPU_PERCENT_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     catalog_version: int
     routers: _containers.RepeatedCompositeFieldContainer[RouterVersion]
@@ -870,7 +873,10 @@ class NodeReport(_message.Message):
     encrypting: _containers.RepeatedCompositeFieldContainer[EncryptionProgress]
     purged_tables: _containers.RepeatedScalarFieldContainer[int]
     splits: _containers.RepeatedCompositeFieldContainer[_catalog_pb2.SetSplit]
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ...) -> None: ...
+    wanted_splits: _containers.RepeatedCompositeFieldContainer[_catalog_pb2.SplitPartition]
+    machine_id: str
+    cpu_percent: int
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ...) -> None: ...
 
 class EncryptionProgress(_message.Message):
     __slots__ = ("table_id", "partition")

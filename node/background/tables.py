@@ -38,6 +38,7 @@ from node.machine.state import PartitionState
 from node.membership.duties import MembershipDuties
 from node.membership.sizes import NO_DISK, Disk
 from node.splitting.duties import split_commands, start_splits, unrecorded
+from node.splitting.watch import SplitWatch, granted_splits
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement import CATALOG_PARTITION
@@ -70,6 +71,7 @@ class TableDaemon:
         self._clock = clock
         self._sender = ReportSender(host, open_channel, shape_call)
         self.membership = MembershipDuties(host, disk, self.changed)
+        self.split_watch = SplitWatch(host, clock, self.membership.sizes, self.changed)
         self.encryption = encryption
         self._book = ReportBook()
         self._upgrade = UpgradeWatch()
@@ -193,6 +195,7 @@ class TableDaemon:
             steps.add_progress(report, self._unsettled, group_id, state.encryption.tables)
             self._streams.add_progress(report, group_id, state.history)
         self.membership.add_to(report)
+        self.split_watch.add_to(report)
         self.encryption.add_to(report)
         for partition in movable(host.catalog):
             group = host.replicas.groups.get(partition.id)
@@ -258,6 +261,7 @@ class TableDaemon:
         if catalog is not None:
             now = self._clock.monotonic()
             commands = list(split_commands(catalog, self._book.alive(now)))
+            commands += granted_splits(catalog, self._book.alive(now))
             commands += commands_for(catalog, self._unsettled, self._book, now)
             commands += replica_commands(catalog, self._book.settled)
             commands += self._streams.commands(self._book.alive(now))

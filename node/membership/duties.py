@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterable
 
 from node.host import NodeHost
 from node.membership.planner import Planner
-from node.membership.sizes import Disk, Size
+from node.membership.sizes import Disk, Share, Size
 from runtime.logs import get_logger
-from topology import nodes
+from topology import balance, nodes
 from topology.placement import CATALOG_PARTITION
+from topology.splits import founding_ring
 from wire import catalog_pb2, data_pb2, log_pb2
 
 log = get_logger()
@@ -35,11 +36,22 @@ class MembershipDuties:
     def is_changing(self) -> bool:
         """Whether this node's report can change without any activity in its groups."""
         catalog = self._host.catalog
-        return catalog is not None and nodes.is_changing(catalog)
+        return catalog is not None and balance.has_work(catalog)
 
     def sizes(self) -> dict[int, Size]:
         """The estimated sizes of this node's data replicas."""
-        return self._disk.sizes([group_id for group_id in self._host.replicas if group_id != CATALOG_PARTITION])
+        catalog = self._host.catalog
+        if catalog is None:
+            return {}
+        ring, shares = founding_ring(catalog), {}
+        for group_id, replica in self._host.replicas.items():
+            lineage = replica.state.lineage
+            if lineage.first_hash:
+                shares[group_id] = Share.of(lineage.rows_prefix, lineage.first_hash, lineage.end)
+            elif group_id in ring.ids:
+                first, end = ring.range_of(group_id)
+                shares[group_id] = Share.of(lineage.rows_prefix, first, end or b"")
+        return self._disk.sizes(shares)
 
     def add_to(self, report: data_pb2.NodeReport) -> None:
         """Add to this node's report what the planner needs to know."""

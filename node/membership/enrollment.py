@@ -34,7 +34,7 @@ DEFAULT_METRICS_PORT: Final = 7201
 # The other sections are for routers, and some contain secrets.
 _SHARED_SECTIONS: Final = {
     *("cluster", "nodes", "routers", "partitions", "replication", "durability", "storage", "timeouts", "limits"),
-    *("background", "membership", "streams", "security", "fault_injection", "logging", "capacity"),
+    *("background", "membership", "streams", "security", "fault_injection", "logging", "capacity", "splits"),
 }
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final
 
 from topology import balance, nodes
+from topology.room import NodeLoad
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL
@@ -46,7 +47,7 @@ class Planner:
         heard = {report.node_id: report for report in reports}
         silent = [node.id for node in catalog.nodes if node.id not in heard]
         self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
-        is_changing = nodes.is_changing(catalog)
+        is_changing = balance.has_work(catalog)
         uninformed = [node_id for node_id, report in heard.items() if is_changing and not report.HasField("free_bytes")]
         self._uninformed_s = {node_id: self._uninformed_s.get(node_id, 0.0) + step_s for node_id in uninformed}
         sizes = {one: size for report in heard.values() for one, size in report.partition_bytes.items()}
@@ -56,7 +57,9 @@ class Planner:
             return commands
         if any(seconds < SIZES_PATIENCE_S for seconds in self._uninformed_s.values()):
             return []
-        return balance.next_commands(catalog, heard.keys() & connected, sizes, self._leaders_az)
+        return balance.next_commands(
+            catalog, heard.keys() & connected, sizes, self._leaders_az, loads_of(heard.values())
+        )
 
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
@@ -69,6 +72,11 @@ class Planner:
             if self._silent_s.get(node.id, 0.0)
             >= (min(patience_s, LEAVING_PATIENCE_S) if node.state == pb.NODE_LEAVING else patience_s)
         ]
+
+
+def loads_of(reports: Iterable[data_pb2.NodeReport]) -> dict[str, NodeLoad]:
+    """By node, the load that it has reported."""
+    return {one.node_id: NodeLoad(one.machine_id, one.cpu_percent) for one in reports if one.machine_id}
 
 
 def _reported_changes(catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeReport]) -> Iterator[pb.ChangeNode]:
@@ -98,7 +106,7 @@ def _disk_changes(
             is_full = heard[node.id].free_bytes < (RESERVE_BYTES if node.id in receivers else to_start)
             if is_full != node.full:
                 yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FULL if is_full else pb.MARK_NODE_NOT_FULL)
-        elif node.full and not nodes.is_changing(catalog):
+        elif node.full and not balance.has_work(catalog):
             # Nodes have stopped reporting their disks, so the mark would become outdated.
             yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_NOT_FULL)
 

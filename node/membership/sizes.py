@@ -1,30 +1,67 @@
 """Estimates the size of each replica from the store's list of table files, without reading any data.
 
-Used to limit how much data a node receives, and for the progress of moves.
+Used to limit how much data a node receives, for the progress of moves, and for splits. Invariant: every byte counts for
+at most one partition, even if several keep their rows under one prefix.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol
 
 from node.disk_space import UNLIMITED_BYTES
 from node.storage import keyspace
 from replication.ports import Family
+from topology.ring import HASH_BYTES, RING_SIZE
+
+_HEAD: Final = keyspace.ITEM_HEAD_BYTES
+_PREFIX: Final = keyspace.PREFIX_BYTES
 
 
-class Size(NamedTuple):
+class Share(NamedTuple):
+    """Where a partition's rows are: their prefix, and its range of hashes as numbers."""
+
+    rows_prefix: bytes
+    first: int
+    end: int
+
+    @staticmethod
+    def of(rows_prefix: bytes, first_hash: bytes, end: bytes) -> Share:
+        """An empty `end` is the end of the ring."""
+        return Share(rows_prefix, int.from_bytes(first_hash, "big"), int.from_bytes(end, "big") or RING_SIZE)
+
+
+class Span(NamedTuple):
+    """Bytes that are assumed to be spread evenly over a range of hashes."""
+
+    first: int
+    end: int
+    size_bytes: int
+
+
+@dataclass(slots=True)
+class Size:
+    # These two include stream records. The bytes are those in table files, after compression.
     keys: int = 0
-    # After compression.
     stored_bytes: int = 0
+    # The items and index entries in table files.
+    spans: list[Span] = field(default_factory=list)
+    # Its part of the memtables, which also hold overwritten versions.
+    memtable_bytes: int = 0
+
+    @property
+    def row_bytes(self) -> int:
+        """The estimated size of the items and index entries."""
+        return sum(span.size_bytes for span in self.spans) + self.memtable_bytes
 
 
 class Disk(NamedTuple):
     """What a node can find out about its disk. The defaults describe an empty one without a limit."""
 
-    # The sizes of the given groups.
-    sizes: Callable[[Sequence[int]], dict[int, Size]] = lambda _: {}
+    # The sizes of the given groups, which must be all data groups of the node.
+    sizes: Callable[[Mapping[int, Share]], dict[int, Size]] = lambda _: {}
     free_bytes: Callable[[], int] = lambda: UNLIMITED_BYTES
 
 
@@ -39,26 +76,66 @@ class FileStore(Protocol):
     def property_text(self, family: Family, name: str) -> str: ...
 
 
-def _files(store: FileStore) -> Iterator[tuple[bytes, bytes, Size]]:
-    """The first key, last key and size of each table file and memtable that holds items or stream records."""
-    numbers: set[int] = set()
-    # Most rows of the outbox are deleted within seconds, but would still be counted.
-    for family in (Family.DATA, Family.HISTORY):
-        numbers.update(map(int, re.findall(r"^ (\d+):", store.property_text(family, "sstables"), re.MULTILINE)))
-        yield b"", b"\xff", Size(keys=int(store.property_text(family, "num-entries-active-mem-table") or 0))
-    names = {f"/{number:06d}.sst" for number in numbers}
-    for file in store.table_files():
+class _File(NamedTuple):
+    first_key: bytes
+    last_key: bytes
+    keys: int
+    size_bytes: int
+
+
+def _files(store: FileStore, family: Family, described: list[dict[str, Any]]) -> Iterator[_File]:
+    numbers = re.findall(r"^ (\d+):", store.property_text(family, "sstables"), re.MULTILINE)
+    names = {f"/{int(number):06d}.sst" for number in numbers}
+    for file in described:
         if file["name"] in names and file["start_key"] and file["end_key"]:
-            yield file["start_key"], file["end_key"], Size(file["num_entries"] - file["num_deletions"], file["size"])
+            yield _File(file["start_key"], file["end_key"], file["num_entries"] - file["num_deletions"], file["size"])
 
 
-def estimate(store: FileStore, groups: Sequence[int]) -> dict[int, Size]:
-    """Divide each file equally among the groups whose keys it may contain."""
-    sizes = dict.fromkeys(groups, Size())
-    ranges = {group_id: keyspace.group_range(group_id) for group_id in groups}
-    for first, last, size in _files(store):
-        sharing = [group_id for group_id, (start, end) in ranges.items() if first < end and last >= start]
+def _hash_in(key: bytes) -> int:
+    return int.from_bytes(key[_HEAD : _HEAD + HASH_BYTES].ljust(HASH_BYTES, b"\0"), "big")
+
+
+def _by_width(shares: Mapping[int, Share]) -> Iterator[tuple[int, int, int, float]]:
+    total = sum(share.end - share.first for share in shares.values())
+    for group_id, share in shares.items():
+        yield group_id, share.first, share.end, (share.end - share.first) / total
+
+
+def _parts(file: _File, shares: Mapping[int, Share]) -> Iterator[tuple[int, int, int, float]]:
+    """The groups that may have rows in a file, each with its range of hashes there and its fraction of the file."""
+    low, high = file.first_key[:_PREFIX], file.last_key[:_PREFIX]
+    sharing = {group_id: share for group_id, share in shares.items() if low <= share.rows_prefix <= high}
+    if file.first_key[:_HEAD] != file.last_key[:_HEAD] or file.first_key[_PREFIX:_HEAD] == keyspace.OWN_RECORDS:
+        yield from _by_width(sharing)
+        return
+    # Within one table, rows are in the order of their hashes.
+    file_first, file_end = _hash_in(file.first_key), _hash_in(file.last_key) + 1
+    for group_id, share in sharing.items():
+        first, end = max(file_first, share.first), min(file_end, share.end)
+        if first < end:
+            yield group_id, first, end, (end - first) / (file_end - file_first)
+
+
+def estimate(store: FileStore, shares: Mapping[int, Share]) -> dict[int, Size]:
+    """The outbox is left out: most of its rows are deleted within seconds, but would still be counted."""
+    sizes, described = {group_id: Size() for group_id in shares}, store.table_files()
+    for file in _files(store, Family.DATA, described):
+        for group_id, first, end, fraction in _parts(file, shares):
+            size, size_bytes = sizes[group_id], round(file.size_bytes * fraction)
+            size.keys += round(file.keys * fraction)
+            size.stored_bytes += size_bytes
+            size.spans.append(Span(first, end, size_bytes))
+    ranges = {group_id: keyspace.group_range(group_id) for group_id in shares}
+    for file in _files(store, Family.HISTORY, described):
+        sharing = [one for one, (start, end) in ranges.items() if file.first_key < end and file.last_key >= start]
         for group_id in sharing:
-            keys, stored_bytes = sizes[group_id]
-            sizes[group_id] = Size(keys + size.keys // len(sharing), stored_bytes + size.stored_bytes // len(sharing))
+            sizes[group_id].keys += file.keys // len(sharing)
+            sizes[group_id].stored_bytes += file.size_bytes // len(sharing)
+    keys = sum(
+        int(store.property_text(one, "num-entries-active-mem-table") or 0) for one in (Family.DATA, Family.HISTORY)
+    )
+    memtable_bytes = int(store.property_text(Family.DATA, "cur-size-all-mem-tables") or 0)
+    for group_id, _, _, fraction in _by_width(shares):
+        sizes[group_id].keys += round(keys * fraction)
+        sizes[group_id].memtable_bytes = round(memtable_bytes * fraction)
     return sizes

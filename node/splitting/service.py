@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from node.host import NodeHost
 from node.membership.service import Context
 from topology import splits
-from topology.nodes import layout_of
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 
@@ -31,18 +30,10 @@ class SplitService:
         if not plan.first_hash and request.partition in splits.ring_of(catalog).ids:
             plan.first_hash = splits.middle_of(catalog, request.partition)
         command = catalog_pb2.CatalogCommand(split_partition=plan)
-        if not (reason := _refusal(catalog, command)):
+        if not (reason := splits.refusal(catalog, command)):
             await self._commit(command, context)
             catalog = self._host.catalog or catalog
             # A concurrent command may have come first.
-            reason = _refusal(catalog, command)
+            reason = splits.refusal(catalog, command)
         child = 0 if reason else splits.child_at(catalog, plan.partition, plan.first_hash)
         return data_pb2.SplitReply(accepted=bool(child), reason=reason, child=child)
-
-
-def _refusal(catalog: catalog_pb2.Catalog, command: catalog_pb2.CatalogCommand) -> str:
-    try:
-        splits.apply(layout_of(catalog), command)
-    except splits.Refused as error:
-        return str(error)
-    return ""

@@ -12,7 +12,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from topology.capacity import Capacity, Rule, Rules, rules_of
+from topology.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, rules_of
 from topology.capacity_settings import CapacitySettings
 from topology.throttling import Switch
 
@@ -34,8 +34,11 @@ class Terms(NamedTuple):
     # It has `left` only if that applies to this table or index.
     switch: Switch
     settings: CapacitySettings
+    # The number that the cluster started with.
     partitions: int
     catalog_version: int
+    # Each later partition and its parent, in the order of their ids.
+    splits: tuple[tuple[int, int], ...] = ()
 
     def rules(self, peak: float = 0.0) -> Rules:
         rules = rules_of(self.capacity, self.settings, self.partitions, peak)
@@ -62,6 +65,8 @@ class Buckets:
     peak: float = 0.0
     recent_peaks: list[tuple[int, float]] = field(default_factory=list)
     minute_units: float = 0.0
+    # The partitions whose key ranges have been started at the levels of their parent's.
+    children: list[int] = field(default_factory=list)
 
 
 class Draw(NamedTuple):
@@ -184,7 +189,20 @@ def _refilled(stored: Buckets | None, terms: Terms, now_ms: int) -> tuple[Bucket
         buckets.whole[rule.limit.value] = min(rule.size, level + rule.rate * elapsed_s)
     gain, size = rules.key_range.rate * elapsed_s, rules.key_range.size
     buckets.ranges = {key: level + gain for key, level in before.ranges.items() if level + gain < size}
+    buckets.children = before.children
+    _follow_splits(buckets, terms)
     return buckets, rules
+
+
+def _follow_splits(buckets: Buckets, terms: Terms) -> None:
+    """Both halves of a key range start at the level that it had."""
+    known = set(buckets.children)
+    for child, parent in terms.splits:
+        if child not in known:
+            buckets.children = [*buckets.children, child]
+            for key, level in list(buckets.ranges.items()):
+                if partition_of(key) == parent:
+                    buckets.ranges[key + (child - parent) * SLICES_MAX] = level
 
 
 def _initial(terms: Terms) -> Buckets:

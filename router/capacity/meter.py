@@ -48,7 +48,7 @@ class Meter:
         index = next((index for index in table.global_indexes if index.index_id == resource_id), None)
         if index is None and resource_id != table_id:
             return None
-        rules = rules_of(capacity_of(table, index, is_write=is_write), self._settings, partition_map.count)
+        rules = rules_of(capacity_of(table, index, is_write=is_write), self._settings, partition_map.founding_count)
         if not count and self.on_first_event is not None:
             self.on_first_event()
         usage = Usage(table_id, resource_id, is_write, rules.slices, self._random)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from dynamo.indexes import IndexDefinition, IndexState
 from router.capacity.account import Account, Surroundings
 from router.capacity.buckets import Terms
 from router.routing.catalog_copy import CatalogCopy
+from router.routing.partition_map import PartitionMap
 from topology.capacity import capacity_of
 from topology.capacity_settings import CapacitySettings
 from topology.tables import TableInfo
@@ -16,10 +19,10 @@ from wire.levels import CAPACITY_LEVEL
 class TableAccounts:
     """While a table or one of its indexes is frozen, the others have no accounts."""
 
-    def __init__(self, table: TableInfo, switch: Switch, partitions: int) -> None:
+    def __init__(self, table: TableInfo, switch: Switch, parents: Mapping[int, int]) -> None:
         self.table = table
         self.switch = switch
-        self.partitions = partitions
+        self.parents = parents
         # By the id of the table or global index.
         self.reads: dict[int, Account] = {}
         self.writes: Account | None = None
@@ -34,7 +37,8 @@ class Throttle:
         self._copy = copy
         self._settings = settings
         self._surroundings = surroundings
-        self._catalog = copy.catalog
+        # There is a new map for every catalog, and for every split that becomes known before the catalog has it.
+        self._partition_map = copy.partition_map
         # None while no table is throttled.
         self._switches: Switches | None = None
         self._tables: dict[int, TableAccounts] = {}
@@ -42,7 +46,7 @@ class Throttle:
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
         """None if the table is not throttled. Hot path."""
-        if self._copy.catalog is not self._catalog:
+        if self._copy.partition_map is not self._partition_map:
             self._follow_catalog()
         if self._switches is None:
             return None
@@ -56,9 +60,9 @@ class Throttle:
         return switch is not None and catalog.level >= CAPACITY_LEVEL
 
     def _follow_catalog(self) -> None:
-        self._catalog = self._copy.catalog
-        switches = Switches(self._catalog, setting=self._settings.throttling)
-        self._switches = switches if switches.is_any_on and self._catalog.level >= CAPACITY_LEVEL else None
+        self._partition_map, catalog = self._copy.partition_map, self._copy.catalog
+        switches = Switches(catalog, setting=self._settings.throttling)
+        self._switches = switches if switches.is_any_on and catalog.level >= CAPACITY_LEVEL else None
         earlier, self._tables = self._tables, {}
         for table_id, before in earlier.items():
             accounts = self._open(table_id, before)
@@ -76,19 +80,23 @@ class Throttle:
             return None
         if before is not None and before.switch != switch:
             before = None
-        if before is not None and before.table is table and before.partitions == partition_map.count:
+        if before is not None and before.table is table and before.parents == partition_map.parents:
             self._tables[table_id] = before
             return before
-        accounts = self._tables[table_id] = TableAccounts(table, switch, partition_map.count)
+        accounts = self._tables[table_id] = TableAccounts(table, switch, partition_map.parents)
         known = {(one.resource_id, one.terms.capacity.is_write): one for one in (before.all() if before else [])}
         indexes: list[IndexDefinition | None] = [None]
         indexes += [index for index in table.global_indexes if index.state is not IndexState.DELETING]
         for index in indexes:
-            self._add(accounts, index, known)
+            self._add(accounts, index, known, partition_map)
         return accounts
 
     def _add(
-        self, accounts: TableAccounts, index: IndexDefinition | None, known: dict[tuple[int, bool], Account]
+        self,
+        accounts: TableAccounts,
+        index: IndexDefinition | None,
+        known: dict[tuple[int, bool], Account],
+        partition_map: PartitionMap,
     ) -> None:
         table, switch = accounts.table, accounts.switch
         resource_id = table.table_id if index is None else index.index_id
@@ -96,9 +104,10 @@ class Throttle:
             if switch.is_frozen:
                 return
             switch = Switch(switch.number, switch.since_ms)
+        splits = tuple(sorted(partition_map.parents.items()))
         for is_write in (False, True):
             capacity = capacity_of(table, index, is_write=is_write)
-            terms = Terms(capacity, switch, self._settings, accounts.partitions, self._catalog.version)
+            terms = Terms(capacity, switch, self._settings, partition_map.founding_count, partition_map.version, splits)
             account = known.get((resource_id, is_write)) or Account(resource_id, terms, self._surroundings)
             account.change_terms(terms)
             if not is_write:

@@ -33,6 +33,7 @@ class PartitionMap:
         "addresses",
         "azs",
         "count",
+        "founding_count",
         "locate",
         "parents",
         "preferred_leaders",
@@ -52,6 +53,7 @@ class PartitionMap:
         self.version = catalog.version
         # For each partition that was split from another, that one.
         self.parents: Mapping[int, int] = {one.id: one.parent for one in catalog.partitions if one.parent}
+        self.founding_count = self.count - len(self.parents)
         # For each data partition, how many children it has, as Operation.splits states it. Parents come first.
         children = Counter(self.parents.values())
         self.splits: Mapping[int, int] = {partition: children[partition] for partition in sorted(ring.ids)}

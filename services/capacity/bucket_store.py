@@ -37,6 +37,9 @@ def encode_buckets(buckets: Buckets) -> str:
     """The stored form."""
     # orjson crashes the process if it is given a compiled dataclass.
     members = {one.name: getattr(buckets, one.name) for one in fields(buckets)}
+    if not buckets.children:
+        # Earlier versions refuse this member. They are gone before the first split.
+        del members["children"]
     return orjson.dumps(members, option=orjson.OPT_NON_STR_KEYS).decode()
 
 

@@ -31,6 +31,14 @@ class KeyShare(NamedTuple):
     share: float
 
 
+class Stay(NamedTuple):
+    """The seconds for which a key belonged to a key range, including those of the splits at either end."""
+
+    key_range: int
+    first_s: float
+    last_s: float
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
     """Either the reads or the writes of a table or global index in a time window."""
@@ -42,8 +50,8 @@ class Load:
     # By the start of each minute that overlaps the window.
     flows: dict[int, Flow]
     keys: Sequence[KeyMinute]
-    # Maps the hash of a partition key to its key range.
-    key_range_of: Callable[[bytes], int]
+    # Maps the hash of a partition key to its key ranges. It has a new one after each split that moved it.
+    stays_of: Callable[[bytes], list[Stay]]
     # The current switch, if `trizone throttle --left` has set the buckets of this table or index.
     switch: Switch | None = None
 
@@ -179,10 +187,18 @@ def _is_range_tighter(seconds: Sequence[Second], whole: Rule) -> bool:
 def _key_in_range(load: Load, keys: Sequence[KeyShare], seconds: Sequence[Second]) -> KeyShare | None:
     """The hottest key that takes most of an overloaded key range, if there is one."""
     rate, minutes = seconds[0].rules.key_range.rate, {one.minute_ms for one in seconds}
-    overloaded = {one.busiest_range for one in seconds}
+    first_s = {one.busiest_range: one.time_s for one in reversed(seconds)}
+    last_s = {one.busiest_range: one.time_s for one in seconds}
     for key in keys:
-        if (key_range := load.key_range_of(key.ring_hash)) in overloaded:
-            units = [one for minute in minutes for one in load.flows[minute].range_units.get(key_range, {}).values()]
+        stays = load.stays_of(key.ring_hash)
+        if any(one in first_s and first_s[one] <= last and last_s[one] >= first for one, first, last in stays):
+            units = [
+                used
+                for minute in minutes
+                for key_range, first, last in stays
+                for offset, used in load.flows[minute].range_units.get(key_range, {}).items()
+                if first <= minute // 1000 + offset <= last
+            ]
             # The quiet seconds of these minutes would hide a short burst on one key.
             if key.weight > HOT_KEY_SHARE_MIN * (sum(one for one in units if one > rate / 2) or sum(units)):
                 return key

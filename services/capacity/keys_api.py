@@ -59,8 +59,9 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
         top=request.top,
         settings=cluster.settings.capacity,
         switch=Switches(cluster.copy.catalog, setting=cluster.settings.capacity.throttling).of(table),
-        partitions=partition_map.count,
+        partitions=partition_map.founding_count,
         locate=partition_map.locate,
+        births={one.id: (one.parent, one.created_at_ms) for one in cluster.copy.catalog.partitions if one.parent},
     )
     indexes = [None, *table.global_indexes] if request.index is None else [_global_index(table, request.index)]
     histories = [await _read_history(cluster, caller, subject, index) for index in indexes]

@@ -5,13 +5,13 @@ docs/guides/hot_keys.md describes the JSON.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from math import ceil
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from math import ceil, inf
 from typing import Final
 
 from dynamo.indexes import IndexDefinition
-from services.capacity.diagnosis import Finding, KeyShare, Load, diagnose, shares
+from services.capacity.diagnosis import Finding, KeyShare, Load, Stay, diagnose, shares
 from services.capacity.minutes import MINUTE_MS, KeyMinute, Minute
 from services.capacity.rankings import merged_keys
 from services.capacity.replay import Second, replay
@@ -50,9 +50,12 @@ class Subject:
     top: int
     settings: CapacitySettings
     switch: Switch | None
+    # The number that the cluster started with.
     partitions: int
     # Maps a hash to its partition.
     locate: Callable[[bytes], int]
+    # For each partition that was split from another, that one and the time.
+    births: Mapping[int, tuple[int, int]] = field(default_factory=dict)
 
     @property
     def start_ms(self) -> int:
@@ -108,9 +111,18 @@ def _load(subject: Subject, history: History, *, is_write: bool) -> Load:
             if one.start_ms + MINUTE_MS > start_ms
         },
         keys=history.keys,
-        key_range_of=lambda ring_hash: key_range_of(subject.locate(ring_hash), ring_hash, slices),
+        stays_of=lambda ring_hash: _stays(subject, ring_hash, slices),
         switch=switch if is_set else None,
     )
+
+
+def _stays(subject: Subject, ring_hash: bytes, slices: int) -> list[Stay]:
+    stays, partition, end_s = [], subject.locate(ring_hash), inf
+    while partition:
+        parent, born_ms = subject.births.get(partition, (0, 0))
+        stays.append(Stay(key_range_of(partition, ring_hash, slices), born_ms // 1000, end_s))
+        partition, end_s = parent, born_ms // 1000
+    return stays
 
 
 def _point_times(loads: Sequence[Load]) -> range:

@@ -80,5 +80,5 @@ class MetricReader:
         if namespace == AWS_NAMESPACE:
             return metrics.recorded(minutes) | metrics.provisioned(resource, minutes, self._start_ms, self._now_ms)
         settings, partition_map = self._cluster.settings.capacity, self._cluster.copy.partition_map
-        partitions = 1 if partition_map is None else partition_map.count
+        partitions = 1 if partition_map is None else partition_map.founding_count
         return metrics.estimated(would_throttle(minutes, settings, partitions, resource.table.created_at_ms))

@@ -326,3 +326,18 @@ def test_stored_buckets_are_read_back_with_the_types_that_compiled_code_expects(
     read = decode_buckets(encode_buckets(stored))
     assert (read.recent_peaks, read.ranges, read.whole) == (stored.recent_peaks, stored.ranges, stored.whole)
     assert draw(read, terms, asked, START_MS + 120_000).refusals == [ADMITTED]
+
+
+def test_both_halves_of_a_split_key_range_start_at_its_level_and_then_have_buckets_of_their_own():
+    before = terms_of(Capacity(True, provisioned=50), left=1000.0, key_range_write_units=10)
+    after, parent, child = before._replace(splits=((7, 1),)), 256, 7 * 256
+    stored = draw(None, before, Draw({}, [(parent, 1.0)] * 7, {}), START_MS).buckets
+    assert "children" not in encode_buckets(stored)
+    admitted = []
+    # The second router has not heard of the split.
+    for terms, key_range in ((after, child), (before, parent), (after, child)):
+        grant = draw(stored, terms, Draw({}, [(key_range, 1.0)] * 2, {}), START_MS)
+        stored = decode_buckets(encode_buckets(grant.buckets))
+        admitted.append(grant.refusals.count(ADMITTED))
+    assert admitted == [2, 2, 1]
+    assert (stored.ranges, list(stored.whole.values())) == ({parent: 1.0, child: 0.0}, [988.0])

@@ -119,7 +119,9 @@ def history(
     return History(index=None, minutes=list(minutes.values()), keys=keys)
 
 
-def report(*histories: History, switch: Switch | None = None, since_s: int = 7200, end_s: int = 4000) -> Any:
+def report(
+    *histories: History, switch: Switch | None = None, since_s: int = 7200, end_s: int = 4000, **ring: Any
+) -> Any:
     settings = {"BillingMode": "PAY_PER_REQUEST"}
     table = TableInfo(1, "Orders", "us-east-1", ACTIVE, KeySchema(PK), CREATED_S * 1000, "", settings, b"")
     subject = Subject(
@@ -131,7 +133,7 @@ def report(*histories: History, switch: Switch | None = None, since_s: int = 720
         settings=SETTINGS,
         switch=switch,
         partitions=PARTITIONS,
-        locate=locate,
+        **{"locate": locate} | ring,
     )
     return orjson.loads(orjson.dumps(build_report(subject, histories)))
 
@@ -321,3 +323,12 @@ def test_keys_are_printable_and_short_and_keep_their_end() -> None:
     text = short_key({"pk": {"S": "a" * 2000 + "-17"}, "sk": {"N": "5"}})
     assert len(text) < 60
     assert text.endswith('-17" sk=5')
+
+
+def test_a_key_is_still_the_cause_after_a_split_has_moved_it() -> None:
+    recorded, parent = history(steady(150, 10, keys="hot"), ON_DEMAND, is_on=True), locate(hash_of("hot"))
+    moved = report(recorded, locate=lambda _: 13, births={13: (parent, (CREATED_S + 20) * 1000)})
+    assert moved == report(recorded)
+    assert moved["finding"]["cause"] == "hot_key"
+    long_ago = report(recorded, locate=lambda _: 13, births={13: (parent, (CREATED_S - 20) * 1000)})
+    assert long_ago["finding"]["cause"] == "hot_range"

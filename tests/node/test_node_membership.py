@@ -11,7 +11,7 @@ from changing_catalog import ChangingCatalog
 
 from node.membership.directory import STRANGERS_MAX, NodeDirectory
 from node.membership.planner import LEAVING_PATIENCE_S, RESERVE_BYTES, Planner
-from node.membership.sizes import estimate
+from node.membership.sizes import Share, estimate
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from node.storage.rocks import RocksStore
@@ -203,9 +203,9 @@ def test_sizes_are_estimated_from_table_files_without_the_log_and_the_outbox(tmp
         with closing(RocksStore(tmp_path)) as store:
             for _ in range(count):
                 for family in (Family.DATA, Family.LOG, Family.OUTBOX):
-                    store.put(family, keyspace.group_range(group_id)[0] + rng.randbytes(8), rng.randbytes(1000))
+                    store.put(family, keyspace.prefix(group_id, 1) + rng.randbytes(8), rng.randbytes(1000))
             store.write_batch()
     with closing(RocksStore(tmp_path)) as store:
-        sizes = estimate(store, [1, 2, 3])
+        sizes = estimate(store, {one: Share(keyspace.prefix(one, 1), one, one + 1) for one in (1, 2, 3)})
     assert [size.keys for size in sizes.values()] == [100, 900, 0]
     assert sizes[2].stored_bytes == pytest.approx(900_000, rel=0.1)

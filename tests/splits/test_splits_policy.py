@@ -1,0 +1,285 @@
+"""When a partition splits by itself, where the cut goes, and where the child is placed."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from changing_catalog import ChangingCatalog
+
+from node.machine.lineage import Lineage
+from node.membership.sizes import Share, estimate
+from node.splitting.load import SAMPLES_PER_PERIOD, LoadMeter
+from node.splitting.stored_hashes import samples_of_spans
+from node.splitting.watch import count_rows, granted_splits
+from node.storage import keyspace
+from node.storage.rocks import RocksStore
+from replication.ports import Family
+from router.capacity.usage import Usage
+from services.capacity.hot_ranges import GAP_S_MAX, HotRanges, RangeId, highest_rate
+from services.capacity.minutes import Flow, Minute
+from topology import balance, splits
+from topology.capacity import Capacity
+from topology.partition_settings import SplitSettings
+from topology.ring import RING_SIZE
+from topology.room import NodeLoad
+from topology.split_policy import may_split, median_cut, plan_split
+from wire import catalog_pb2 as pb
+from wire import data_pb2
+from wire.levels import SPLITS_LEVEL
+
+unit, integration = pytest.mark.unit, pytest.mark.integration
+
+BORN_MS = 1_700_000_000_000
+PREFIX = keyspace.prefix(1, 1)
+
+
+def at(first_byte: int) -> bytes:
+    return bytes([first_byte]) + bytes(15)
+
+
+def even(first: int = 0, end: int = 100) -> list[tuple[bytes, float]]:
+    return [(at(number), 1.0) for number in range(first, end)]
+
+
+def split(cluster: ChangingCatalog, parent: int = 1, reason: pb.SplitReason = pb.SPLIT_BY_SIZE) -> int:
+    first_hash = splits.middle_of(cluster.catalog, parent)
+    plan = pb.SplitPartition(partition=parent, first_hash=first_hash, reason=reason, count_max=64)
+    cluster.state.apply(pb.CatalogCommand(split_partition=plan))
+    record = cluster.catalog.partitions[parent]
+    done = pb.SetSplit(
+        parent=parent, child=record.split.child, first_hash=first_hash, replicas=record.replicas, created_at_ms=BORN_MS
+    )
+    assert cluster.state.apply(pb.CatalogCommand(set_split=done)).outcome == pb.CATALOG_OK
+    return done.child
+
+
+@unit
+@pytest.mark.parametrize(
+    ("samples", "cut"),
+    [
+        pytest.param(even(), at(50), id="even load"),
+        pytest.param([*even(), (at(90), 40.0)], at(70), id="by weight"),
+        pytest.param([(at(1), 1.0), (at(2), 1.0)] * 10, at(2), id="two keys are separated"),
+        pytest.param([*even(), (at(90), 200.0)], b"", id="one key has most"),
+        pytest.param([(at(1), 1.0)] * 100, b"", id="one key has all"),
+        pytest.param([*even(), (b"", 200.0)], b"", id="scans have most"),
+        pytest.param(even(0, 5), b"", id="too few samples"),
+        pytest.param([], b"", id="no samples"),
+    ],
+)
+def test_the_cut_is_the_weighted_median(samples: list[tuple[bytes, float]], cut: bytes) -> None:
+    assert median_cut(samples) == cut
+
+
+@unit
+def test_both_halves_rest_and_the_settings_and_the_level_are_obeyed() -> None:
+    cluster, settings = ChangingCatalog(partitions=2), SplitSettings(rest_ms=1000)
+    child = split(cluster)
+
+    def allowed(after_ms: int, count_max: int = 64, given: SplitSettings = settings) -> list[int]:
+        return [one for one in range(5) if may_split(cluster.catalog, one, given, count_max, BORN_MS + after_ms)]
+
+    assert allowed(1000) == [1, 2]
+    cluster.settle()
+    assert (allowed(999), allowed(1000)) == ([2], [1, 2, child])
+    assert allowed(1000, count_max=3) == allowed(1000, given=SplitSettings(automatic=False)) == []
+    assert not may_split(ChangingCatalog(level=SPLITS_LEVEL - 1).catalog, 1, settings, 64, BORN_MS)
+
+
+@unit
+def test_a_plan_ignores_moved_keys_and_is_refused_after_another_split() -> None:
+    cluster = ChangingCatalog(partitions=1)
+    outdated = plan_split(cluster.catalog, 1, even(), pb.SPLIT_BY_THROTTLING, 64)
+    split(cluster)
+    assert cluster.state.apply(pb.CatalogCommand(split_partition=outdated)).outcome == pb.CATALOG_SPLIT_REFUSED
+    plan = plan_split(cluster.catalog, 1, even(0, 256), pb.SPLIT_BY_THROTTLING, 64)
+    assert plan.first_hash == at(64)
+    assert cluster.state.apply(pb.CatalogCommand(split_partition=plan)).outcome == pb.CATALOG_OK
+
+
+@unit
+@pytest.mark.parametrize(
+    ("reason", "machine", "cpu_percent", "is_granted"),
+    [
+        pytest.param(pb.SPLIT_BY_LOAD, "other", 20, True, id="another host has room"),
+        pytest.param(pb.SPLIT_BY_LOAD, "laptop", 0, False, id="all nodes share cores"),
+        pytest.param(pb.SPLIT_BY_LOAD, "other", 70, False, id="the others are busy too"),
+        pytest.param(pb.SPLIT_BY_SIZE, "laptop", 70, True, id="size needs no room"),
+    ],
+)
+def test_a_busy_partition_splits_only_if_a_node_has_room(
+    reason: pb.SplitReason, machine: str, cpu_percent: int, is_granted: bool
+) -> None:
+    catalog = ChangingCatalog(partitions=1).catalog
+    leader, plan = catalog.partitions[1].preferred_leader, plan_split(catalog, 1, even(), reason, 64)
+    reports = [
+        data_pb2.NodeReport(node_id=node.id, machine_id="laptop", cpu_percent=90, wanted_splits=[plan])
+        if node.id == leader
+        else data_pb2.NodeReport(node_id=node.id, machine_id=machine, cpu_percent=cpu_percent)
+        for node in catalog.nodes
+    ]
+    assert [one.split_partition for one in granted_splits(catalog, reports)] == [plan] * is_granted
+
+
+@unit
+def test_one_replica_of_the_child_moves_to_an_emptier_node_once() -> None:
+    cluster = ChangingCatalog("abcabc")
+    before, child = cluster.catalog.partitions[1].replicas[:], split(cluster)
+    cluster.settle()
+    assert [partition for partition, _ in cluster.moved] == [child]
+    assert cluster.catalog.partitions[1].replicas == before
+    assert not balance.has_work(cluster.catalog)
+    cluster.move(child, *before)
+    cluster.settle()
+    assert cluster.catalog.partitions[child].replicas == before
+
+
+@unit
+def test_a_manual_move_comes_before_a_placement_that_was_already_planned() -> None:
+    cluster = ChangingCatalog("abcabc")
+    child = split(cluster)
+    planned = balance.next_commands(cluster.catalog, cluster.node_ids, {})
+    cluster.move(child, *cluster.catalog.partitions[child].replicas)
+    assert [cluster.state.apply(command).outcome for command in planned[:1]] == [pb.CATALOG_OK]
+    assert not cluster.moving()
+    assert not cluster.plan()
+
+
+@unit
+@pytest.mark.parametrize("is_one_az", [False, True])
+def test_without_another_node_the_leadership_moves_unless_leaders_stay_in_one_az(is_one_az: bool) -> None:
+    cluster = ChangingCatalog(partitions=1)
+    leader, child = cluster.catalog.partitions[1].preferred_leader, split(cluster)
+    assert not cluster.plan(silent={leader})
+    az = next(node.az for node in cluster.catalog.nodes if node.id == leader)
+    cluster.settle(leaders_az=az if is_one_az else "")
+    assert (cluster.catalog.partitions[child].preferred_leader == leader) is is_one_az
+    assert not cluster.moved
+    assert not balance.has_work(cluster.catalog)
+
+
+@unit
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_the_child_of_a_busy_partition_is_led_by_the_node_with_room(is_follower: bool) -> None:
+    cluster = ChangingCatalog("abcabc")
+    child = split(cluster, reason=pb.SPLIT_BY_LOAD)
+    record, zones = cluster.catalog.partitions[child], {node.id: node.az for node in cluster.catalog.nodes}
+    others = sorted(cluster.node_ids - {record.preferred_leader})
+    same_az = [one for one in others if zones[one] == zones[record.preferred_leader]]
+    room = next(one for one in others if one in (record.replicas if is_follower else same_az))
+    loads = {one: NodeLoad(one, 10 if one == room else 90) for one in zones}
+    for command in balance.next_commands(cluster.catalog, cluster.node_ids, {}, "", loads):
+        cluster.state.apply(command)
+    cluster.settle()
+    assert cluster.catalog.partitions[child].preferred_leader == room
+    assert cluster.moved == ([] if is_follower else [(child, room)])
+
+
+def offer(meter: LoadMeter, frame: list[data_pb2.Operation], times: int) -> None:
+    for _ in range(times):
+        meter.countdown -= len(frame)
+        meter.sample(frame)
+
+
+@unit
+def test_cpu_time_is_divided_by_a_small_sample_of_the_operations() -> None:
+    frame = [data_pb2.Operation(kind=data_pb2.PUT, partition=1, key=at(number) + b"k") for number in range(60)]
+    rows = data_pb2.Rows(keys=[at(number) for number in range(200, 220)]).SerializeToString()
+    frame.append(data_pb2.Operation(kind=data_pb2.WRITE_ROWS, partition=2, item=rows))
+    meter = LoadMeter(30.0)
+    for period in (1, 2):
+        offer(meter, frame, 500)
+        meter.end_period(2.0, 1.6, {1: 0, 2: 0}, 0)
+        assert meter.loads[1].hot_s == 2 * period
+    assert meter.loads[1].operations_per_s == pytest.approx(15_000, rel=0.15)
+    assert meter.loads[1].cpu_percent + meter.loads[2].cpu_percent == pytest.approx(80)
+    assert at(25) <= median_cut(meter.loads[1].samples) <= at(35)
+    offer(meter, frame, 500)
+    meter.end_period(2.0, 1.6, {1: 1}, 0)
+    assert meter.loads[1].hot_s == 2, "a split starts the time anew"
+    assert len(meter.loads[1].samples) < 2 * SAMPLES_PER_PERIOD
+    meter.end_period(2.0, 0.0, {1: 1}, 0)
+    assert meter.is_idle
+
+
+@unit
+def test_a_quiet_partition_is_not_blamed_for_a_busy_node() -> None:
+    meter = LoadMeter(30.0)
+    offer(meter, [data_pb2.Operation(kind=data_pb2.TRANSACT, partition=1, item=b"\xff")], 40)
+    meter.end_period(2.0, 2.0, {1: 0}, 0)
+    assert not meter.loads[1].hot_s
+
+
+def fill(store: RocksStore, hashes: list[bytes], tables: int = 1) -> None:
+    rng = random.Random(1)
+    for number, ring_hash in enumerate(hashes):
+        key = keyspace.item_key(1 + number % tables, ring_hash + rng.randbytes(4))
+        store.put(Family.DATA, PREFIX + key, rng.randbytes(1000))
+    store.write_batch()
+
+
+@integration
+@pytest.mark.parametrize("tables", [1, 3])
+def test_partitions_that_share_a_prefix_divide_its_size(tmp_path: Path, tables: int) -> None:
+    shares = {1: Share(PREFIX, 0, RING_SIZE // 4), 2: Share(PREFIX, RING_SIZE // 4, RING_SIZE)}
+    with closing(RocksStore(tmp_path)) as store:
+        fill(store, [at(number) for number in range(256)] * 4, tables)
+        unflushed = estimate(store, shares)
+        store.flush_all()
+        flushed = estimate(store, shares)
+        lineage = Lineage(store, keyspace.prefix(2, 1), PREFIX)
+        lineage.first_hash = at(64)
+        count = asyncio.run(count_rows(store, lineage))
+    # A memtable grows in blocks of 1 MiB.
+    assert [size.row_bytes for size in unflushed.values()] == pytest.approx([1 << 19, 3 << 19], rel=0.1)
+    assert [size.row_bytes for size in flushed.values()] == pytest.approx([265_000, 795_000], rel=0.1)
+    assert count.size_bytes == 768 * 1036
+    for samples in (count.samples(), samples_of_spans(flushed[2].spans)):
+        assert at(150) <= median_cut(samples) <= at(170)
+
+
+@integration
+def test_one_item_collection_is_not_cut(tmp_path: Path) -> None:
+    with closing(RocksStore(tmp_path)) as store:
+        for hashes in ([at(7)] * 500, [at(number) for number in range(100, 200)]):
+            fill(store, hashes)
+            store.flush_all()
+        size = estimate(store, {1: Share(PREFIX, 0, RING_SIZE)})[1]
+        count = asyncio.run(count_rows(store, Lineage(store, PREFIX)))
+    assert median_cut(count.samples()) == median_cut(samples_of_spans(size.spans)) == b""
+
+
+def second_of(keys: list[bytes], scanned: float = 0.0) -> Usage:
+    usage = Usage(7, 7, False, 1, random.Random(1).random)
+    for key in keys:
+        usage.add(1, key, b"", 1.0)
+    usage.add(1, b"", None, scanned)
+    return usage
+
+
+@unit
+@pytest.mark.parametrize(("scanned", "cut"), [(0.0, at(50)), (900.0, b"")])
+def test_a_key_range_is_hot_after_the_whole_time_and_forgotten_after_a_gap(scanned: float, cut: bytes) -> None:
+    hot, range_id = HotRanges(), RangeId(7, 7, False, 256)
+    hot.add(second_of([at(1)] * 79), 80.0, lambda _: 1, 0.0)
+    for now_s in range(1, 5):
+        assert not hot.sustained(3)
+        hot.add(second_of([at(number) for number in range(100)], scanned), 80.0, lambda _: 1, now_s)
+    assert hot.sustained(3) == [range_id]
+    assert median_cut(hot.ranges[range_id].samples) == cut
+    hot.forget_cold(5 + GAP_S_MAX)
+    assert not hot.ranges
+
+
+@unit
+def test_the_rate_of_all_routers_comes_from_the_history() -> None:
+    writes = Flow(Capacity(True), range_units={256: {57: 10.0, 58: 90.0, 59: 90.0}, 512: {59: 500.0}})
+    later = Flow(Capacity(True), range_units={256: {0: 90.0, 1: 30.0}})
+    minutes = [Minute(0, Flow(Capacity(False)), writes), Minute(60_000, Flow(Capacity(False)), later)]
+    assert highest_rate(minutes, RangeId(7, 7, True, 256), [62], 3) == 70
+    assert highest_rate(minutes, RangeId(7, 7, True, 256), [62, 61], 3) == 90
+    assert highest_rate(minutes, RangeId(7, 7, False, 256), [62, 61], 3) == 0

@@ -1,0 +1,81 @@
+"""The partitions of a real cluster split by themselves, because of throttling and because of their size."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import count, cycle, islice
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from dynamo.keys import KeyAttribute, KeySchema
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from wire import catalog_pb2 as pb
+
+pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+
+SCHEMA = KeySchema(KeyAttribute("pk", "S"))
+SETTINGS = {
+    "durability": "os",
+    "partitions": {"count": 1, "count_max": 4},
+    "splits": {"size_bytes": 200_000, "sustained_ms": 2000, "rest_ms": 0},
+    "capacity": {"key_range_write_units": 10, "save_interval_ms": 200},
+}
+
+
+def create(db: Any, name: str) -> None:
+    db.create_table(
+        TableName=name,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    db.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+
+
+def keys_of_one_range(wanted: int) -> list[dict[str, Any]]:
+    keys = ({"pk": {"S": f"key-{number}"}} for number in count())
+    return list(islice((key for key in keys if SCHEMA.item_key_of_key(key)[15] == 0), wanted))
+
+
+def reasons(cluster: LocalCluster) -> list[int]:
+    return [one.reason for one in cluster.layout().partitions if one.parent]
+
+
+def leaders(cluster: LocalCluster) -> list[Any]:
+    replicas = [one for node in cluster.settings.nodes for one in cluster.replicas(node.id).values()]
+    return [one for one in replicas if one.role == "leader" and one.partition]
+
+
+def test_partitions_split_by_throttling_and_by_size_up_to_the_limit(make_cluster: Callable[..., LocalCluster]) -> None:
+    cluster = make_cluster(routers=2, overrides=SETTINGS)
+    clients = [cluster.dynamodb(router=number) for number in range(2)]
+    for name in ("hot", "large"):
+        create(clients[0], name)
+    assert cluster.command("throttle", "on", "hot").returncode == 0
+    keys, busiest = cycle(keys_of_one_range(21)), [0.0]
+
+    def write_hot_range() -> list[int]:
+        for client in clients * 10:
+            with suppress(ClientError):
+                client.put_item(TableName="hot", Item=next(keys))
+        busiest.extend(one.operations_per_s for one in leaders(cluster))
+        return reasons(cluster)
+
+    assert wait_until(write_hot_range, timeout_s=40, what="a split")[0] == pb.SPLIT_BY_THROTTLING
+    assert max(busiest) > 0
+    items = [{"pk": {"S": str(number)}, "text": {"S": "x" * 3500}} for number in range(200)]
+    for first in range(0, len(items), 25):
+        writes = [{"PutRequest": {"Item": item}} for item in items[first : first + 25]]
+        assert not clients[0].batch_write_item(RequestItems={"large": writes})["UnprocessedItems"]
+    wait_until(lambda: len(reasons(cluster)) == 3, timeout_s=40, what="three splits")
+    assert reasons(cluster)[-1] == pb.SPLIT_BY_SIZE
+    assert clients[1].scan(TableName="large", Select="COUNT", ConsistentRead=True)["Count"] == len(items)
+    wait_until(
+        lambda: not any(one.awaits_placement for one in cluster.layout().partitions), timeout_s=40, what="placed"
+    )
+    assert all(one.size_bytes for one in leaders(cluster))
+    assert "partitions.count_max is 4" in cluster.command("partition", "split", "1").stderr
