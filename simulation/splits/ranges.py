@@ -33,12 +33,18 @@ class RangeChecks:
         self._ranges: dict[int, tuple[bytes, bytes]] = {}
         # The leader of the highest term of each group.
         self._leaders: dict[int, tuple[int, str, Replica]] = {}
+        # By group and source, the last index change that the group has been fed, and the same as of a child's birth.
+        self._fed: defaultdict[int, dict[int, int]] = defaultdict(dict)
+        self._fed_at_birth: dict[int, dict[int, int]] = {}
         # By node, the children that it has had, and those that it has not opened again since it lost its disk.
         self._held: defaultdict[str, set[int]] = defaultdict(set)
         self._lost: defaultdict[str, set[int]] = defaultdict(set)
 
     def applied(self, group_id: int, entry: log_pb2.LogEntry) -> None:
         """Take an entry when the first replica applies it."""
+        for feed in entry.feeds:
+            fed = self._fed[group_id]
+            fed[feed.source] = max(fed.get(feed.source, 0), feed.index_changes[-1].sequence)
         if entry.split.child:
             self._split(group_id, entry.split)
         elif group_id in self._ranges:
@@ -54,11 +60,12 @@ class RangeChecks:
         if split.child in self._ranges or split.end != end or not first < split.first_hash < (end or _ALL_KEYS[1]):
             raise self._world.violation(f"group {parent} has the range {first!r} to {end!r}, and splits by {split}")
         self.children[split.child] = parent
+        self._fed[split.child], self._fed_at_birth[split.child] = dict(self._fed[parent]), dict(self._fed[parent])
         self._ranges[parent], self._ranges[split.child] = (first, split.first_hash), (split.first_hash, end)
         self._world.tell(f"partition {parent} splits off {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
-        """A child serves only when its parent's leader no longer serves those hashes, unless that one is deposed."""
+        """A child's leader serves no hash that its parent's newest leader serves, and continues its parent's feeds."""
         group_id, term = replica.group.group_id, replica.group.term
         if group_id not in self._leaders or self._leaders[group_id][0] < term:
             self._leaders[group_id] = term, node_id, replica
@@ -67,6 +74,9 @@ class RangeChecks:
             is_serving = parent.group.is_ready_leader and parent.group.term == parent_term
             if is_serving and is_in_range(replica.state.lineage.first_hash, parent.state.lineage):
                 raise self._world.violation(f"group {group_id} on {node_id} and its parent on {parent_node} overlap")
+            for source, sequence in self._fed_at_birth[group_id].items():
+                if replica.state.feed_position(source) < sequence:
+                    raise self._world.violation(f"group {group_id} would apply index changes again: those of {source}")
 
     def disk_lost(self, node_id: str) -> None:
         self._lost[node_id] |= self._held[node_id]

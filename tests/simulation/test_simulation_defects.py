@@ -161,7 +161,7 @@ def forget_feed_positions(patch: Patch) -> None:
         original(self, prefix, feed)
         self.feed_positions[feed.source] = max(before, self.feed_positions[feed.source])
 
-    def feed_arrived(self: Any, sender: str, message: PartitionMessage) -> None:
+    def feed_arrived(self: Any, sender: str, message: PartitionMessage, _is_splitting: bool) -> None:
         feed = log_pb2.IndexFeed.FromString(message.body)
         self._propose_own(
             log_pb2.LogEntry(feeds=[feed]), lambda committed: self._answer(sender, feed.source, accepted=committed)

@@ -75,7 +75,7 @@ DEFECTS = [
         defect=leave_the_data_of_replicas_that_go,
         faults=(Fault.MOVE,),
         more=_LARGE,
-        found_as="of which it has no replica|is outside the log",
+        found_as="that no replica uses|of which it has no replica|is outside the log",
     ),
 ]
 

@@ -78,7 +78,7 @@ def purging_never_ends(patch: Patch) -> None:
 )
 def test_a_defect_is_found(monkeypatch: Patch, defect: Callable[[Patch], None], way: Encryption, found_as: str) -> None:
     defect(monkeypatch)
-    assert found_as in run_seed(first_seed(way), only=KIND).violation
+    assert found_as in run_seed(first_seed(way), only=KIND, splits=False).violation
 
 
 def checks_of(*states: pb.EncryptionState) -> PlaintextChecks:
@@ -132,8 +132,8 @@ def test_a_log_entry_from_before_the_root_key_may_stay_until_a_purge() -> None:
 
 
 def test_the_user_goes_on_when_a_router_dies_before_it_has_begun_a_call() -> None:
-    assert not run_seed(82140392).violation
+    assert not run_seed(82140392, splits=False).violation
 
 
 def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_source() -> None:
-    assert not run_seed(6000279, only="everything").violation
+    assert not run_seed(6000279, only="everything", splits=False).violation

@@ -28,7 +28,7 @@ SEED = 7
 
 @pytest.fixture(scope="module")
 def shared_run() -> Iterator[EverythingRun]:
-    run = EverythingRun(SEED)
+    run = EverythingRun(SEED, splits=False)
     try:
         with limited(run.knobs):
             run.execute()
@@ -123,7 +123,7 @@ def test_defects_in_triggers_and_expiry_are_found_by_the_same_seed(monkeypatch: 
     """A failed call counts as delivered, and items expire ten seconds early."""
     monkeypatch.setattr(Lane, "fail", lambda lane, _failure, _now_s: lane.finish(len(lane.batch())))
     monkeypatch.setattr(expiry, "_lies_before", lambda text, now_s: int(text) < now_s + 10)
-    run = EverythingRun(SEED)
+    run = EverythingRun(SEED, splits=False)
     run.table.patience_s = 15
     try:
         with limited(run.knobs), pytest.raises(Violation) as raised:

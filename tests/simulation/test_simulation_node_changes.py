@@ -51,7 +51,7 @@ def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest
 
 def test_the_operator_removes_a_node_when_too_many_are_gone_to_be_replaced_automatically() -> None:
     # Two of five machines, in two zones, are gone before the cluster has marked either as lost.
-    report = run.run_seed(82140398)
+    report = run.run_seed(82140398, splits=False)
     assert not report.violation
     assert report.losses == 2
 

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
 
 @pytest.fixture(scope="module")
 def eventual() -> Report:
-    return run_seed(31, only="regions")
+    return run_seed(31, only="regions", splits=False)
 
 
 def test_regions_become_equal_though_replicas_are_lost_outboxes_trimmed_and_versions_dropped(eventual: Report) -> None:
@@ -30,7 +30,7 @@ def test_regions_become_equal_though_replicas_are_lost_outboxes_trimmed_and_vers
 
 
 def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
-    command = [sys.executable, "-m", "simulation", "--regions", "--seed", str(eventual.seed)]
+    command = [sys.executable, "-m", "simulation", "--regions", "--splits", "0", "--seed", str(eventual.seed)]
     environment = {**os.environ, "PYTHONHASHSEED": "4242"}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
     assert done.stdout.split()[-1] == eventual.digest
@@ -38,10 +38,10 @@ def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
 
 def test_a_region_that_is_given_up_on_old_verdicts_is_found_to_lose_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The defect: it is enough that each replica has missed the removed one at some time."""
-    control = run_seed(8, only="regions")
+    control = run_seed(8, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
-    assert "superseded by" in run_seed(8, only="regions").violation
+    assert "superseded by" in run_seed(8, only="regions", splits=False).violation
 
 
 def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
@@ -55,7 +55,7 @@ def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
     monkeypatch.setattr(horizon, "_is_settled", always)
     monkeypatch.setattr(run, "BOUND_S", 40.0)
     # An item differs either from its newest write or between two regions, depending on who forgot the version.
-    violation = run_seed(eventual.seed, only="regions").violation
+    violation = run_seed(eventual.seed, only="regions", splits=False).violation
     assert re.search(r"its largest version|is \w+ in [\w-]+, and \w+ in ", violation), violation
 
 

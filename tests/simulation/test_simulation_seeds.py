@@ -39,7 +39,17 @@ def test_a_mixed_batch_has_every_kind_of_run(
     assert kinds == (
         "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
     )
-    for count in ("crashes", "records", "restores", "joins", "drains", "losses", "added", "delivered_records_checked"):
+    for count in (
+        "crashes",
+        "records",
+        "restores",
+        "splits",
+        "joins",
+        "drains",
+        "losses",
+        "added",
+        "delivered_records_checked",
+    ):
         assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
 
 
@@ -50,7 +60,7 @@ def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Ca
     assert not [f"make sim SEED={report.seed}: {report.violation}" for report in reports if report.violation]
     totals = {
         name: sum(report.counts[name] for report in reports)
-        for name in ("events", "answered", "unknown", "elections", "crashes", "snapshots", "undecided")
+        for name in ("events", "answered", "unknown", "elections", "crashes", "snapshots", "splits", "undecided")
     }
     measured(f"simulation: {len(reports)} ordinary seeds, {totals}")
     # A simulation in which nothing happens proves nothing.
@@ -59,6 +69,7 @@ def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Ca
     assert totals["unknown"] > len(reports)
     assert totals["crashes"] > len(reports)
     assert totals["snapshots"] > 0
+    assert totals["splits"] > len(reports) // 2
     assert totals["undecided"] == 0
     assert {fault for report in reports for fault in report.faults} >= {fault.value for fault in Fault}
     assert len({report.digest for report in reports}) == len(reports)
@@ -178,4 +189,4 @@ def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns
 
 def test_indexes_are_judged_when_every_replica_has_the_last_transaction() -> None:
     """A follower that is behind has no changes to feed, and items that are older than the index."""
-    assert run_seed(1550, only="transactions").violation == ""
+    assert run_seed(1550, only="transactions", splits=False).violation == ""

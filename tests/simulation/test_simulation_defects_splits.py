@@ -1,0 +1,322 @@
+"""The traps of a split in storage, the range rule, request ids, global indexes and lifecycles: a seed finds each."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of, nothing
+
+from node.background import lifecycle
+from node.background.tables import TableDaemon
+from node.indexing.cluster import CatalogCluster
+from node.indexing.incoming import IncomingFeeds
+from node.leader import leadership, reads
+from node.machine import splits
+from node.machine.generation import STATE_FAMILIES, Generation, ranges_around
+from node.machine.lineage import Lineage
+from node.machine.state import PartitionState
+from node.splitting import births
+from node.storage import keyspace
+from replication.rebuild import clear_mark
+from router.routing.partition_map import PartitionMap
+from router.routing.pending import Pending
+from router.routing.state import RoutingState
+from simulation.knobs import ROUTERS, Fault, IndexLimits, Load, draw_knobs, with_splits
+from simulation.run import run_seed
+from simulation.workloads.registers import Registers
+from topology.moves import find
+from topology.splits import founding_ring
+from wire import data_pb2, log_pb2
+
+pytestmark = pytest.mark.simulation
+
+
+# ---------------------------------------------------------------------- storage
+def erase_the_prefix_when_moving_away(patch: Patch) -> None:
+    """A replica that leaves a node deletes all generations of its group, with the rows of its children."""
+    original = PartitionState.delete
+
+    def delete(self: Any) -> None:
+        original(self)
+        for family in STATE_FAMILIES:
+            self._store.delete_range(family, *keyspace.group_range(self.group_id))
+
+    patch.setattr(PartitionState, "delete", delete)
+
+
+def erase_the_prefix_for_a_snapshot(patch: Patch) -> None:
+    """A replica that installs a snapshot deletes its old generation as a whole."""
+    patch.setattr(Generation, "delete_own_share", Generation.delete)
+
+
+def erase_the_prefix_at_a_restart(patch: Patch) -> None:
+    """A replica that starts takes an old generation for a leftover, although its child still has rows there."""
+
+    def delete_leftovers(self: Any, current: Generation) -> None:
+        for start, end in ranges_around(self.group_id, [current.prefix]):
+            for family in STATE_FAMILIES:
+                self._store.delete_range(family, start, end)
+
+    patch.setattr(PartitionState, "_delete_leftovers", delete_leftovers)
+
+
+def drop_the_rows_of_relatives(patch: Patch) -> None:
+    """A partition that drops a table deletes its rows under the whole shared prefix."""
+
+    def stored_range(self: Lineage, head: bytes) -> tuple[bytes, bytes]:
+        return self.rows_prefix + head, keyspace.after(self.rows_prefix + head)
+
+    patch.setattr(Lineage, "stored_range", stored_range)
+
+
+def keep_the_share_of_a_replica_that_left(patch: Patch) -> None:
+    """A replica that stops using a shared prefix deletes nothing under it."""
+    patch.setattr(Generation, "delete_own_share", lambda _self: None)
+
+
+def forget_the_rebuild_mark(patch: Patch) -> None:
+    """A node that replays the Split entry after losing its disk starts the child as if it had never had it."""
+    original = births.begin_group
+
+    def begin_group(store: Any, group_id: int, *more: Any) -> None:
+        original(store, group_id, *more)
+        clear_mark(store, group_id)
+
+    patch.setattr(births, "begin_group", begin_group)
+
+
+# ---------------------------------------------------------------------- the range rule
+def write_moved_keys(patch: Patch) -> None:
+    """A parent evaluates the writes that an old map sends to it."""
+    patch.setattr(leadership, "is_moved", lambda _lineage, _operation: False)
+
+
+def read_moved_keys(patch: Patch) -> None:
+    """A parent answers the strong reads that an old map sends to it."""
+    patch.setattr(reads, "is_moved", lambda _lineage, _operation: False)
+
+
+def route_by_the_founding_map(patch: Patch) -> None:
+    """No defect for single items: routers send every operation to its founding partition first."""
+    original = PartitionMap.__init__
+
+    def init(self: Any, catalog: Any) -> None:
+        original(self, catalog)
+        self.locate = founding_ring(catalog).locate
+
+    patch.setattr(PartitionMap, "__init__", init)
+
+
+def expire_the_rows_of_the_child(patch: Patch) -> None:
+    """The sweep reads all rows under the prefix, and the parent trusts it. Either half alone does no harm."""
+    is_moved = leadership.is_moved
+    patch.setattr(leadership, "is_moved", lambda lineage, one: one.kind != data_pb2.EXPIRE and is_moved(lineage, one))
+    patch.setattr(Lineage, "clamp", lambda _self, start, end: (start, end))
+
+
+def add_expired_items(patch: Patch) -> None:
+    """No defect: there is one more table, whose items expire while the partitions split."""
+    original = Registers.setup
+
+    async def setup(self: Registers) -> None:
+        await original(self)
+        await self.make_table("expiring", ("k",))
+        specification = {"TableName": "expiring", "TimeToLiveSpecification": {"Enabled": True, "AttributeName": "t"}}
+        await self.insist_at(ROUTERS[0], "UpdateTimeToLive", specification)
+        until = {"N": str(self.clients.routers[ROUTERS[0]].clock.wall_ms() // 1000 - 60)}
+        puts = [{"PutRequest": {"Item": {"k": {"S": str(number)}, "t": until}}} for number in range(25)]
+        await self.insist_at(ROUTERS[0], "BatchWriteItem", {"RequestItems": {"expiring": puts}})
+
+    patch.setattr(Registers, "setup", setup)
+
+
+def refuse_moved_keys(patch: Patch) -> None:
+    """A router passes MOVED on to its client as an error, instead of following the key."""
+    patch.setattr(Pending, "follow", lambda _self, _moved, _new_id: False)
+
+
+# ---------------------------------------------------------------------- request ids
+def repeat_at_the_child(patch: Patch) -> None:
+    """A router whose map has changed repeats a write in doubt at the key's new owner."""
+    original = RoutingState.map_changed
+
+    def map_changed(self: Any, partition_map: Any, now_s: float) -> None:
+        original(self, partition_map, now_s)
+        for _, pending in self._delayed:
+            if pending.in_doubt and pending.kind == data_pb2.UPDATE:
+                owner = partition_map.locate(pending.key[:16])
+                if owner != pending.partition:
+                    pending.moved_from, pending.partition, pending.term = pending.partition, owner, 0
+
+    patch.setattr(RoutingState, "map_changed", map_changed)
+
+
+def judge_a_retry_at_the_child(patch: Patch) -> None:
+    """A child evaluates a client's write that is older than itself, without asking its parent."""
+    patch.setattr(leadership, "must_ask_parent", lambda _lineage, _operation: False)
+
+
+# ---------------------------------------------------------------------- global indexes and lifecycles
+def delay_index_changes(patch: Patch) -> None:
+    """No defect: index changes wait in their outboxes for a while, so that every split finds some there."""
+    patch.setattr(CatalogCluster, "index_delay_ms", property(lambda _self: 800))
+
+
+def feed_before_the_parent(patch: Patch) -> None:
+    """A child sends its index changes while older ones are still in its parent's outbox."""
+    patch.setattr(PartitionState, "has_delivered_for", lambda _self, _child: True)
+
+
+def accept_part_of_a_feed(patch: Patch) -> None:
+    """A target applies the changes that are still its own, and leaves out those of its children."""
+    original = IncomingFeeds.arrived
+
+    def arrived(self: Any, sender: str, message: Any, is_splitting: bool) -> None:
+        feed = log_pb2.IndexFeed.FromString(message.body)
+        own = [change for change in feed.index_changes if not self._state.lineage.has_moved(change.key)]
+        if own:
+            message.body = log_pb2.IndexFeed(source=feed.source, index_changes=own).SerializeToString()
+        original(self, sender, message, is_splitting)
+
+    patch.setattr(IncomingFeeds, "arrived", arrived)
+
+
+def start_without_feed_positions(patch: Patch) -> None:
+    """A child does not know which changes its parent has applied."""
+    original = splits._create_child
+
+    def create_child(parent: Generation, split: log_pb2.Split, streams: Any) -> None:
+        original(parent, split, streams)
+        for source in parent.indexes.feed_positions:
+            key = keyspace.prefix(split.child, keyspace.FIRST_GENERATION) + keyspace.feed_key(source)
+            parent.store.delete(STATE_FAMILIES[0], key)
+
+    patch.setattr(splits, "_create_child", create_child)
+
+
+def delay_new_children(patch: Patch) -> None:
+    """No defect: a child does nothing about tables and indexes until its node's catalog has it."""
+    original = TableDaemon._led_partitions
+
+    def led_partitions(self: Any) -> list[tuple[int, PartitionState]]:
+        catalog = self._host.catalog
+        return [pair for pair in original(self) if catalog is None or find(catalog, pair[0]) is not None]
+
+    patch.setattr(TableDaemon, "_led_partitions", led_partitions)
+
+
+def count_progress_without_the_child(patch: Patch) -> None:
+    """A parent reports its progress with tables and indexes before the catalog has its child."""
+    original = TableDaemon._own_report
+
+    def own_report(self: Any) -> data_pb2.NodeReport:
+        report = original(self)
+        for group_id, state in self._led_partitions():
+            if any(split.parent == group_id for split in report.splits):
+                lifecycle.add_progress(report, self._unsettled, group_id, state)
+        return report
+
+    patch.setattr(TableDaemon, "_own_report", own_report)
+
+
+_SPLITS = {"splits": 6, "split_report_delay_s": 0.5, "faults_end_s": 4.0, "padding_bytes": 0, "uses_sdk": False}
+_FAST = _SPLITS | {"sync_s": 0.001, "slow_sync_probability": 0.0, "replica_delay_ms": 0, "client_timeout_s": 4.0}
+_STATE_DIFFERS = "another state than elsewhere"
+
+_CALM = Defect(
+    defect=nothing,
+    amid=add_expired_items,
+    more=_FAST | {"faults": (), "ttl_sweep_interval_ms": 3500, "request_rate": 20.0, "operation_ms": 3000},
+    found_as="",
+)
+_DROPPING = Defect(
+    defect=nothing,
+    amid=delay_new_children,
+    loads=(Load.TABLES,),
+    faults=(Fault.CLOCK_RATE,),
+    more=_FAST | {"split_report_delay_s": 3.0, "splits": 4, "request_rate": 50.0, "faults_end_s": 3.0},
+    found_as="",
+)
+_MOVING = Defect(
+    defect=nothing,
+    faults=(Fault.MOVE, Fault.MOVE, Fault.KILL, Fault.RESTART_ALL),
+    more=_FAST | {"machines": 5, "fault_interval_s": 0.25, "faults_end_s": 6.0, "request_rate": 40.0},
+    replication={"log_entries_kept": 2, "snapshot_chunk_bytes": 64 << 10},
+    found_as=_STATE_DIFFERS,
+)
+_REPEATING = Defect(
+    defect=nothing,
+    amid=lose_answers,
+    loads=(Load.COUNTERS,),
+    faults=(Fault.ROUTER_RESET,),
+    more=_FAST | {"request_memory_ms": 60_000, "requests_max": 1 << 16, "operation_ms": 3000},
+    found_as="not linearizable",
+)
+_INDEXING = Defect(
+    defect=nothing,
+    amid=delay_index_changes,
+    loads=(Load.INDEXES,),
+    faults=(Fault.CLOCK_RATE,),
+    more=_FAST
+    | {"request_rate": 20.0, "index_wait_ms": 0, "adds_index": False, "index_limits": IndexLimits(batch_records_max=4)},
+    found_as="differs from the items",
+)
+
+DEFECTS = [
+    replace(_MOVING, defect=erase_the_prefix_when_moving_away),
+    replace(_MOVING, defect=erase_the_prefix_for_a_snapshot),
+    replace(_MOVING, defect=erase_the_prefix_at_a_restart),
+    replace(_MOVING, defect=keep_the_share_of_a_replica_that_left, found_as="that no replica uses"),
+    replace(_DROPPING, defect=drop_the_rows_of_relatives, found_as=_STATE_DIFFERS),
+    replace(_CALM, defect=write_moved_keys, found_as="writes a key outside its range"),
+    replace(_CALM, defect=expire_the_rows_of_the_child, found_as="writes a key outside its range"),
+    replace(_CALM, defect=refuse_moved_keys, found_as="failed without any fault"),
+    replace(_DROPPING, defect=count_progress_without_the_child, found_as="which is gone"),
+    replace(
+        _MOVING,
+        defect=read_moved_keys,
+        amid=route_by_the_founding_map,
+        loads=(Load.COUNTERS,),
+        found_as="not linearizable",
+    ),
+    replace(_REPEATING, defect=repeat_at_the_child),
+    replace(
+        _REPEATING,
+        defect=judge_a_retry_at_the_child,
+        more=_REPEATING.more | {"uses_sdk": True, "client_timeout_s": 0.5},
+    ),
+    replace(_INDEXING, defect=feed_before_the_parent),
+    replace(_INDEXING, defect=accept_part_of_a_feed),
+    replace(_INDEXING, defect=start_without_feed_positions, found_as="would apply index changes again"),
+    Defect(
+        defect=forget_the_rebuild_mark,
+        faults=(Fault.LOST_DISK,),
+        more=_FAST | {"splits": 3, "fault_interval_s": 1.0, "faults_end_s": 12.0, "request_rate": 4.0},
+        replication={"log_entries_kept": 10_000, "log_bytes_kept": 1 << 24},
+        found_as="opens it without a rebuild",
+    ),
+]
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("case", DEFECTS, ids=name_of)
+def test_the_simulation_finds_a_defect_of_splits(monkeypatch: pytest.MonkeyPatch, case: Defect) -> None:
+    must_be_caught(monkeypatch, case)
+
+
+def test_half_of_the_seeds_split_unless_that_is_forced_or_forbidden() -> None:
+    drawn = draw_knobs(random.Random(1))
+    assert 170 < sum(bool(with_splits(drawn, seed).splits) for seed in range(400)) < 230
+    assert all(with_splits(drawn, seed, True).splits for seed in range(20))
+    assert all(with_splits(drawn, seed, False) == drawn for seed in range(20))
+
+
+def test_splits_without_other_faults_fail_no_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    loads = (Load.COUNTERS, Load.INDEXES, Load.TRANSACTIONS)
+    replace(_CALM, amid=nothing, loads=loads).shape_clusters(monkeypatch)
+    report = run_seed(1)
+    assert report.violation == ""
+    assert report.splits >= 3
