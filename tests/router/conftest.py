@@ -14,8 +14,11 @@ import pytest
 from dynamo.indexes import IndexKind
 from dynamo.records import encode_record, record_size
 from dynamo.values import canonical_item, item_size
+from node.machine.lineage import Lineage
 from node.ranges import RangeReader, TableGone
+from node.splitting.range_rule import is_moved
 from node.storage import keyspace
+from node.storage.memory import MemoryStore
 from router.access.authorizer import Authorizer
 from router.capacity.gate import Gate
 from router.capacity.meter import Meter
@@ -51,6 +54,7 @@ class MemoryRows:
     def __init__(self) -> None:
         self.dropped_tables: set[int] = set()
         self.rows: dict[bytes, bytes] = {}
+        self.lineage = Lineage(MemoryStore(), b"")
 
     def get(self, logical_key: bytes) -> bytes | None:
         return self.rows.get(logical_key)
@@ -87,7 +91,7 @@ class StoreBench:
         self._random = random.Random(1)
 
     def _services_of(self, operations: Operations) -> Services:
-        meter = Meter(self.copy, CapacitySettings(), random.Random(1).random)
+        self.meter = meter = Meter(self.copy, CapacitySettings(), random.Random(1).random)
         services = Services(
             port=self,
             capacity=Gate(self._replaced.get("port", self), self.copy, meter),
@@ -182,6 +186,17 @@ class StoreBench:
         for partition in self.partitions.values():
             partition.rows.clear()
 
+    def split(self, parent: int, first_hash: bytes) -> int:
+        """Give a partition's rows from a hash on to a child, and return its id. The router is not told."""
+        child, kept = len(self.partitions) + 1, self.partitions[parent]
+        self.partitions[child] = MemoryRows()
+        for key in [key for key in kept.rows if keyspace.without_table(key) >= first_hash]:
+            self.partitions[child].rows[key] = kept.rows.pop(key)
+        kept.lineage.record.end = first_hash
+        kept.lineage.record.children.add(child=child, first_hash=first_hash)
+        kept.lineage.save()
+        return child
+
     def _rows_of(self, key: bytes) -> dict[bytes, bytes]:
         partition_map = self.copy.partition_map
         assert partition_map is not None
@@ -246,8 +261,18 @@ class StoreBench:
             failure = self.refuse.get(operation.partition)
             if failure is not None:
                 pending.give_up(failure)
+            elif operation.partition and is_moved(self.partitions[operation.partition].lineage, operation):
+                self._redirect(pending)
             else:
                 pending.complete(self._serve(operation))
+
+    def _redirect(self, pending: Pending) -> None:
+        moved = data_pb2.Moved.FromString(self.partitions[pending.partition].lineage.moved)
+        self.copy.learn_split(pending.partition, moved)
+        if pending.follow(moved, 0):
+            self.submit(pending)
+        else:
+            pending.give_up(Failure.MOVED)
 
     def _serve(self, operation: data_pb2.Operation) -> data_pb2.Result:
         if operation.kind == data_pb2.CATALOG_READ:

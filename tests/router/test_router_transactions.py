@@ -212,9 +212,11 @@ def test_a_router_knows_the_tokens_that_it_carries(port: Port) -> None:
 
 # ---------------------------------------------------------------------------------------------- reads
 def look(port: Port, partition: int, time: int, status: int = data_pb2.OK) -> None:
-    results = [data_pb2.Result(id=partition - 1, status=status, item=b"%d" % time)]
+    pending = port.take(data_pb2.READ_TOGETHER, partition)
+    (action,) = data_pb2.Transaction.FromString(pending.item).actions
+    results = [data_pb2.Result(id=action.id, status=status, item=b"%d" % time)]
     answer = data_pb2.TransactionAnswer(vote=YES, time=time, actions=results)
-    port.take(data_pb2.READ_TOGETHER, partition).complete(data_pb2.Result(item=answer.SerializeToString()))
+    pending.complete(data_pb2.Result(item=answer.SerializeToString()))
 
 
 def look_again(port: Port, partition: int, status: int = data_pb2.OK) -> int:
@@ -261,6 +263,85 @@ def test_one_leader_is_asked_for_all_items_and_two_rounds_follow_if_it_cannot(po
         assert (port.ending, port.waiting, port.outcomes[0].results[1].item) == (Ending.COMMITTED, [], b"found")
     else:
         assert [(one.kind, one.deadline_s) for one in port.waiting] == [(data_pb2.READ_TOGETHER, 1.5)] * 2
+
+
+# ---------------------------------------------------------------------------------------------- splits
+def split_first_partition(port: Port, kind: int) -> None:
+    """Its item now belongs to partition 3."""
+    port.owners[0] = 3
+    port.take(kind, 1).give_up(Failure.MOVED)
+
+
+def test_a_moved_vote_is_retried_under_a_new_id_once_the_other_locks_are_free(port: Port) -> None:
+    write(port, TOKEN)
+    first_id = port.waiting[0].key
+    late = port.take(data_pb2.TRANSACT, 2)
+    split_first_partition(port, data_pb2.TRANSACT)
+    late.complete(data_pb2.Result(item=data_pb2.TransactionAnswer(vote=YES, time=NOW + 9).SerializeToString()))
+    assert port.kinds == [(data_pb2.TRANSACTION_END, 2)]
+    assert port.end(2) == 0
+    for vote in port.waiting:
+        request = data_pb2.Transaction.FromString(vote.item)
+        # The first partition keeps the token, which has the hash of its item.
+        assert (request.partitions, request.token.key) == ([3, 2], bytes(16) + TOKEN.key)
+        assert request.id == vote.key != first_id
+    port.vote(3, YES, NOW + 1)
+    port.vote(2, YES, NOW + 2)
+    assert (port.end(3), port.end(2)) == (NOW + 3, NOW + 3)
+    assert [outcome.ending for outcome in port.outcomes] == [Ending.COMMITTED]
+
+
+def test_two_moved_votes_cause_one_retry(port: Port) -> None:
+    write(port)
+    split_first_partition(port, data_pb2.TRANSACT)
+    port.owners[1] = 4
+    port.take(data_pb2.TRANSACT, 2).give_up(Failure.MOVED)
+    port.end(2)
+    assert port.kinds == [(data_pb2.TRANSACT, 3), (data_pb2.TRANSACT, 4)]
+
+
+def test_a_failed_condition_is_not_reported_before_the_child_has_checked_the_token(port: Port) -> None:
+    write(port, TOKEN)
+    port.vote(2, NO, actions=failed(1))
+    split_first_partition(port, data_pb2.TRANSACT)
+    port.time_passes()
+    port.vote(2, NO, actions=failed(1))
+    port.vote(3, NO, **done())
+    # The earlier transaction is ended where it was voted on.
+    assert (port.end(1), port.end(2)) == (NOW - 5, NOW - 5)
+    assert [outcome.ending for outcome in port.outcomes] == [Ending.REPEATED]
+
+
+def test_a_moved_transaction_that_cannot_be_cancelled_in_time_has_had_no_effect(port: Port) -> None:
+    write(port)
+    split_first_partition(port, data_pb2.TRANSACT)
+    end = port.take(data_pb2.TRANSACTION_END, 2)
+    assert end.deadline_s == port.take(data_pb2.TRANSACT, 2).deadline_s
+    end.give_up(Failure.UNKNOWN)
+    assert [(one.ending, one.failure) for one in port.outcomes] == [(Ending.FAILED, Failure.NOT_DONE)]
+    assert port.kinds == []
+
+
+@pytest.mark.parametrize("is_colocated", [False, True])
+def test_a_read_whose_watch_a_split_has_ended_is_repeated_at_the_child(port: Port, is_colocated: bool) -> None:
+    reader = TransactionReader(port, port.random_bytes, port.locate, lambda _: is_colocated)
+    reader.read(actions(data_pb2.GET_STRONG), port.outcomes.append)
+    if is_colocated:
+        port.take(data_pb2.READ_COLOCATED, 1).complete(data_pb2.Result(status=data_pb2.TRANSACTION_CONFLICT))
+    look(port, 1, 5)
+    look(port, 2, 6)
+    look_again(port, 1, data_pb2.TRANSACTION_CONFLICT)
+    look_again(port, 2)
+    port.time_passes()
+    obsolete = port.take(data_pb2.READ_TOGETHER, 2)
+    split_first_partition(port, data_pb2.READ_TOGETHER)
+    obsolete.give_up(Failure.MOVED)
+    assert port.kinds == [(data_pb2.READ_TOGETHER, 3), (data_pb2.READ_TOGETHER, 2)]
+    look(port, 3, 7)
+    look(port, 2, 8)
+    assert (look_again(port, 3), look_again(port, 2)) == (7, 8)
+    assert [outcome.ending for outcome in port.outcomes] == [Ending.COMMITTED]
+    assert {place: result.item for place, result in port.outcomes[0].results.items()} == {0: b"7", 1: b"8"}
 
 
 def test_actions_are_framed_as_protobuf_does() -> None:

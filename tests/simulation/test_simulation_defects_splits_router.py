@@ -1,0 +1,263 @@
+"""Clients notice nothing of a split, and the simulation finds each trap for batches, scans, counts and transactions."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from defect_support import Defect, Patch, must_be_caught, name_of
+
+from node import range_slices
+from node.leader import leadership, transaction_judges
+from node.leader.locks import Locks
+from node.leader.transactions import Transactions
+from node.machine.state import PartitionState
+from node.splitting import range_rule
+from router import limits
+from router.operations import batch, batch_write, items, query, scan_merge, table_counts
+from router.routing.pending import Failure
+from router.transactions import reading, writing
+from simulation import protocol, workloads
+from simulation.knobs import ROUTERS, Load
+from simulation.workloads.base import WORKERS, Workload
+from simulation.world import Violation
+from wire import data_pb2
+
+pytestmark = pytest.mark.simulation
+
+TABLE = "steady"
+KEYS = [f"k{number:02}" for number in range(6 * WORKERS)]
+SEEDS = range(1, 1000)
+
+
+def wrap(patch: Patch, owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
+    """Replace a function with `wrapper`, which gets the original as its first argument."""
+    original = getattr(owner, name)
+    patch.setattr(owner, name, lambda *arguments: wrapper(original, *arguments))
+
+
+# ---------------------------------------------------------------------------------------------- whole clusters
+class Steady(Workload):
+    """Overwrites and reads a fixed set of items. Nothing breaks in its runs, so no request may fail."""
+
+    name = "steady"
+    # The only kind of request that it makes, so that this kind is the one that runs into each split.
+    only = ""
+
+    async def setup(self) -> None:
+        await self.make_table(TABLE, ("k",))
+        self._values = dict.fromkeys(KEYS, "0")
+        await self._write(0, KEYS, "0")
+        for router_id in ROUTERS:
+            await self.insist_at(router_id, "GetItem", {"TableName": TABLE, "Key": {"k": {"S": KEYS[0]}}})
+
+    async def step(self, worker: int, draw: random.Random) -> None:
+        match self.only or draw.choice(("batch", "scan", "count", "query")):
+            case "batch":
+                await self._write(worker, KEYS[worker::WORKERS], str(draw.random()))
+            case "scan":
+                await self._scan(worker, draw.choice((1, 2)), draw.choice((7, 100)))
+            case "count":
+                count = (await self._must(worker, "DescribeTable"))["Table"]["ItemCount"]
+                # Zero is what the router counted before the items were written.
+                self._expect("a count", count or len(KEYS), len(KEYS))
+            case "query":
+                key = {":k": {"S": draw.choice(KEYS)}}
+                page = await self._must(worker, "Query", KeyConditionExpression="k = :k", ExpressionAttributeValues=key)
+                self._expect("a query", page["Count"], 1)
+
+    async def _must(self, worker: int, action: str, **request: Any) -> dict[str, Any]:
+        answer = await self.ask(
+            worker, action, request if "RequestItems" in request else {"TableName": TABLE} | request
+        )
+        if not answer.is_ok or answer.body.get("UnprocessedItems"):
+            raise self.violation(f"{action} fails: {answer}")
+        return answer.body
+
+    def _expect(self, what: str, found: object, expected: object) -> None:
+        if found != expected:
+            raise self.violation(f"{what} returns {found} instead of {expected}")
+
+    async def _write(self, worker: int, keys: list[str], value: str) -> None:
+        puts = [{"PutRequest": {"Item": {"k": {"S": key}, "v": {"S": value}}}} for key in keys]
+        await self._must(worker, "BatchWriteItem", RequestItems={TABLE: puts})
+        self._values |= dict.fromkeys(keys, value)
+
+    async def _scan(self, worker: int, segments: int, limit: int) -> dict[str, str]:
+        found = []
+        for segment in range(segments):
+            request = {"Segment": segment, "TotalSegments": segments, "Limit": limit, "ConsistentRead": limit > 7}
+            while True:
+                page = await self._must(worker, "Scan", **request)
+                found += [(item["k"]["S"], item["v"]["S"]) for item in page["Items"]]
+                if "LastEvaluatedKey" not in page:
+                    break
+                request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        self._expect("a scan", sorted(key for key, _ in found), KEYS)
+        return dict(found)
+
+    async def finish(self) -> None:
+        self._expect("the last scan", await self._scan(0, 1, 100), self._values)
+
+    def judge(self) -> None:
+        """Every response has been checked on arrival."""
+
+
+def steady(defect: Callable[[Patch], None], found_as: str, only: str = "") -> Defect:
+    def amid(patch: Patch) -> None:
+        patch.setitem(workloads._WORKLOADS, Load.REGISTERS, Steady)
+        patch.setattr(Steady, "only", only)
+        patch.setattr(limits, "COUNT_INTERVAL_MS_MIN", 0)
+        patch.setattr(limits, "COUNT_REST_FACTOR", 0)
+
+    calm = {"fault_interval_s": 1e9, "faults_end_s": 4.0, "request_rate": 30.0, "client_timeout_s": 10.0}
+    return Defect(defect=defect, found_as=found_as, amid=amid, more=calm | {"splits": 4, "split_report_delay_s": 1.0})
+
+
+def batch_is_not_regrouped(patch: Patch) -> None:
+    patch.setattr(batch_write._WritePart, "give_up", batch.BatchPart.give_up)
+
+
+def query_is_not_readdressed(patch: Patch) -> None:
+    patch.setattr(query._QueryPending, "give_up", items.ItemPending.give_up)
+
+
+def parent_says_that_the_range_is_at_its_end(patch: Patch) -> None:
+    patch.setattr(range_slices, "is_moved", lambda _lineage, _operation: False)
+
+
+def scan_is_cut_anew_from_its_start(patch: Patch) -> None:
+    def moved(original: Any, self: Any, ask: Any, cut: Any) -> Any:
+        return original(self, ask, lambda _start, end: cut(self.slices[0].start, end))
+
+    wrap(patch, scan_merge.ScanMerge, "moved", moved)
+
+
+def count_skips_a_partition_that_has_split(patch: Patch) -> None:
+    def moved(self: Any, run: Any, part: Any) -> None:
+        self.received(run, part, data_pb2.Result(status=data_pb2.OK), 0.0)
+
+    patch.setattr(table_counts.TableCounts, "moved", moved)
+
+
+CASES = [
+    steady(batch_is_not_regrouped, "BatchWriteItem fails", "batch"),
+    steady(query_is_not_readdressed, "Query fails", "query"),
+    steady(parent_says_that_the_range_is_at_its_end, "a scan returns", "scan"),
+    steady(scan_is_cut_anew_from_its_start, "a scan returns", "scan"),
+    steady(count_skips_a_partition_that_has_split, "a count returns", "count"),
+]
+
+
+@pytest.mark.parametrize("case", CASES, ids=name_of)
+def test_a_defect_in_requests_over_many_keys_is_found(monkeypatch: Patch, case: Defect) -> None:
+    must_be_caught(monkeypatch, case)
+
+
+# ---------------------------------------------------------------------------------------------- transactions
+def parent_votes_on_moved_items(patch: Patch) -> None:
+    def judge(original: Any, request: Any, partition: int, end: bytes) -> bool:
+        return len(request.partitions) == 1 and original(request, partition, end)
+
+    wrap(patch, transaction_judges, "has_moved_part", judge)
+
+
+def split_does_not_wait_for_open_transactions(patch: Patch) -> None:
+    patch.setattr(Transactions, "open_from", lambda _self, _first_hash: [])
+
+
+def transaction_ids_are_checked_like_keys(patch: Patch) -> None:
+    patch.setattr(range_rule, "KEYED", range_rule.KEYED | {data_pb2.TRANSACTION_END, data_pb2.TRANSACTION_ASK})
+
+
+def child_does_not_know_the_tokens_of_its_parent(patch: Patch) -> None:
+    def token(original: Any, self: Any, key: bytes, time: int) -> Any:
+        row = original(self, key, time)
+        return row if row is not None and row.partitions[0] == self.group_id else None
+
+    wrap(patch, PartitionState, "token", token)
+
+
+def moved_vote_is_a_failure(patch: Patch) -> None:
+    patch.setattr(writing._Vote, "give_up", lambda self, failure: self.transaction.vote_failed(self.key, failure))
+
+
+def retry_keeps_the_id(patch: Patch) -> None:
+    def moved(self: Any, transaction_id: bytes, _partition: int) -> None:
+        if not self._is_over:
+            with pytest.MonkeyPatch.context() as same:
+                same.setattr(self._writer, "new_id", lambda: transaction_id)
+                self._begin_again(None)
+
+    patch.setattr(writing._WriteTransaction, "moved", moved)
+
+
+def moved_read_is_a_failure(patch: Patch) -> None:
+    def failed(self: Any, _read_id: bytes, failure: Failure) -> None:
+        if not self._is_over:
+            self._finish(reading.Outcome(reading.Ending.FAILED, {}, failure))
+
+    patch.setattr(reading._Reading, "failed", failed)
+
+
+def parent_reads_moved_items_together(patch: Patch) -> None:
+    def is_moved(original: Any, lineage: Any, operation: Any) -> bool:
+        return operation.kind != data_pb2.READ_TOGETHER and original(lineage, operation)
+
+    wrap(patch, leadership, "is_moved", is_moved)
+
+
+def watches_outlive_the_split(patch: Patch) -> None:
+    patch.setattr(Locks, "end_watches_from", lambda _self, _first_hash: None)
+
+
+class BusyRun(protocol.Run):
+    """No faults, and many requests for an item that moves and one that stays. Reads are slow, so they span splits."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self._hot, self._calls_left = ["y1", "x2"], 100
+        faults = (self._copy, self._lose_answer, self._kill_router, self._elect, self._forget, self._wait)
+        self._events |= dict.fromkeys(faults, 0.0) | {self._begin: 0.3, self._split: 0.08, self._send_one: 6.0}
+
+    def _send_one(self) -> None:
+        router = self.draw.choice(self._routers)
+        if router.to_send:
+            pending = self.draw.choice(router.to_send)
+            if pending.kind != data_pb2.READ_TOGETHER or pending.partition == 1 or self.draw.random() < 0.03:
+                router.to_send.remove(pending)
+                self.partitions[pending.partition].receive(router.take(pending), router.answered)
+
+
+def violation_in(seed: int) -> str:
+    try:
+        BusyRun(seed).execute()
+    except Violation as violation:
+        return str(violation)
+    return ""
+
+
+# Each with a seed that has found it. If that one no longer does, the test searches the others.
+TRANSACTION_DEFECTS = {
+    parent_votes_on_moved_items: 12,
+    split_does_not_wait_for_open_transactions: 16,
+    transaction_ids_are_checked_like_keys: 1,
+    child_does_not_know_the_tokens_of_its_parent: 2,
+    moved_vote_is_a_failure: 1,
+    retry_keeps_the_id: 16,
+    moved_read_is_a_failure: 1,
+    parent_reads_moved_items_together: 21,
+    watches_outlive_the_split: 90,
+}
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("defect", TRANSACTION_DEFECTS, ids=lambda defect: defect.__name__)
+def test_a_defect_in_transactions_is_found(monkeypatch: Patch, defect: Callable[[Patch], None]) -> None:
+    with monkeypatch.context() as patch:
+        defect(patch)
+        seed = next(filter(violation_in, (TRANSACTION_DEFECTS[defect], *SEEDS)), None)
+    assert seed is not None, "no seed finds it"
+    assert not violation_in(seed), "the same seed fails without the defect"
