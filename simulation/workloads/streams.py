@@ -13,13 +13,14 @@ import random
 from dataclasses import dataclass, replace
 from functools import partial
 
+from dynamo.streams.names import partition_of
 from histories import records
 from histories.stream_consumer import StreamConsumer
 from histories.stream_records import VIEWS, item_text
 from histories.stream_writer import Json, Reply, StreamWriter
 from histories.streams import Write, check_chains, check_ends, check_writes
 from simulation.client import Answer, Outcome
-from simulation.knobs import Fault
+from simulation.knobs import ROUTERS, Fault
 from simulation.process import newest_catalog
 from simulation.workloads.base import Scene, Workload, together
 from topology.settings import StreamSettings
@@ -92,12 +93,15 @@ class Streams(Workload):
         arn = table["LatestStreamArn"]
         self.followed[STEADY][arn] = Followed(self._consumer(arn), -math.inf, math.inf)
 
-    def _consumer(self, arn: str) -> StreamConsumer:
+    @property
+    def _may_trim(self) -> bool:
         knobs = self.scene.knobs
         is_short = knobs.streams.retention_ms < StreamSettings().retention_ms or knobs.streams.when_full == "trim"
         # Jumps of a clock can add up to a day.
-        may_trim = is_short or Fault.CLOCK_JUMP in knobs.faults
-        last_trimmed = partial(self.scene.checks.trims.last, arn) if may_trim else None
+        return is_short or Fault.CLOCK_JUMP in knobs.faults
+
+    def _consumer(self, arn: str) -> StreamConsumer:
+        last_trimmed = partial(self.scene.checks.trims.last, arn) if self._may_trim else None
         return StreamConsumer(arn, partial(self._ask, self.draw.randrange(2)), asyncio.gather, self.draw, last_trimmed)
 
     def start(self) -> None:
@@ -139,10 +143,21 @@ class Streams(Workload):
         while self.is_working and not consumer.is_gone:
             shards = await self._describe(followed)
             is_disabled = consumer.status == "DISABLED"
+            await self._open_new_children(consumer, shards or [])
             # Slow with its description, so that it meets what was trimmed or closed meanwhile.
             await asyncio.sleep(self.draw.choice(_POLL_S) * self.scene.knobs.pace)
             if shards is not None and await consumer.read(shards, self.draw.choice(_LIMITS)) and is_disabled:
                 return
+
+    async def _open_new_children(self, consumer: StreamConsumer, shards: list[Json]) -> None:
+        """Every router must serve a shard that one has listed, even if it has not heard of the split."""
+        new = self.scene.checks.ranges.children.keys() - consumer.lineages.keys()
+        for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
+            request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
+            for router_id in ROUTERS:
+                answer = await self.clients.ask(router_id, "GetShardIterator", request)
+                if answer.code == "ResourceNotFoundException" and not self._may_trim:
+                    consumer.problems.append(f"{router_id} denies {shard}")
 
     def unrest(self) -> str:
         """Whether a stream still comes or goes."""

@@ -1,4 +1,4 @@
-"""Stream readers across splits on real processes: the API, functions, and the current and the released SDK."""
+"""Stream readers across splits on real processes: the API, functions, Kinesis, and the current and the released SDK."""
 
 from __future__ import annotations
 
@@ -7,9 +7,12 @@ import json
 import os
 import subprocess
 import sys
+import threading
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -29,6 +32,7 @@ pytestmark = pytest.mark.cluster
 ROOT = Path(__file__).parents[2]
 RELEASED = "df8d258"
 TABLE = "Orders"
+KINESIS_ARN = "arn:aws:kinesis:us-east-1:000000000000:stream/changes"
 KEYS = [str(number) for number in range(40)]
 ROUNDS = [0, 1, 2, 3]
 Json = dict[str, Any]
@@ -59,6 +63,25 @@ assert trizone.__file__.startswith(sys.argv[1])
 with trizone.Client(sys.argv[2]) as db:
     print(json.dumps([read(db, *case) for case in json.loads(sys.argv[3])], default=int))
 """
+
+
+class Kinesis(HTTPServer):
+    """Accepts every record."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), PutRecords)
+        self.records: list[Json] = []
+
+
+class PutRecords(BaseHTTPRequestHandler):
+    server: Kinesis
+
+    def do_POST(self) -> None:
+        entries = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["Records"]
+        self.server.records += [json.loads(b64decode(entry["Data"])) for entry in entries]
+        self.send_response_only(200)
+        self.end_headers()
+        self.wfile.write(json.dumps({"Records": [{}] * len(entries)}).encode())
 
 
 @dataclass
@@ -97,12 +120,37 @@ def rounds_of(seen: Iterable[tuple[str, int]]) -> list[int]:
     return by_key["0"]
 
 
+def destination_status(db: trizone.Client) -> str:
+    described = db.call("DescribeKinesisStreamingDestination", {"TableName": TABLE})
+    return described["KinesisDataStreamDestinations"][0]["DestinationStatus"]
+
+
+def rounds_in(records: Iterable[Json]) -> list[int]:
+    images = [record["dynamodb"]["NewImage"] for record in records]
+    return rounds_of((image["pk"]["S"], int(image["n"]["N"])) for image in images)
+
+
 @pytest.fixture(scope="module")
-def scene(make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
-    cluster = make_cluster(overrides={"partitions": {"count": 1}})
+def kinesis() -> Iterator[Kinesis]:
+    with Kinesis() as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+@pytest.fixture(scope="module")
+def scene(
+    make_cluster: Callable[..., LocalCluster], kinesis: Kinesis, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Scene]:
+    endpoint = f"http://127.0.0.1:{kinesis.server_port}"
+    cluster = make_cluster(overrides={"partitions": {"count": 1}, "kinesis": {"endpoint": endpoint}})
     with trizone.Client(cluster.settings.routers[0].grpc_address, timeout_s=30) as db:
         db.create_table(TABLE, "pk", stream="NEW_AND_OLD_IMAGES")
         db.wait_active(TABLE)
+        db.call("EnableKinesisStreamingDestination", {"TableName": TABLE, "StreamArn": KINESIS_ARN})
+        wait_until(lambda: destination_status(db) == "ACTIVE", timeout_s=30, what="the destination")
         scene = Scene(cluster, db, tmp_path_factory.mktemp("functions"), [])
         for name, options in (("lanes", ("--lanes", 3)), ("windows", ("--tumbling-window", 60))):
             (scene.functions / f"{name}.py").write_text(FUNCTION)
@@ -129,8 +177,7 @@ def test_a_split_closes_a_shard_and_gives_it_two_children(scene: Scene) -> None:
         assert int(shard["SequenceNumberRange"]["StartingSequenceNumber"]) > parent_end
     assert reader.describe(ShardFilter={"Type": "CHILD_SHARDS", "ShardId": ids[1]})["Shards"] == shards[2:4]
     assert [reader.describe(Limit=1, ExclusiveStartShardId=one)["Shards"][0] for one in ids[:-1]] == shards[1:]
-    images = [record["dynamodb"]["NewImage"] for record in reader.everything()]
-    assert rounds_of((image["pk"]["S"], int(image["n"]["N"])) for image in images) == ROUNDS
+    assert rounds_in(reader.everything()) == ROUNDS
     # Other clients than the SDK ask for LATEST of closed shards too.
     assert "NextShardIterator" not in reader.client.get_records(ShardIterator=reader.iterator(shards[1], "LATEST"))
     (listed,) = json.loads(scene.run("stream", "list", "--json"))["streams"]
@@ -156,10 +203,18 @@ def test_a_function_gets_every_record_in_order(scene: Scene, name: str) -> None:
     assert rounds_of(map(json.loads, path.read_text().splitlines())) == ROUNDS
 
 
+@pytest.mark.usefixtures("scene")
+def test_a_kinesis_destination_gets_every_record_in_order(kinesis: Kinesis) -> None:
+    wait_until(lambda: len(kinesis.records) >= len(KEYS) * len(ROUNDS), timeout_s=60, what="all records")
+    assert rounds_in(kinesis.records) == ROUNDS
+
+
 def test_the_sdk_reads_every_branch_from_any_start(scene: Scene) -> None:
     assert scene.read() == scene.read(start=datetime(2001, 1, 1, tzinfo=UTC)) == ROUNDS
     assert [scene.read(checkpoint=one) for one in scene.checkpoints] == [ROUNDS[first:] for first in ROUNDS]
-    assert scene.read(start="latest") == []
+    written_at = list(scene.db.changes(TABLE, checkpoint=scene.checkpoints[-1], follow=False))[-1].time
+    wait_until(lambda: datetime.now(UTC) > written_at + timedelta(seconds=2), timeout_s=10, what="a later second")
+    assert scene.read(start="latest") == scene.read(start=datetime.now(UTC)) == []
     seen, checkpoint = [], None
     for _ in range(10):
         changes = scene.db.changes(TABLE, checkpoint=checkpoint, follow=False)
