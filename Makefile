@@ -141,6 +141,7 @@ settings: $(TESTS)
 #   KEY=, GROUP=    limit the trace to one key or partition (GROUP only on the command line, as some shells set it)
 #   TRANSACTIONS=1  shorter runs with only transactions
 #   STREAMS=1, BACKUPS=1, REGIONS=1, THROTTLING=1  runs with only that feature
+#   SPLITS=1, SPLITS=0  partitions split in every seed, or in none
 #   EVERYTHING=1    one table with every feature
 #   DAX=1           a cluster of DAX cache nodes
 #   MIXED=1         all of these kinds and ordinary runs, in turn
