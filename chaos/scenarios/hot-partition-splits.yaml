@@ -7,19 +7,19 @@ seconds: 40
 settings:
   partitions: {count: 3, count_max: 5}
   security: {encryption: all}
-  # Each partition is one key range, which the hot writes of 200 units per second exceed.
-  capacity: {throttling: true, key_range_write_units: 160, on_demand_write_units: 480}
+  # Each partition is one key range, which the hot writes of 100 units per second exceed.
+  capacity: {throttling: true, key_range_write_units: 85, on_demand_write_units: 255, save_interval_ms: 1000}
   splits: {sustained_ms: 6000, rest_ms: 1000}
   archive: {ship_interval_ms: 1000, base_interval_ms: 20000}
   background: {ttl_sweep_interval_ms: 1000}
   regions: {horizon_interval_ms: 2000}
 workload:
-  hot: {partition: 1, writes: 40, item_bytes: 4500}
+  hot: {partition: 1, writes: 20, item_bytes: 4500}
   everything: {think_ms: 200}
   regions: {clients: 1, think_ms: 200, delay_ms: 50}
   transfers: {banks: 2, clients: 2, think_ms: 200}
   backups: {every_ms: 12000}
-  probes: {keys_each: 3, writes: 3, reads: 1, eventual: 1}
+  probes: {keys_each: 3, writes: 1.5, reads: 0.5, eventual: 0.5}
 faults:
   - {fault: kill, victim: leader of partition 1, at: 1..2, for: 2}
   - {fault: split, partition: 2, at: 6}

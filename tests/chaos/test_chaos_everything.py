@@ -1,4 +1,4 @@
-"""The scenario in which one table has every feature, with its faults closer together."""
+"""The scenario in which one table has every feature, with its faults closer together and a split among them."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from local.harness.cluster import processes_below
 FILE = scenario.FOLDER / "everything-at-once.yaml"
 FAULTS = [
     {"fault": "kill", "victim": "any leader", "at": 1, "for": 2},
+    {"fault": "split", "partition": 2, "at": 1.5},
     {"fault": "kill_workers", "at": 4},
     {"fault": "kill_region", "region": "us-west-1", "at": 5, "for": 3},
     {"fault": "archive_away", "at": 6, "for": 2},
@@ -34,11 +35,14 @@ def test_it_needs_the_workloads_that_add_replicas_and_restores(workload: str) ->
 def test_every_feature_of_one_table_survives_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     short = yaml.safe_load(FILE.read_text()) | {"seconds": 9, "faults": FAULTS, "expect": {}}
+    short["workload"]["hot"] = {"writes": 5, "item_bytes": 100}
     short["workload"]["backups"]["every_ms"] = 8000
     (tmp_path / "short.yaml").write_text(yaml.safe_dump(short))
     ended = run_trizone("chaos", "run", tmp_path / "short.yaml", "--seed", 1, "--report", tmp_path)
     found = results.load(tmp_path / "result.json")
     assert found.correctness == "passed", ended.out + ended.err
+    assert [(one.parent, one.child) for one in found.splits] == [(2, 4)]
+    assert {one.kind: one.ok for one in found.totals}["hot"] > 0
     of_features = {
         "streams have every change",
         "indexes equal the table",
