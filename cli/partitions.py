@@ -108,11 +108,11 @@ def split(
     first_hash = hash_of_key(folder, region, *at) if at else b""
     with StopRequests() as stops:
         started = start_split(surveyor, layout, number, first_hash)
-        _await_split(surveyor, started, stops)
+        await_split(surveyor, started, stops)
     _show_split(surveyor, started, as_json=as_json)
 
 
-def _await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
+def await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
     """Raises CommandError or InterruptedByUser, neither of which cancels the split."""
     status, has_told = surveyor.folder.commands.status, False
     hint = f"the split stays planned, and happens once that is resolved; see `{status}`"

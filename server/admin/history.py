@@ -17,6 +17,7 @@ from topology import progress
 from topology.condition import named
 from topology.family import CAUSES, REASONS
 from topology.problems import Problem
+from topology.ring import PARTITIONS_MAX
 from wire.catalog_pb2 import Catalog
 
 Json = dict[str, Any]
@@ -63,6 +64,8 @@ class History:
         self._event_count = 0
         self._samples: deque[tuple[Any, ...]] = deque(maxlen=limits.SAMPLES_MAX)
         self._terms: dict[int, int] = {}
+        # The log of a partition that a split has created starts in its parent's term.
+        self._inherited_terms: dict[int, int] = {}
         self._outages: dict[str, Json] = {}
 
     def add(self, now: Observation) -> None:
@@ -81,7 +84,10 @@ class History:
 
     def _sample(self, now: Observation) -> None:
         elections = 0
+        last_founder = max((one.id for one in now.layout.partitions if not one.parent), default=PARTITIONS_MAX)
         for partition in now.partitions:
+            if partition["id"] > last_founder and partition["term"]:
+                self._inherited_terms.setdefault(partition["id"], partition["term"] - 1)
             # Term 0: no replica has responded.
             known = self._terms.get(partition["id"]) or partition["term"]
             elections += max(0, partition["term"] - known)
@@ -101,7 +107,7 @@ class History:
             "samples": list(self._samples),
             "chart_ms": limits.CHART_MS,
             # Each election starts a term, and the first term is 1.
-            "elections": sum(self._terms.values()),
+            "elections": sum(self._terms.values()) - sum(self._inherited_terms.values()),
             "outages": self._outages,
         }
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import signal
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,12 +14,14 @@ from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 from plugin_helpers import ORDERS, as_a_test, options, order
 
+from cli.partitions import await_split
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema, KeyType, partition_hash
-from local.errors import CommandError
+from local.errors import CommandError, InterruptedByUser
 from local.invocation import DEFAULT_COMMANDS
 from local.members import Members
 from local.node_changes import is_settled
+from local.signals import StopRequests
 from local.splitting import Split, choose_point, require_splits, split_progress
 from local.status import ClusterStatus
 from local.status_text import split_lines
@@ -130,6 +134,17 @@ def test_a_wait_says_what_holds_the_split_up() -> None:
 
 
 @pytest.mark.unit
+def test_ctrl_c_ends_the_wait_and_says_that_the_split_continues(capsys: pytest.CaptureFixture[str]) -> None:
+    survey = survey_of(layout_with(planned=(1, 0x20)))
+    surveyor: Any = SimpleNamespace(poll=lambda: survey, folder=SimpleNamespace(commands=DEFAULT_COMMANDS))
+    with StopRequests() as stops:
+        signal.raise_signal(signal.SIGINT)
+        with pytest.raises(InterruptedByUser):
+            await_split(surveyor, Split(1, 5), stops)
+    assert "partition 1 will still be split" in capsys.readouterr().err
+
+
+@pytest.mark.unit
 def test_the_status_and_the_events_report_splits() -> None:
     pending = layout_with((1, 0x20), planned=(2, 0x50))
     status = ClusterStatus("", "", (), (), (), ranges=tuple(family_of(pending)))
@@ -139,12 +154,15 @@ def test_the_status_and_the_events_report_splits() -> None:
     history = History("r1")
     traffic = dict.fromkeys(("per_s", "errors_per_s", "p50_ms", "p99_ms", "throttled_per_s"), 0)
     for layout in (layout_with((1, 0x20)), pending, layout_with((1, 0x20), (2, 0x50))):
-        rows = [{"id": one.id, "leader": "n1", "term": 1, "replicas": []} for one in layout.partitions]
+        rows = [
+            {"id": one.id, "leader": "n1", "term": 9 if one.parent else 1, "replicas": []} for one in layout.partitions
+        ]
         history.add(Observation(0, [], rows, traffic, layout=layout))
     assert [event["text"] for event in history.to_json()["events"][1:]] == [
         "partition 2 is being split because of its size",
         "partition 2 was split because of its size, creating partition 6",
     ]
+    assert history.to_json()["elections"] == 7
 
 
 @pytest.mark.unit

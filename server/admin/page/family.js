@@ -54,6 +54,7 @@ export class Family {
     this.root.replaceChildren(h("table", {},
       h("thead", {}, h("tr", {}, headings, h("th", { scope: "col" }, h("span", { class: "unseen" }, "Actions")))),
       h("tbody", {}, [...this.rows.values()].map((row) => row.element))));
+    this.root.style.setProperty("--depth-max", Math.max(0, ...family.map((one) => one.branch.length)));
     if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
   }
 }

@@ -18,6 +18,7 @@ async function split() {
   assert.deepEqual([await share(partition), await share(child)], [before / 2, before / 2]);
   await row(child).getByText(/^[\d.]+ \w*B$/).waitFor();
   await page.getByText(`partition ${partition} was split on request, creating partition ${child}`).first().waitFor();
+  await page.evaluate(() => scrollTo(0, 0));
   await shot("console_splits", { clip: await page.locator(".family-panel").boundingBox(), fullPage: true });
 }
 
