@@ -186,9 +186,14 @@ class Backups(Transfers):
         name = self._new_name("restored")
         # An earlier try may have made the table; and the latest time is another one at each router.
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
-        if (await self._known(action, *refusals, TargetTableName=name, **request)).code.startswith(refusals[-1]):
+        answer = await self._known(action, *refusals, TargetTableName=name, **request)
+        if "damage" in answer.code:
+            raise self.violation(f"the archive loses nothing here, but {action} was answered {answer.code}")
+        if answer.code.startswith(refusals[-1]):
             return
-        while (await self._known("DescribeTable", TableName=name)).body["Table"]["TableStatus"] != "ACTIVE":
+        while (status := (await self._known("DescribeTable", TableName=name)).body["Table"]["TableStatus"]) != "ACTIVE":
+            if status == "DELETING":
+                raise self.violation(f"the restore of {name} has failed")
             await self.pause()
         self.restored[name] = moment_ms
         self._active_with[name] = {key: len(writes) for key, writes in self._replay.writes.items()}

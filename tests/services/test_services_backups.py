@@ -142,6 +142,7 @@ def test_a_backup_is_of_the_moment_of_its_request_however_long_it_takes(user: Us
         user.put("moment", k1="later", new="later")
         user.db.delete_item(TableName="moment", Key={"pk": {"S": "k2"}})
         user.wait_logged("store_unavailable")
+        user.cluster.split(1)
         assert refusal(user.db.delete_backup, BackupArn=arn).startswith("BackupInUseException")
         assert refusal(user.db.delete_table, TableName="moment").startswith("ResourceInUseException")
         assert [one["BackupStatus"] for one in user.db.list_backups(TableName="moment")["BackupSummaries"]] == [

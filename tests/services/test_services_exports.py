@@ -21,6 +21,7 @@ from botocore.exceptions import ClientError
 from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
 from local.harness.waiting import wait_until
+from topology.ring import HASH_BYTES
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
@@ -120,6 +121,9 @@ def table(cluster: LocalCluster) -> Table:
     made.write(changed="1", deleted="1", kept="é")
     made.note_second()
     made.write(changed="2", added="1", fleeting="1")
+    # The history of each item continues in a child, and that of some in a grandchild.
+    cluster.split(cluster.split(1, (1).to_bytes(HASH_BYTES)))
+    cluster.split(2, (2**127 + 1).to_bytes(HASH_BYTES))
     made.write(changed="3", deleted="", fleeting="")
     made.note_second()
     made.write(changed="4")

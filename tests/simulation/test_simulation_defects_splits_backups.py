@@ -1,0 +1,218 @@
+"""Mistakes that backups, recovery and restores could make at a split, each of which a seed must find."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from functools import cache
+
+import pytest
+from defect_support import Defect, Patch, nothing
+
+from node.machine.stream import StreamRecords
+from services.backups import loader
+from services.backups.loader import Loader
+from services.backups.partitions import Partitions
+from services.backups.shipping import Shipper
+from services.jobs.cluster import PartitionMoved
+from simulation.knobs import Load
+from simulation.run import run_seed
+from simulation.splits import splitter
+from simulation.splits.splitter import Splitter
+from simulation.table import key_item
+from simulation.workloads import backups
+from simulation.workloads.backups import NOTES, Backups
+from topology.archive_settings import ArchiveSettings
+from topology.moves import find
+from topology.ring import HASH_BYTES
+from wire import data_pb2
+
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+
+SEEDS_MAX = 3
+
+
+def change_child(patch: Patch, change: Callable[[StreamRecords, data_pb2.StreamShards, int], None]) -> None:
+    split = StreamRecords.split
+
+    def changed(self, partition, hybrid_time, log_index):
+        child = split(self, partition, hybrid_time, log_index)
+        if self.for_archive and child.shards:
+            change(self, child, hybrid_time)
+        return child
+
+    patch.setattr(StreamRecords, "split", changed)
+
+
+def child_has_a_new_start(patch: Patch) -> None:
+    change_child(patch, lambda _parent, child, time: setattr(child.shards[0], "start", time))
+
+
+def child_copies_trim_marks(patch: Patch) -> None:
+    def copy(parent, child, _time):
+        child.trimmed_position, child.trimmed_changes = parent.stored.trimmed_position, parent.stored.trimmed_changes
+
+    change_child(patch, copy)
+
+
+def time_is_closed_without_the_child(patch: Patch) -> None:
+    ship = Shipper._ship
+
+    async def ship_known(self, states):
+        known = {one.id for one in self._recording.cluster.copy.catalog.partitions}
+        await ship(self, {partition: state for partition, state in states.items() if partition in known})
+
+    patch.setattr(Shipper, "_ship", ship_known)
+
+
+def children_are_shipped_first(patch: Patch) -> None:
+    read = Shipper._read
+    patch.setattr(Shipper, "_read", lambda self, states: read(self, dict(reversed(states.items()))))
+
+
+def copy_keeps_its_first_map(patch: Patch) -> None:
+    """It believes that a partition still ends where it did when the partition's first page was read."""
+    items = Partitions.items
+
+    async def to_the_old_end(self, partition, splits, after, time_min, *, from_snapshot):
+        known = vars(self).setdefault("first_map", self._cluster.partition_map).splits
+        if partition not in known:
+            return data_pb2.BasePage()
+        return await items(self, partition, splits, after, time_min, from_snapshot=from_snapshot)
+
+    patch.setattr(Partitions, "items", to_the_old_end)
+
+
+def loader_does_not_regroup(patch: Patch) -> None:
+    patch.setattr(loader, "PartitionMoved", type("NeverRaised", (PartitionMoved,), {}))
+
+
+class Script:
+    """Splits at the three worst moments. Each child takes all items, and the catalog hears of it only afterwards."""
+
+    def __init__(self, patch: Patch) -> None:
+        self._holds_loads = self._is_loading = False
+        send = Loader._send
+
+        async def send_when_allowed(sender, table_id, operation):
+            self._is_loading = True
+            await until(lambda: not self._holds_loads)
+            await send(sender, table_id, operation)
+
+        patch.setattr(Loader, "_send", send_when_allowed)
+        patch.setattr(Backups, "start", lambda workload: setattr(self, "_user", workload))
+        patch.setattr(Splitter, "_run", lambda operator: self._run(operator))
+        patch.setattr(Splitter, "stop", lambda _splitter: None)
+        patch.setattr(splitter, "_FINISH_BOUND_S", 15.0)
+        # With a local index, items would be loaded one by one.
+        patch.setattr(backups, "_INDEXES", ())
+
+    async def _run(self, operator: Splitter) -> None:
+        self._operator, self._cluster = operator, operator._cluster
+        self._holds_loads = False
+        await self._split_while_copying()
+        await self._split_while_changes_wait()
+
+    async def _split_while_copying(self) -> None:
+        """And again while the rows of the backup's restore are on their way."""
+        user = self._user
+        await self._write_notes(len(NOTES))
+        answer = await user._known("CreateBackup", TableName=user.table, BackupName="slow")
+        await until(lambda: self._cluster.objects.stored)
+        await self._write_notes()
+        await self._split(1)
+        await self._report(2)
+        self._holds_loads, self._is_loading = True, False
+        restore = asyncio.create_task(
+            user._restore_backup(answer.body["BackupDetails"]["BackupArn"], set(), user._done)
+        )
+        await until(lambda: self._is_loading or restore.done())
+        await self._split(2)
+        self._holds_loads = False
+        await restore
+        await self._report(3)
+
+    async def _split_while_changes_wait(self) -> None:
+        """The first restore makes the parent trim its rows."""
+        await self._user._window_ms()
+        await self._write_notes()
+        await self._restore_latest()
+        await self._write_notes()
+        await self._split(3)
+        await self._write_notes()
+        await self._restore_latest()
+        await self._report(4)
+
+    async def _write_notes(self, count: int = 2) -> None:
+        """By default so few that they are not shipped for their size."""
+        user, notes = self._user, NOTES[:count]
+        puts = [{"PutRequest": {"Item": key_item(note) | {"v": {"S": user._new_name("note")}}}} for note in notes]
+        await user._known("BatchWriteItem", RequestItems={user.table: puts})
+
+    async def _restore_latest(self) -> None:
+        user = self._user
+        _, time_ms = await user._window_ms()
+        source = {"SourceTableName": user.table, "RestoreDateTime": time_ms / 1000}
+        await user._restore("RestoreTableToPointInTime", time_ms, **source)
+
+    async def _split(self, parent: int) -> None:
+        reply = await self._operator._ask(
+            data_pb2.SplitRequest(partition=parent, first_hash=parent.to_bytes(HASH_BYTES))
+        )
+        assert reply.accepted, reply.reason
+        await until(lambda: reply.child in self._cluster.checks.ranges.children)
+
+    async def _report(self, child: int) -> None:
+        self._cluster.held_reports._held_until[child] = 0.0
+        await until(lambda: find(self._cluster.newest_catalog(), child))
+
+
+async def until(is_so: Callable[[], object]) -> None:
+    while not is_so():  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
+
+
+CLUSTER = Defect(
+    defect=nothing,
+    amid=Script,
+    found_as="",
+    loads=(Load.BACKUPS,),
+    more={
+        "faults_end_s": 0.0,
+        "fault_interval_s": 1e9,
+        "proposals_in_flight_max": 64,
+        "sync_s": 0.001,
+        "partitions": 1,
+        "splits": 3,
+        "split_report_delay_s": 1000.0,
+        "object_bytes": 500,
+        "archive": ArchiveSettings(copy_bytes_per_s=2048),
+    },
+)
+WRONG_ITEMS = "the logs at|the total of"
+FOUND_AS = {
+    child_has_a_new_start: WRONG_ITEMS,
+    child_copies_trim_marks: "the archive loses nothing here|the restore of .* has failed",
+    time_is_closed_without_the_child: WRONG_ITEMS,
+    children_are_shipped_first: WRONG_ITEMS,
+    copy_keeps_its_first_map: WRONG_ITEMS,
+    loader_does_not_regroup: "has not finished",
+}
+
+
+@cache
+def violation_without_defect(seed: int) -> str:
+    """All cases use the same clusters, so they share these runs."""
+    return run_seed(seed).violation
+
+
+@pytest.mark.parametrize("defect", FOUND_AS)
+def test_a_seed_finds_the_defect(monkeypatch: Patch, defect: Callable[[Patch], None]) -> None:
+    CLUSTER.shape_clusters(monkeypatch)
+    with monkeypatch.context() as broken:
+        defect(broken)
+        violations = ((seed, run_seed(seed).violation) for seed in range(1, SEEDS_MAX + 1))
+        seed, violation = next((one for one in violations if one[1]), (0, "nothing"))
+    assert re.search(FOUND_AS[defect], violation), f"seed {seed} finds {violation}"
+    assert not violation_without_defect(seed)
