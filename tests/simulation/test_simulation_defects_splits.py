@@ -171,14 +171,16 @@ def feed_before_the_parent(patch: Patch) -> None:
 
 
 def accept_part_of_a_feed(patch: Patch) -> None:
-    """A target applies the changes that are still its own, and leaves out those of its children."""
+    """A target applies the changes that are still its own, and acknowledges the others without applying them."""
     original = IncomingFeeds.arrived
 
     def arrived(self: Any, sender: str, message: Any, is_splitting: bool) -> None:
         feed = log_pb2.IndexFeed.FromString(message.body)
-        own = [change for change in feed.index_changes if not self._state.lineage.has_moved(change.key)]
-        if own:
-            message.body = log_pb2.IndexFeed(source=feed.source, index_changes=own).SerializeToString()
+        lineage = self._state.lineage
+        for change in feed.index_changes:
+            if lineage.has_moved(change.key):
+                change.key, change.deleted = lineage.first_hash, True
+        message.body = feed.SerializeToString()
         original(self, sender, message, is_splitting)
 
     patch.setattr(IncomingFeeds, "arrived", arrived)
