@@ -44,7 +44,8 @@ def is_settled(layout: pb.Catalog) -> bool:
     is_changing = any(
         nodes.state_name(layout, node) == "joining" or node.state == pb.NODE_LEAVING for node in layout.nodes
     )
-    is_moving = any(one.target_replicas for one in layout.partitions) or balance.planned_moves(layout)
+    is_moving = any(one.target_replicas or one.awaits_placement for one in layout.partitions)
+    is_moving = is_moving or bool(balance.planned_moves(layout))
     return bool(layout.nodes) and not is_changing and not is_moving and not splits.has_plans(layout)
 
 
