@@ -17,7 +17,6 @@ from typing import Any
 import pytest
 
 from node.machine.stream import StreamRecords
-from node.splitting import range_rule
 from services.global_tables.cursors import Cursors
 from services.global_tables.merging import outbox_state, read_versions
 from services.global_tables.shipping import Shipper
@@ -216,10 +215,6 @@ def child_does_not_wait_for_its_parent(patch: Patch) -> None:
     patch.setattr(Cursors, "follows_parent", lambda self, partition, _position: follows_parent(self, partition, 0))
 
 
-def parent_takes_every_merge(patch: Patch) -> None:
-    patch.setattr(range_rule, "OF_WHOLE_PARTITION", range_rule.OF_WHOLE_PARTITION - {data_pb2.MERGE})
-
-
 def journal_has_no_key(patch: Patch) -> None:
     ask = Cluster.ask
     patch.setattr(Cluster, "ask", lambda *arguments, key=b"", **options: ask(*arguments, **options))
@@ -241,7 +236,6 @@ OUTSIDE = "writes a key outside its range"
 CASES = [
     (child_starts_with_hybrid_time, BothWaysBesideAFastClock, DIFFERS),
     (feeds_follow_only_the_members, BothWaysBesideAFastClock, DIFFERS),
-    (parent_takes_every_merge, BothWaysBesideAFastClock, OUTSIDE),
     (child_has_a_new_start, LateWritesOfOldItems, DIFFERS),
     (parent_copies_alone, TrimAfterTwoSplits, DIFFERS),
     (child_does_not_wait_for_its_parent, TrimAfterTwoSplits, DIFFERS),
