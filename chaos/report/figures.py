@@ -16,7 +16,7 @@ from reports.charts import Figure, Trace, line, logarithmic, stacked
 
 # Okabe and Ito's colours, without black and yellow, which vanish on one of the grounds. Nodes and AZs have others
 # (Tol's muted ones), so that a node is not taken for a kind of operation.
-KIND_COLORS = {"write": "#0072B2", "read": "#E69F00", "eventual": "#009E73"}
+KIND_COLORS = {"write": "#0072B2", "read": "#E69F00", "eventual": "#009E73", "hot": "#CC3311"}
 OTHER_KIND_COLORS = ("#56B4E9", "#999999", "#CC79A7")
 COLORS = ("#88CCEE", "#AA4499", "#999933", "#CC6677", "#44AA99", "#6A6ACD", "#DDCC77", "#882255")
 FAILED_COLOR, UNKNOWN_COLOR, NOT_SENT_COLOR = "#8A8F98", "#D55E00", "#882255"
