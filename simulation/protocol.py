@@ -383,3 +383,21 @@ class Run:
         place = self.draw.randrange(len(self._routers))
         self._routers[place].is_alive = False
         self._routers[place] = self._new_router()
+
+
+class BusyRun(Run):
+    """No faults, and many requests for an item that moves and one that stays. Reads are slow, so they span splits."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self._hot, self._calls_left = ["y1", "x2"], 100
+        faults = (self._copy, self._lose_answer, self._kill_router, self._elect, self._forget, self._wait)
+        self._events |= dict.fromkeys(faults, 0.0) | {self._begin: 0.3, self._split: 0.08, self._send_one: 6.0}
+
+    def _send_one(self) -> None:
+        router = self.draw.choice(self._routers)
+        if router.to_send:
+            pending = self.draw.choice(router.to_send)
+            if pending.kind != data_pb2.READ_TOGETHER or pending.partition == 1 or self.draw.random() < 0.03:
+                router.to_send.remove(pending)
+                self.partitions[pending.partition].receive(router.take(pending), router.answered)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 import transaction_defects as broken
 
-from simulation.protocol import Run
+from simulation.protocol import BusyRun, Run
 from simulation.world import Violation
 
 pytestmark = pytest.mark.simulation
@@ -35,10 +35,10 @@ def test_no_order_of_events_breaks_a_promise() -> None:
     assert len(calls) - answered > SEEDS
 
 
-def first_found(seeds: range) -> tuple[int, str]:
+def first_found(kind: type[Run], seeds: range) -> tuple[int, str]:
     for seed in seeds:
         try:
-            Run(seed).execute()
+            kind(seed).execute()
         except Violation as violation:
             return seed, str(violation)
     return 0, ""
@@ -49,8 +49,10 @@ def first_found(seeds: range) -> tuple[int, str]:
 def test_every_broken_promise_is_noticed(
     monkeypatch: pytest.MonkeyPatch, defect: Callable[[pytest.MonkeyPatch], None]
 ) -> None:
+    # Ordinary runs need hundreds of seeds for this one.
+    kind = BusyRun if defect is broken.read_in_one_round else Run
     with monkeypatch.context() as patch:
         defect(patch)
-        seed, violation = first_found(range(1, SEEDS_MAX + 1))
+        seed, violation = first_found(kind, range(1, SEEDS_MAX + 1))
     assert violation, f"{SEEDS_MAX} orders of events do not notice: {defect.__doc__}"
-    assert first_found(range(seed, seed + 1)) == (0, ""), "the same is found without the defect"
+    assert first_found(kind, range(seed, seed + 1)) == (0, ""), "the same is found without the defect"
