@@ -64,6 +64,7 @@ def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> No
             and (partition.split.child or partition.id in parents)
         ):
             split = next_split(catalog, partition, replica.state.lineage)
-            if split is not None:
+            # Halfway through a move, two of three voters can be in one zone. The child would stay like that.
+            if split is not None and set(replica.group.membership.voters) == set(partition.replicas):
                 replica.leadership.split.start(split, now)
                 host.wake(partition.id)

@@ -41,6 +41,8 @@ class SplitLeader:
         self._drain_s = DRAIN_S_MIN
         # The transactions that made the last attempt fail.
         self._blocking: list[bytes] = []
+        # The voters with which the attempt began.
+        self._voters: set[str] = set()
 
     def start(self, split: log_pb2.Split, now: float) -> None:
         """Start an attempt, unless it cannot succeed now. The partition wants a turn."""
@@ -48,6 +50,7 @@ class SplitLeader:
         if self.wanted is None and not is_blocked and self._has_settled_members:
             self.wanted, self.next_event_at = split, now + self._drain_s
             self._transactions.closed_from = split.first_hash
+            self._voters = set(self._group.membership.voters)
 
     @property
     def _has_settled_members(self) -> bool:
@@ -60,7 +63,7 @@ class SplitLeader:
         if split is None:
             return
         self._blocking = self._transactions.open_from(split.first_hash)
-        if not self._blocking and self._has_settled_members:
+        if not self._blocking and self._has_settled_members and set(self._group.membership.voters) == self._voters:
             self._propose(split, now)
         elif now >= self.next_event_at:
             log.info("split_waits", partition=self._group.group_id, open_transactions=len(self._blocking))
