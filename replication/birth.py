@@ -1,7 +1,7 @@
 """Starts the log of a group that is created by an entry of another group.
 
 Every voter that applies that entry writes the same start, so the new group begins as if all of them had installed one
-snapshot. It then elects a leader like any other (docs/decisions/0042).
+snapshot (docs/decisions/0042).
 """
 
 from __future__ import annotations

@@ -298,10 +298,18 @@ class RaftReplica(LeadingReplica):
         for peer, progress in self._progress.items():
             self._tell_of_commit(self._nodes[peer], progress)
 
-    def campaign_now(self) -> None:
-        """Stand for election without waiting or asking. Only for a group that has just been created."""
+    def inherit_leadership(self, parent_term: int) -> None:
+        """Take the lead in a group that has just been created, because this node leads its parent in `parent_term`.
+
+        The group starts in the term of the entry that created it, and every candidate stands in a later one. The node
+        that has led the parent ever since is therefore the only one that can lead in that term, and needs no votes.
+        """
         self.enter()
-        if self.may_lead:
+        if not self.may_lead:
+            return
+        if parent_term == self.term:
+            self.become_leader()
+        else:
             self._campaign(forced=True)
 
     def apply_now(self, start: bytes) -> bool:

@@ -301,6 +301,10 @@ class EngineReplica(engine.SyncObj):
         """Give up leadership or candidacy."""
         self._SyncObj__setState(FOLLOWER)
 
+    def become_leader(self) -> None:
+        """Lead in the current term, as if its election had just been won."""
+        self._SyncObj__onBecomeLeader()
+
     def node_connected(self, node: ReplicaNode) -> None:
         """Tell the engine that messages can be sent to `node`."""
         self._SyncObj__onNodeConnected(node)

@@ -47,9 +47,9 @@ class ChildBirths:
         self._parts.host.wake(split.child)
         log.info("partition_split", partition=parent_id, child=split.child, index=split.index)
         if parent.group.is_leader:
-            # In this order, so that the followers have the child when they are asked for their votes.
+            # In this order, so that the followers have the child when its first message arrives.
             parent.group.announce_commit()
-            group.campaign_now()
+            group.inherit_leadership(parent.group.term)
         child.on_ready_to_lead = partial(self._measure_pause, split.child, split.index, split.hybrid_time)
         self.on_birth()
 
