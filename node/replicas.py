@@ -136,6 +136,8 @@ class Replicas(dict[int, Replica]):
             partial(parts.host.wake, group_id),
         )
         self._share_memory()
+        # A node that applies a split late can start a child that the catalog has already moved elsewhere.
+        self.unplaced = self._placement.unplaced(self)
         self.on_opened(replica)
         return replica
 

@@ -10,6 +10,7 @@ from node.splitting.duties import start_splits, unrecorded
 from node.storage.memory import MemoryStore
 from replication.ports import Family
 from replication.rebuild import read_mark
+from topology.moves import find
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.unit
@@ -41,12 +42,12 @@ def record_split(cluster, node_id):
 
 
 def child_leader(cluster, within_s=30.0):
-    def find():
+    def leader():
         hosts = [one.host for one in cluster.machines.values() if one.host and one.node_id not in cluster.cut]
         return next((one for one in hosts if CHILD in one.replicas and one.group(CHILD).is_ready_leader), None)
 
-    cluster.until(lambda: find() is not None, "the child has a leader", within_s)
-    return find()
+    cluster.until(lambda: leader() is not None, "the child has a leader", within_s)
+    return leader()
 
 
 def ask(cluster, host, partition, kind, key, value=""):
@@ -72,6 +73,7 @@ def shares_rows(cluster, node_id):
 def test_the_child_serves_the_moved_keys_before_any_election_timeout_and_nothing_is_copied(cluster):
     start_split(cluster)
     assert child_leader(cluster, within_s=0.25) is cluster.host("n1")
+    assert cluster.host("n1").group(CHILD).term == cluster.host("n1").group(GROUP).term
     assert (read_child(cluster), cluster.read(LOW)) == (b"high", "low")
     assert [copies_of(cluster, node_id, b"high") for node_id in FIRST_NODES] == [1, 1, 1]
     for kind in (data_pb2.GET_STRONG, data_pb2.GET_EVENTUAL, data_pb2.PUT, data_pb2.DELETE):
@@ -149,6 +151,23 @@ def test_a_parent_that_leaves_a_node_and_returns_spares_the_rows_of_its_child(cl
         # It got the parent's log, with the split in it, but was never a member of the child.
         assert CHILD not in cluster.host("n4").replicas
         assert copies_of(cluster, "n4", b"high") == 0
+
+
+def test_a_node_that_applies_a_split_after_the_child_has_moved_away_deletes_the_child(cluster):
+    cluster.isolate("n3")
+    start_split(cluster)
+    child_leader(cluster)
+    record_split(cluster, "n1")
+    move = catalog_pb2.MovePartition(partition=CHILD, target_replicas=("n1", "n2", "n4"), if_generation=1)
+    cluster.catalog.apply(catalog_pb2.CatalogCommand(move_partition=move))
+    cluster.until(lambda: not find(cluster.catalog.catalog, CHILD).target_replicas, "the child has moved")
+    late = cluster.host("n3")
+    late.take_remote_catalog(cluster.catalog.catalog)
+    cluster.run(0.1)
+    cluster.heal("n3")
+    cluster.until(lambda: late.replicas[GROUP].state.lineage.splits == 1, "n3 has split")
+    cluster.until(lambda: CHILD not in late.replicas, "n3 has deleted the child", within_s=5.0)
+    assert (copies_of(cluster, "n3", b"low"), copies_of(cluster, "n3", b"high")) == (1, 0)
 
 
 def lose_disk(cluster, node_id):
