@@ -103,7 +103,7 @@ class Monitor:
                 continue
             self._terms[row.id] = row.term
             if row.leader:
-                # The first election of a new partition does not count.
+                # A new partition starts in its parent's term.
                 self._terms_before.setdefault(row.id, row.term)
             if self.leaders.get(row.id) != row.leader:
                 self.leaders[row.id] = row.leader

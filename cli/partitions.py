@@ -25,6 +25,7 @@ from local.splitting import Split, hash_of_key, layout_to_split, split_progress,
 from local.survey import Surveyor, operator_for
 from runtime.clock import SystemClock
 from topology.family import family_of
+from wire.catalog_pb2 import Catalog
 
 partition = typer.Typer(no_args_is_help=True, help="Split partitions, and move their replicas.")
 
@@ -107,9 +108,21 @@ def split(
     layout = layout_to_split(surveyor)
     first_hash = hash_of_key(folder, region, *at) if at else b""
     with StopRequests() as stops:
-        started = start_split(surveyor, layout, number, first_hash)
+        started = request_split(surveyor, layout, number, first_hash, stops)
         await_split(surveyor, started, stops)
     _show_split(surveyor, started, as_json=as_json)
+
+
+def request_split(
+    surveyor: Surveyor, layout: Catalog, number: int | None, first_hash: bytes, stops: StopRequests
+) -> Split:
+    """Like `start_split`, but Ctrl-C ends its retries, because a split cannot be undone."""
+    try:
+        with stops.interrupting():
+            return start_split(surveyor, layout, number, first_hash)
+    except KeyboardInterrupt:
+        note(f"stopped before the cluster responded; `{surveyor.folder.commands.status}` shows whether it will split")
+        raise InterruptedByUser from None
 
 
 def await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:

@@ -64,7 +64,7 @@ class History:
         self._event_count = 0
         self._samples: deque[tuple[Any, ...]] = deque(maxlen=limits.SAMPLES_MAX)
         self._terms: dict[int, int] = {}
-        # The log of a partition that a split has created starts in its parent's term.
+        # A partition that a split has created inherits its first term and leader from its parent.
         self._inherited_terms: dict[int, int] = {}
         self._outages: dict[str, Json] = {}
 
@@ -87,7 +87,7 @@ class History:
         last_founder = max((one.id for one in now.layout.partitions if not one.parent), default=PARTITIONS_MAX)
         for partition in now.partitions:
             if partition["id"] > last_founder and partition["term"]:
-                self._inherited_terms.setdefault(partition["id"], partition["term"] - 1)
+                self._inherited_terms.setdefault(partition["id"], partition["term"])
             # Term 0: no replica has responded.
             known = self._terms.get(partition["id"]) or partition["term"]
             elections += max(0, partition["term"] - known)

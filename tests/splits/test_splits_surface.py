@@ -14,7 +14,7 @@ from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 from plugin_helpers import ORDERS, as_a_test, options, order
 
-from cli.partitions import await_split
+from cli.partitions import await_split, request_split
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema, KeyType, partition_hash
 from local.errors import CommandError, InterruptedByUser
@@ -145,6 +145,18 @@ def test_ctrl_c_ends_the_wait_and_says_that_the_split_continues(capsys: pytest.C
 
 
 @pytest.mark.unit
+def test_no_split_is_requested_after_ctrl_c(capsys: pytest.CaptureFixture[str]) -> None:
+    def find_operator() -> None:
+        signal.raise_signal(signal.SIGINT)
+        pytest.fail("the command went on to request the split")
+
+    surveyor: Any = SimpleNamespace(operator=find_operator, folder=SimpleNamespace(commands=DEFAULT_COMMANDS))
+    with StopRequests() as stops, pytest.raises(InterruptedByUser):
+        request_split(surveyor, layout_with(), 1, b"", stops)
+    assert "stopped before the cluster responded" in capsys.readouterr().err
+
+
+@pytest.mark.unit
 def test_the_status_and_the_events_report_splits() -> None:
     pending = layout_with((1, 0x20), planned=(2, 0x50))
     status = ClusterStatus("", "", (), (), (), ranges=tuple(family_of(pending)))
@@ -162,7 +174,7 @@ def test_the_status_and_the_events_report_splits() -> None:
         "partition 2 is being split because of its size",
         "partition 2 was split because of its size, creating partition 6",
     ]
-    assert history.to_json()["elections"] == 7
+    assert history.to_json()["elections"] == 5
 
 
 @pytest.mark.unit
