@@ -157,7 +157,18 @@ class PartitionState:
         self.history.end_entry(self._hybrid_time, index, skipped)
         if version == SPLIT_ENTRY_VERSION:
             self._split(entry.split)
+        elif self.lineage.is_shared and not entry.is_plain:
+            for drop in entry.drop_tables:
+                self._finish_drop(drop.table_id)
         return result
+
+    def _finish_drop(self, table_id: int) -> None:
+        """The last user of a prefix deletes the table as a whole, so that an encrypting store forgets it too."""
+        prefix = self.lineage.rows_prefix
+        done = {state.group_id for state in self.sharing_batch() if table_id in state.dropped_tables}
+        if all(group_id in done for group_id, used in self._shared.by_group.items() if used == prefix):
+            start, end = keyspace.table_range(table_id)
+            self._store.delete_range(_DATA, prefix + start, prefix + end)
 
     def _write_batch(self) -> None:
         """Write the batch before the end of the turn."""

@@ -11,7 +11,7 @@ from functools import partial
 
 from node.machine.entries import SPLIT_ENTRY_START
 from node.replicas import NodeParts, Replicas
-from replication.birth import begin_group, can_begin
+from replication.birth import begin_group, can_begin, inherit_mark
 from replication.raft import RaftReplica
 from runtime.logs import get_logger
 from wire import log_pb2
@@ -59,7 +59,11 @@ class ChildBirths:
             self.on_pause(((self._parts.hybrid_clock.reading() >> 16) - (split_time >> 16)) / 1000)
 
     def catch_up(self, parent_id: int, split: log_pb2.Split) -> None:
-        self._replicas.groups[parent_id].apply_through(split.index, split.term)
+        store, parent = self._parts.store, self._replicas.groups[parent_id]
+        parent.apply_through(split.index, split.term)
+        if parent.applied_index < split.index and can_begin(store, split.child, parent.journal, split.index):
+            # A mark from a disk that was lost long ago would keep the child's replica out of every majority at first.
+            inherit_mark(store, split.child, parent.journal)
 
     def hurry(self) -> None:
         """Apply the committed splits now, because a message has arrived for a group that is not here."""

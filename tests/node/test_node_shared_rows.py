@@ -48,7 +48,7 @@ class Node:
 
     def open(self, partition):
         state = self.states[partition] = PartitionState(self.store, partition, HybridClock(ManualClock()), self.shared)
-        state.births = self
+        state.births, state.sharing_batch = self, lambda: list(self.states.values())
 
     def begin(self, _parent, _split):
         return True
@@ -162,3 +162,7 @@ def test_a_table_that_a_child_encrypts_is_encrypted_under_the_prefix_of_its_pare
     node.apply(2, entry)
     assert node.states[2].get(keyspace.item_key(1, KEYS[9])) == b"secret"
     assert not any(b"secret" in value or b"key" in key for key, value in node.disk.scan(Family.DATA, b"", b"\xff"))
+    rows = keyspace.prefix(1, 1) + keyspace.item_key(1, b"")
+    for partition, is_left in ((2, True), (1, False)):
+        node.apply(partition, log_pb2.LogEntry(version=TRANSACTION_ENTRY_VERSION, drop_tables=[{"table_id": 1}]))
+        assert (rows in node.store.areas) is is_left

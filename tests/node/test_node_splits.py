@@ -106,7 +106,11 @@ def test_a_power_loss_everywhere_at_any_step_loses_nothing(cluster, steps):
     assert (read_child(cluster), cluster.read(LOW)) == (b"high", "low")
 
 
-def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_the_catalog(cluster):
+@pytest.mark.parametrize("was_rebuilt", [False, True])
+def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_the_catalog(cluster, was_rebuilt):
+    if was_rebuilt:
+        lose_disk(cluster, "n3")
+        cluster.until(lambda: cluster.host("n3").group(GROUP).may_lead, "it is rebuilt")
     cluster.isolate("n3")
     start_split(cluster)
     child_leader(cluster)
