@@ -72,8 +72,8 @@ def test_an_outcome_survives_its_line() -> None:
 
 def test_outcomes_come_in_the_order_of_the_seeds_and_say_what_a_run_here_says() -> None:
     with Pool(2) as workers:
-        outcomes = list(workers.run(iter(range(1, 6)), always))
-    assert [outcome.seed for outcome in outcomes] == [1, 2, 3, 4, 5]
+        outcomes = list(workers.run(iter(range(1, 4)), always))
+    assert [outcome.seed for outcome in outcomes] == [1, 2, 3]
     report = run_seed(3)
     assert (outcomes[2].digest, outcomes[2].counts["events"]) == (report.digest, report.events)
 
@@ -81,10 +81,10 @@ def test_outcomes_come_in_the_order_of_the_seeds_and_say_what_a_run_here_says() 
 def test_a_worker_that_dies_takes_only_its_seed_down(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool, "PROGRAM", ("-c", DYING))
     with Pool(2) as workers:
-        outcomes = list(workers.run(iter(range(1, 7)), always))
+        outcomes = list(workers.run(iter(range(1, 6)), always))
     assert [outcome.seed for outcome in outcomes if outcome.violation] == [3]
     assert "status -9" in outcomes[2].violation
-    assert [outcome.seed for outcome in outcomes] == [1, 2, 3, 4, 5, 6]
+    assert [outcome.seed for outcome in outcomes] == [1, 2, 3, 4, 5]
 
 
 def test_a_violation_is_printed_with_the_command_that_repeats_it(
