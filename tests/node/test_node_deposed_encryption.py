@@ -11,6 +11,7 @@ import pytest
 from indexing_support import item, put
 
 from node.service import NodeService
+from node.splitting.load import LoadMeter
 from replication.ports import Family
 from runtime.pacing import Pacer
 from runtime.root_key import RootKey
@@ -47,7 +48,7 @@ def send_as_router(process, frame):
     async def serve():
         service = NodeService(
             process.host,
-            SimpleNamespace(changed=lambda: None),
+            SimpleNamespace(changed=lambda: None, split_watch=SimpleNamespace(meter=LoadMeter(100))),
             None,
             az="a",
             cluster_id="c",

@@ -7,9 +7,8 @@ from collections.abc import Callable, Mapping, Set
 
 import pytest
 
-from node.machine.generation import STATE_FAMILIES
 from node.storage import keyspace
-from node.storage.memory import MemoryStore, StateSums
+from node.storage.memory import MemoryStore
 from replication.census import LogCondition, VoterReport, successor
 from replication.rebuild import mark_cut, mark_rebuilding
 from replication.retirement import stored_groups
@@ -17,6 +16,7 @@ from replication.reviving import TERMS_SKIPPED
 from replication.syncobj import CANDIDATE, LEADER
 from simulation.process import Machine
 from simulation.quiet import QuietCluster
+from simulation.splits.sums import RangeSums
 from simulation.table import GROUPS, NODES
 from wire import data_pb2
 
@@ -84,7 +84,7 @@ def disks(cluster: QuietCluster) -> dict[str, MemoryStore]:
 
 
 def empty() -> MemoryStore:
-    return MemoryStore(StateSums(STATE_FAMILIES, keyspace.PREFIX_BYTES))
+    return MemoryStore(RangeSums())
 
 
 def forget(store: MemoryStore, held: Set[int] = frozenset()) -> MemoryStore:
