@@ -154,7 +154,7 @@ class Prometheus:
 def prometheus(
     make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Prometheus]:
-    """It watches a cluster that has had a fault and lost a node, and that goes on serving and refusing."""
+    """It watches a cluster that has had a fault and a split and lost a node, and that goes on serving and refusing."""
     if shutil.which("prometheus") is None:
         pytest.skip("needs Prometheus (Debian: apt-get install prometheus)")
     cluster = make_cluster(routers=2, dax=1, overrides={"fault_injection": {"enabled": True}})
@@ -176,6 +176,8 @@ def prometheus(
         try:
             wait_until(lambda: value_of(made, "sum(trizone_node_faults)") == 1, timeout_s=10, what="the fault is seen")
             wait_until(lambda: value_of(made, MEDIAN) > 0, timeout_s=20, what="the traffic is seen")
+            cluster.split(1)
+            wait_until(lambda: value_of(made, SPLIT_PAUSES) > 0, timeout_s=10, what="the split is seen")
             with dax_client(cluster) as dax:
 
                 def hits_are_seen() -> bool:
@@ -185,7 +187,7 @@ def prometheus(
                 wait_until(hits_are_seen, timeout_s=20, what="the cache's traffic is seen")
             cluster.kill("n3")
             wait_until(lambda: up(made) == 5, timeout_s=10, what="the dead node is seen")
-            wait_until(lambda: value_of(made, LED) == 7, timeout_s=20, what="every partition is led again")
+            wait_until(lambda: value_of(made, LED) == 8, timeout_s=20, what="every partition is led again")
             yield made
         finally:
             stop.set()
@@ -198,6 +200,7 @@ def prometheus(
 RATE_INTERVAL = "5s"
 MEDIAN = f"histogram_quantile(0.5, sum by (le) (rate(trizone_router_request_seconds_bucket[{RATE_INTERVAL}])))"
 DAX_MEDIAN = MEDIAN.replace("trizone_router", "trizone_dax")
+SPLIT_PAUSES = "sum(trizone_node_split_pause_seconds_count)"
 LED = "count(max by (partition) (trizone_node_is_leader) == 1)"
 
 
