@@ -369,6 +369,11 @@ class LocalCluster:
         """Leader by partition, "" for none; 0 is the catalog."""
         return {partition.id: partition.leader for partition in self.status().partitions}
 
+    def leader(self, partition: int, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
+        """Wait until a node reports that it leads the partition. On a busy machine, one poll may miss it."""
+        what = f"partition {partition} has a leader"
+        return wait_until(lambda: self.leaders()[partition], timeout_s=timeout_s, what=what)
+
     def dax_leader(self, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
         """Wait until a cache node leads the cache cluster, and return its name."""
 

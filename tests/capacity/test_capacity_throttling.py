@@ -364,7 +364,7 @@ def test_a_frozen_budget_survives_the_loss_of_its_leader_and_of_a_router(make_ta
     table.freeze(6)
     for number in range(3):
         table.put(number, router=1)
-    leader = cluster.leaders()[1]
+    leader = cluster.leader(1)
     cluster.kill(leader)
     cluster.kill("r2")
     wait_until(

@@ -48,10 +48,6 @@ def replicas_of(cluster: LocalCluster, partition: int) -> dict[str, str]:
     return {replica.node: replica.role for replica in row.replicas}
 
 
-def leader_of(cluster: LocalCluster, partition: int) -> str:
-    return cluster.leaders()[partition]
-
-
 def twin_of(cluster: LocalCluster, node: str, partition: int) -> str:
     """Another node of the same zone, which holds no replica of the partition."""
     zone = cluster.settings.node(node).az

@@ -225,7 +225,7 @@ def test_nothing_is_left_of_any_feature_even_with_a_node_down(
     cluster: LocalCluster, db: Any, resetter: Resetter
 ) -> None:
     start_everything(cluster, db)
-    cluster.kill(cluster.leaders()[0])
+    cluster.kill(cluster.leader(0))
 
     resetter.reset(None)
 

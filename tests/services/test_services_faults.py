@@ -147,7 +147,7 @@ def test_a_trigger_outlives_every_process(cluster: LocalCluster, tmp_path: Path)
     owner = story.goes_on()
     worker, *functions = story.below(owner)
     worker.suspend()
-    cluster.kill(until(lambda: cluster.leaders()[1], what="a leader"))
+    cluster.kill(cluster.leader(1))
     assert story.goes_on() != owner
     worker.resume()
     wait_gone(functions)
