@@ -346,6 +346,8 @@ def test_a_page_of_a_base_says_of_when_it_is(recorded: Partition) -> None:
     assert page(recorded, needs_snapshot=True) is None
 
 
+# Compiled functions do not support weak references.
+@pytest.mark.interpreted
 @pytest.mark.parametrize("end", ["has_base", "close", "drop", "install", "delete"])
 def test_a_snapshot_is_released_although_something_still_refers_to_its_stream(recorded: Partition, end: str) -> None:
     recorded.turn()
