@@ -66,17 +66,16 @@ def test_a_small_store_flushes_long_before_its_memtable_is_full(tmp_path: Path) 
 
 def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path: Path) -> None:
     """A family keeps each log file since its own last flush: 16 MB of items took a gigabyte."""
-    store = RocksStore(tmp_path / "store", memtable_bytes=MIB, block_cache_bytes=MIB)
     largest = 0
-    for number in range(20_000):
-        store.put(Family.DATA, b"%d" % (number % 100), bytes(1000))
-        if number % 100 == 0:
+    with closing(RocksStore(tmp_path, memtable_bytes=MIB, block_cache_bytes=MIB)) as store:
+        for number in range(80):
+            store.put(Family.DATA, b"%d" % (number % 10), bytes(100_000))
             store.put(Family.META, b"a", b"%d" % number)
-        store.write_batch()
-        if number % 500 == 0:
+            store.write_batch()
+            # The log also grows while writes outrun a flush, by an amount that depends on the disk.
+            wait_until(lambda: not store.is_flushing, timeout_s=30, what="the flush has ended")
             largest = max(largest, store.log_bytes())
-    store.close()
-    assert largest < 4 * MIB
+    assert largest < 3 * MIB
 
 
 def flush_log_entries(store: RocksStore, flush_count: int) -> Iterator[int]:
