@@ -8,7 +8,7 @@ from typing import Final
 from dynamo.errors import DynamoError
 from services.jobs.client import Json
 from services.jobs.waiting import take_signal
-from services.triggers.lineage import ENDED, advanced
+from services.triggers.lineage import ENDED, advanced, missed_shards
 from services.triggers.shards import Delivery, ShardConsumer
 
 TICK_S: Final = 0.25
@@ -61,7 +61,10 @@ class StreamConsumer:
                 return False
             status = "DISABLED"
         self._delivery.status.recovered(self)
-        checkpoints = self._progress["checkpoints"] = advanced(self._progress.get("checkpoints", {}), shards)
+        before = self._progress.get("checkpoints", {})
+        checkpoints = self._progress["checkpoints"] = advanced(before, shards)
+        for shard in sorted(missed_shards(before, checkpoints, shards)):
+            self._delivery.status.error(f"records of {shard} were trimmed before they were read")
         horizons = {one["ShardId"]: int(one["SequenceNumberRange"]["StartingSequenceNumber"]) for one in shards}
         for shard, at in checkpoints.items():
             if at != ENDED:

@@ -17,10 +17,7 @@ ENDED: Final = "ended"
 def advanced(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
     """The checkpoints with those of shards whose turn has come. `shards`: of DescribeStream, parents first."""
     parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
-    finished = {shard for shard, at in checkpoints.items() if at == ENDED}
-    for shard, parent in reversed(parents.items()):
-        if parent and (shard in checkpoints or shard in finished):
-            finished.add(parent)
+    finished = _finished(checkpoints, parents)
     # A trimmed shard whose last records are still being delivered may be the ancestor of any that has lost its parent.
     orphans_wait = any(shard not in parents and shard not in finished for shard in checkpoints)
     childless = parents.keys() - parents.values()
@@ -32,3 +29,23 @@ def advanced(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]
             # That is behind what was trimmed. Who comes from a parent has missed it, and is told so at place 0.
             kept.setdefault(shard, str(first - first % PLACES if checkpoints else first))
     return kept
+
+
+def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> set[str]:
+    """The unread, trimmed parents of the shards that `advanced` started when it turned `before` into `after`.
+
+    Reading the child does not always reveal the gap: the missed records can be in a partition that it was split from.
+    """
+    if not before:
+        return set()
+    parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
+    skipped = {parent for shard, parent in parents.items() if parent and shard in after and shard not in before}
+    return skipped - _finished(before, parents)
+
+
+def _finished(checkpoints: Mapping[str, str], parents: Mapping[str, str | None]) -> set[str]:
+    finished = {shard for shard, at in checkpoints.items() if at == ENDED}
+    for shard, parent in reversed(parents.items()):
+        if parent and (shard in checkpoints or shard in finished):
+            finished.add(parent)
+    return finished

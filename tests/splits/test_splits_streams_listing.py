@@ -7,6 +7,7 @@ from trizone.positions import Shard, leaves, locate, without_latecomers
 
 from dynamo.streams.names import shard_id
 from router.operations.streams.shards import listed_shards
+from services.triggers.lineage import ENDED, advanced, missed_shards
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -41,6 +42,23 @@ def test_a_shard_is_listed_with_all_its_children_or_not_as_a_parent(trimmed: dic
     shards = listed_shards({partition: stored(partition, trimmed.get(partition, 0)) for partition in STARTS})
     links = [">".join(NAMES[one[key]] for key in ("ParentShardId", "ShardId") if key in one) for one in shards]
     assert " ".join(links) == listed
+
+
+@pytest.mark.parametrize(
+    ("trimmed", "ended", "missed"),
+    [
+        pytest.param({2: 3}, "11", "23", id="the hidden parent was not read"),
+        pytest.param({3: 4}, "11", "34", id="neither was the hidden grandparent"),
+        pytest.param({1: 2}, "11", "12", id="two children name the same gap"),
+        pytest.param({1: 2}, "12", "", id="the trimmed parent was read"),
+        pytest.param({}, "11", "", id="nothing is trimmed"),
+        pytest.param({2: 3}, "", "", id="a new function starts at the oldest record"),
+    ],
+)
+def test_a_function_notices_the_shards_that_it_skips(trimmed: dict[int, int], ended: str, missed: str) -> None:
+    shards = listed_shards({partition: stored(partition, trimmed.get(partition, 0)) for partition in STARTS})
+    before = {shard: ENDED for shard, name in NAMES.items() if name == ended}
+    assert [NAMES[shard] for shard in missed_shards(before, advanced(before, shards), shards)] == missed.split()
 
 
 def test_the_sdk_moves_a_position_into_every_branch() -> None:
