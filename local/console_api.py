@@ -70,8 +70,12 @@ class ConsoleApi:
 
     def post(self, path: str, request: Json | None = None, region: str = "") -> Json:
         """The answer of /api/`path`."""
-        headers = {"X-Trizone-Console": self._token, "X-Trizone-Region": quote(region)}
-        return self._ask("POST", path, None if request is None else json.dumps(request).encode(), headers)
+        try:
+            headers = {"X-Trizone-Console": self._token, "X-Trizone-Region": quote(region)}
+            body = None if request is None else json.dumps(request, ensure_ascii=False).encode()
+        except UnicodeEncodeError as error:
+            raise Refused("an argument is not valid UTF-8") from error
+        return self._ask("POST", path, body, headers)
 
     def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
         path = f"/api/{path}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 from contextlib import closing
 from pathlib import Path
@@ -222,6 +223,7 @@ def split_with_the_command(data: Path) -> None:
     for words, code, message in (
         (["1"], 1, "next: raise partitions.count_max"),
         (["--at", "order", "o1"], 2, "table 'order' not found"),
+        (["--at", "orders", os.fsdecode(b"\xff")], 2, "an argument is not valid UTF-8"),
         ([], 2, "no partition was specified"),
     ):
         result = split(*words)
