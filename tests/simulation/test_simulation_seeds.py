@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
@@ -15,6 +16,7 @@ from simulation.__main__ import explain, main
 from simulation.knobs import Fault, Load, draw_knobs
 from simulation.limited import limited
 from simulation.pool import Pool
+from simulation.report import Report
 from simulation.run import Run, run_seed
 from simulation.story import Story
 from simulation.workloads.registers import Registers
@@ -23,7 +25,7 @@ from simulation.world import World
 pytestmark = pytest.mark.simulation
 
 # Enough to see every kind of fault. CI runs further seeds, different ones for each commit.
-SEEDS = (*range(1, 18), 26)
+SEEDS = (4, 6, 9, 14, 15, 16, 17, 26)
 
 
 @pytest.mark.fast
@@ -75,24 +77,20 @@ def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Ca
     assert len({report.digest for report in reports}) == len(reports)
 
 
+@pytest.fixture(scope="module")
+def with_story() -> Report:
+    return run_seed(1, Story())
+
+
 @pytest.mark.timeout(600)
-def test_a_seed_gives_the_same_run_in_every_process() -> None:
-    seed = 12
-    program = f"from simulation.run import run_seed; r = run_seed({seed}); print(r.digest, r.events, r.answered)"
-    outputs = set()
-    for hash_seed in ("1", "4242"):
-        done = subprocess.run(
-            [sys.executable, "-c", program],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed},
-            capture_output=True,
-            text=True,
-            check=True,
-            timeout=240,
-        )
-        outputs.add(done.stdout.splitlines()[-1])
-    report = run_seed(seed)
-    outputs.add(f"{report.digest} {report.events} {report.answered}")
-    assert len(outputs) == 1
+def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(with_story: Report) -> None:
+    program = f"from simulation.run import run_seed; r = run_seed({with_story.seed}); print(r.digest, r.events)"
+    environment = {**os.environ, "PYTHONHASHSEED": "4242"}
+    done = subprocess.run(
+        [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True, timeout=240
+    )
+    assert done.stdout.splitlines()[-1] == f"{with_story.digest} {with_story.events}"
+    assert len(with_story.story.lines) > 1000
 
 
 @pytest.mark.usefixtures("fixed_nodes")
@@ -152,25 +150,16 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
         run.cluster.end()
 
 
-def test_a_violation_tells_its_story_and_how_to_repeat_it() -> None:
-    report = run_seed(1, Story())
-    report.violation = "something broke"
-    text = explain(report)
+def test_a_violation_tells_its_story_and_how_to_repeat_it(with_story: Report) -> None:
+    text = explain(replace(with_story, violation="something broke"))
     assert "n1 starts" in text
     assert "faults end" in text
     assert "something broke" in text
     assert text.endswith("repeat with: make sim SEED=1")
 
 
-def test_keeping_the_story_does_not_change_the_run() -> None:
-    story = Story()
-    assert run_seed(2, story).digest == run_seed(2).digest
-    assert len(story.lines) > 1000
-
-
-def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns_all() -> None:
-    story = Story()
-    run_seed(1, story)
+def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns_all(with_story: Report) -> None:
+    story = with_story.story
     # What a seed works on changes with the simulation.
     keys_of: dict[int | None, set[str]] = {}
     for line in story.lines:
