@@ -65,6 +65,8 @@ class Defect:
     more: dict[str, Any] = field(default_factory=dict)
     # Members of the knobs' ReplicationSettings.
     replication: dict[str, Any] = field(default_factory=dict)
+    # A seed that has found it, which is tried before the others.
+    first_seed: int = 1
 
     def shape_clusters(self, patch: Patch) -> None:
         """Draw clusters that are busy and short-lived, in which the defect shows soon."""
@@ -92,7 +94,7 @@ def must_be_caught(patch: Patch, case: Defect) -> None:
         case.defect(broken)
         seed, violation = _first_caught(case)
     assert re.search(case.found_as, violation), f"seed {seed} finds something else: {violation}"
-    shape = repr((seed, replace(case, defect=nothing, found_as="")))
+    shape = repr((seed, replace(case, defect=nothing, found_as="", first_seed=1)))
     if shape in _good_runs:
         return
     control = run_seed(seed)
@@ -102,7 +104,7 @@ def must_be_caught(patch: Patch, case: Defect) -> None:
 
 
 def _first_caught(case: Defect) -> tuple[int, str]:
-    for seed in range(1, _SEEDS_MAX + 1):
+    for seed in sorted(range(1, _SEEDS_MAX + 1), key=lambda seed: seed != case.first_seed):
         violation = run_seed(seed).violation
         if violation:
             return seed, violation

@@ -265,6 +265,7 @@ _INDEXING = Defect(
     more=_FAST
     | {"request_rate": 20.0, "index_wait_ms": 0, "adds_index": False, "index_limits": IndexLimits(batch_records_max=4)},
     found_as="differs from the items",
+    first_seed=2,
 )
 
 DEFECTS = [
@@ -289,6 +290,7 @@ DEFECTS = [
         _REPEATING,
         defect=judge_a_retry_at_the_child,
         more=_REPEATING.more | {"uses_sdk": True, "client_timeout_s": 0.5},
+        first_seed=2,
     ),
     replace(_INDEXING, defect=feed_before_the_parent),
     replace(_INDEXING, defect=accept_part_of_a_feed),

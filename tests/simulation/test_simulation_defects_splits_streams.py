@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
@@ -95,7 +96,10 @@ def _case(defect: Callable[[Patch], None], found_as: str, amid: Callable[[Patch]
 DEFECTS = [
     _case(look_for_parents_in_the_same_partition, "out of order|first record", _reading_slowly),
     _case(list_the_shards_of_an_old_map, "CHILD_SHARDS of .* left out", _writing_at("r2"), delay_s=3.0),
-    _case(deny_the_shards_of_unknown_partitions, "denies shardId|failed with", _writing_at("r1"), delay_s=3.0),
+    replace(
+        _case(deny_the_shards_of_unknown_partitions, "denies shardId|failed with", _writing_at("r1"), delay_s=3.0),
+        first_seed=7,
+    ),
     _case(keep_the_shard_open, "out of order|first record", _reading_slowly),
 ]
 
