@@ -11,6 +11,7 @@ import pytest
 from defect_support import Defect, Patch, nothing
 
 from node.machine.stream import StreamRecords
+from node.splitting.births import ChildBirths
 from services.backups import loader
 from services.backups.loader import Loader
 from services.backups.partitions import Partitions
@@ -21,6 +22,7 @@ from simulation.run import run_seed
 from simulation.splits import splitter
 from simulation.splits.splitter import Splitter
 from simulation.table import key_item
+from simulation.transactions import leaders_of
 from simulation.workloads import backups
 from simulation.workloads.backups import NOTES, Backups
 from topology.archive_settings import ArchiveSettings
@@ -54,6 +56,20 @@ def child_copies_trim_marks(patch: Patch) -> None:
         child.trimmed_position, child.trimmed_changes = parent.stored.trimmed_position, parent.stored.trimmed_changes
 
     change_child(patch, copy)
+
+
+def child_forgets_the_pause(patch: Patch) -> None:
+    change_child(patch, lambda _parent, child, _time: child.ClearField("gap_end"))
+
+
+def child_has_no_frozen_iterator(patch: Patch) -> None:
+    finish = ChildBirths.finish
+
+    def without_snapshots(self, parent_id, split):
+        finish(self, parent_id, split)
+        self._replicas[split.child].state.history.release_snapshots()
+
+    patch.setattr(ChildBirths, "finish", without_snapshots)
 
 
 def time_is_closed_without_the_child(patch: Patch) -> None:
@@ -119,19 +135,31 @@ class Script:
         user = self._user
         await self._write_notes(len(NOTES))
         answer = await user._known("CreateBackup", TableName=user.table, BackupName="slow")
+        arn = answer.body["BackupDetails"]["BackupArn"]
         await until(lambda: self._cluster.objects.stored)
         await self._write_notes()
         await self._split(1)
         await self._report(2)
+        await self._check_that_the_copy_goes_on(arn)
         self._holds_loads, self._is_loading = True, False
-        restore = asyncio.create_task(
-            user._restore_backup(answer.body["BackupDetails"]["BackupArn"], set(), user._done)
-        )
+        restore = asyncio.create_task(user._restore_backup(arn, set(), user._done))
         await until(lambda: self._is_loading or restore.done())
         await self._split(2)
         self._holds_loads = False
         await restore
         await self._report(3)
+
+    async def _check_that_the_copy_goes_on(self, arn: str) -> None:
+        """A backup that starts over, or a child that records, gives the right items too. Only the cost differs."""
+        user = self._user
+        child = leaders_of(self._cluster.machines)[2].host.replicas[2].state
+        await self._write_notes()
+        if any(recording.newest for recording in child.history.streams.values()):
+            raise user.violation("the child records writes while the backup's recording is paused")
+        while (moment_ms := await user._moment_of(arn)) is None:
+            await user.pause()
+        if moment_ms > child.lineage.record.birth_time >> 16:
+            raise user.violation("the backup has started over after the split")
 
     async def _split_while_changes_wait(self) -> None:
         """The first restore makes the parent trim its rows."""
@@ -194,6 +222,8 @@ WRONG_ITEMS = "the logs at|the total of"
 FOUND_AS = {
     child_has_a_new_start: WRONG_ITEMS,
     child_copies_trim_marks: "the archive loses nothing here|the restore of .* has failed",
+    child_forgets_the_pause: "the child records writes",
+    child_has_no_frozen_iterator: "the backup has started over",
     time_is_closed_without_the_child: WRONG_ITEMS,
     children_are_shipped_first: WRONG_ITEMS,
     copy_keeps_its_first_map: WRONG_ITEMS,

@@ -10,18 +10,20 @@ import asyncio
 import functools
 import random
 import re
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from node.machine.stream import StreamRecords
+from services.global_tables import merging
 from services.global_tables.cursors import Cursors
 from services.global_tables.merging import outbox_state, read_versions
 from services.global_tables.shipping import Shipper
 from services.global_tables.strong import methods
-from services.jobs.cluster import Cluster
+from services.jobs.cluster import Cluster, PartitionMoved
 from simulation import run as runs
 from simulation.regions import run
 from simulation.regions.plan import REGIONS, Plan, draw_plan
@@ -88,13 +90,33 @@ class Script(run.RegionsRun):
 
     def write(self, region: str) -> None:
         """Give every key a new value."""
+        self.do(region, self._write_all(region))
+
+    async def _write_all(self, region: str) -> None:
         writers = self.owner.replicas[region]
+        if not all(await asyncio.gather(*[writers._set(0, "Put", key, writers.next_value()) for key in KEYS])):
+            raise self.world.violation(f"a write failed in {region}")
 
-        async def write_all() -> None:
-            if not all(await asyncio.gather(*[writers._set(0, "Put", key, writers.next_value()) for key in KEYS])):
-                raise self.world.violation(f"a write failed in {region}")
+    def write_and_split(self, region: str, kind: int, split_region: str, first_hash: bytes) -> None:
+        """Partition 1 splits while operations of this kind, grouped by the old map, are on their way to it."""
+        ask, held, children = Cluster.ask, [], self.regions[split_region].cluster.checks.ranges.children
 
-        self.do(region, write_all())
+        async def ask_after_the_split(*arguments: Any, **options: Any) -> bytes:
+            held.append(arguments)
+            while not children:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            return await ask(*arguments, **options)
+
+        def hold(cluster: Cluster, asked: int, *arguments: Any, **options: Any) -> Awaitable[bytes]:
+            return (ask_after_the_split if asked == kind else ask)(cluster, asked, *arguments, **options)
+
+        with Patch.context() as patch:
+            patch.setattr(Cluster, "ask", hold)
+            writing = self._begin(self.regions[region], self._write_all(region))
+            self.world.run_until(self.world.now + 60, lambda: bool(held))
+            assert held, "the writes have caused no such operation"
+            self.split(split_region, 1, first_hash)
+        self._finish("write", [writing])
 
     def split(self, region: str, parent: int, first_hash: bytes) -> None:
         cluster = self.regions[region].cluster
@@ -118,8 +140,7 @@ class BothWaysBesideAFastClock(Script):
         self.split(EAST, 1, at(0x40))
         self.write(EAST)
         self._converge(self.differences)
-        self.split(WEST, 1, at(0xA0))
-        self.write(EAST)
+        self.write_and_split(EAST, data_pb2.MERGE, WEST, at(0xA0))
 
 
 class LateWritesOfOldItems(Script):
@@ -156,9 +177,9 @@ class StrongReplicaReturns(Script):
         self.write(EAST)
         self.regions[THIRD].power_off()
         # Low enough to move the acceptors.
-        self.split(EAST, 1, at(0x01))
+        self.write_and_split(EAST, data_pb2.TRY_WRITES, EAST, at(0x01))
         self.split(WEST, 1, at(0x02))
-        for _ in range(6):
+        for _ in range(5):
             self.write(WEST)
         self.world.run_until(self.world.now + 3)
         self.regions[THIRD].power_on()
@@ -215,6 +236,35 @@ def child_does_not_wait_for_its_parent(patch: Patch) -> None:
     patch.setattr(Cursors, "follows_parent", lambda self, partition, _position: follows_parent(self, partition, 0))
 
 
+def merge_is_not_regrouped(patch: Patch) -> None:
+    """After MOVED, the same rows go to the same partition with the new number of its children."""
+    merge_into = merging.merge_into
+
+    async def again(cluster: Cluster, outbox_id: int, partition: int, splits: int, merged: data_pb2.Merge) -> None:
+        try:
+            await merge_into(cluster, outbox_id, partition, splits, merged)
+        except PartitionMoved:
+            await merge_into(cluster, outbox_id, partition, cluster.partition_map.splits[partition], merged)
+
+    patch.setattr(merging, "merge_into", again)
+
+
+def trial_is_not_regrouped(patch: Patch) -> None:
+    """After MOVED, the same writes go to the same partition again."""
+    ask = Cluster.ask
+
+    async def insist(*arguments: Any) -> bytes:
+        while True:
+            with suppress(PartitionMoved):
+                return await ask(*arguments)
+            await asyncio.sleep(0.1)
+
+    def ask_or_insist(cluster: Cluster, kind: int, *arguments: Any, **options: Any) -> Awaitable[bytes]:
+        return (insist if kind == data_pb2.TRY_WRITES else ask)(cluster, kind, *arguments, **options)
+
+    patch.setattr(Cluster, "ask", ask_or_insist)
+
+
 def journal_has_no_key(patch: Patch) -> None:
     ask = Cluster.ask
     patch.setattr(Cluster, "ask", lambda *arguments, key=b"", **options: ask(*arguments, **options))
@@ -236,9 +286,11 @@ OUTSIDE = "writes a key outside its range"
 CASES = [
     (child_starts_with_hybrid_time, BothWaysBesideAFastClock, DIFFERS),
     (feeds_follow_only_the_members, BothWaysBesideAFastClock, DIFFERS),
+    (merge_is_not_regrouped, BothWaysBesideAFastClock, OUTSIDE),
     (child_has_a_new_start, LateWritesOfOldItems, DIFFERS),
     (parent_copies_alone, TrimAfterTwoSplits, DIFFERS),
     (child_does_not_wait_for_its_parent, TrimAfterTwoSplits, DIFFERS),
+    (trial_is_not_regrouped, StrongReplicaReturns, "a write failed"),
     (journal_has_no_key, StrongReplicaReturns, OUTSIDE),
     (copy_numbers_the_partitions, StrongReplicaReturns, DIFFERS),
 ]

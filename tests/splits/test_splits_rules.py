@@ -1,0 +1,52 @@
+"""Rules of splits that the simulation does not reach: the budget for cursors, and the stored index of a recording."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from dynamo.errors import DynamoError
+from dynamo.requests.replica_updates import parse_replica_updates
+from node.machine.deferred_rows import DeferringRecords
+from node.storage import keyspace
+from node.storage.memory import MemoryStore
+from services.global_tables import legacy, replica_updates
+from topology.partition_settings import PartitionSettings
+from wire import catalog_pb2, data_pb2
+
+pytestmark = pytest.mark.unit
+
+
+def update_table(cluster: Any, group: catalog_pb2.GlobalTable) -> None:
+    table = SimpleNamespace(name="orders", region="r1", global_table=group, key=None, key_problem=None, encryption=0)
+    wanted = parse_replica_updates({"ReplicaUpdates": [{"Create": {"RegionName": "r6"}}]})
+    asyncio.run(replica_updates._create(None, cluster, table, wanted))
+
+
+def update_global_table(cluster: Any, group: catalog_pb2.GlobalTable) -> None:
+    legacy._add_members(cluster, group, {"r6": {}})
+
+
+@pytest.mark.parametrize("add_replica", [update_table, update_global_table])
+def test_a_new_replica_needs_room_for_the_cursors_of_future_partitions(add_replica: Any) -> None:
+    cluster = SimpleNamespace(
+        settings=SimpleNamespace(partitions=PartitionSettings(count=1, count_max=1024)),
+        services=SimpleNamespace(new_uuid=lambda: str(uuid4())),
+        clock=SimpleNamespace(wall_ms=int),
+    )
+    members = [catalog_pb2.Member(id=one, region=f"r{one}", state=catalog_pb2.MEMBER_ACTIVE) for one in range(1, 6)]
+    with pytest.raises(DynamoError, match="can have 5 replicas"):
+        add_replica(cluster, catalog_pb2.GlobalTable(own_id=1, members=members))
+
+
+def test_the_recording_of_a_child_has_no_deferred_rows_up_to_the_split() -> None:
+    def recording(partition: int, stored: data_pb2.StreamShards) -> DeferringRecords:
+        return DeferringRecords(MemoryStore(), keyspace.prefix(partition, keyspace.FIRST_GENERATION), 9, stored)
+
+    parent = recording(1, data_pb2.StreamShards(view={"for_archive": True, "defers_rows": True}, stored_index=3))
+    parent.open_shard(100)
+    assert recording(2, parent.split(1, hybrid_time=200, log_index=7)).stored_index == 7
