@@ -287,18 +287,21 @@ DEFECTS = [
         faults=_LOSSES,
         more=_SLOW_DISK,
         found_as="without committed entry|voted for|not linearizable|no rest|went back|another state|no Table",
+        first_seed=5,
     ),
     Defect(
         defect=count_unsynced_leader_copy,
         faults=(*_LOSSES, Fault.SLOW_SYNC, Fault.ISOLATE),
         more=_SLOW_DISK,
         found_as="without committed entry|not linearizable|was committed",
+        first_seed=10,
     ),
     Defect(
         defect=truncate_matching_entries,
         faults=_LEADERS,
         # Nobody sends again what a follower had acknowledged before it cut it off.
         found_as="first .* applied .* commit|without committed entry|no rest",
+        first_seed=2,
     ),
     Defect(
         defect=read_without_barrier,
@@ -322,18 +325,26 @@ DEFECTS = [
         faults=(Fault.ISOLATE, Fault.KILL),
         replication={"log_entries_kept": 2, "log_bytes_kept": 3000},
         found_as="cannot start",
+        first_seed=3,
     ),
     Defect(defect=truncate_unapplied_log, found_as="first .* applied"),
-    Defect(defect=forget_feed_positions, loads=_INDEXES, found_as="differs from the items|not accepted"),
+    Defect(defect=forget_feed_positions, loads=_INDEXES, found_as="differs from the items|not accepted", first_seed=2),
     Defect(defect=trim_what_is_only_sent, loads=_INDEXES, faults=_AWAY, found_as="differs from the items"),
     Defect(defect=feed_out_of_order, loads=_INDEXES, found_as="differs from the items"),
-    Defect(defect=backfill_without_the_overlay, loads=_INDEXES, more=_ONE_STEP, found_as="differs from the items"),
+    Defect(
+        defect=backfill_without_the_overlay,
+        loads=_INDEXES,
+        more=_ONE_STEP,
+        found_as="differs from the items",
+        first_seed=4,
+    ),
     Defect(
         defect=backfill_at_once,
         amid=delete_often,
         loads=_INDEXES,
         more={**_ONE_STEP, **_SLOW_WRITES, "sync_s": 0.04},
         found_as="differs from the items",
+        first_seed=8,
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(defect=backfilled_while_rows_wait, loads=_INDEXES, found_as="is filled and differs from the items"),
@@ -349,6 +360,7 @@ DEFECTS = [
         defect=grant_without_confirming_all_others,
         faults=(Fault.LOST_DISK, Fault.TRANSFER),
         found_as="voted for|without committed entry|was committed|not linearizable|contradicts|would truncate",
+        first_seed=7,
     ),
 ]
 

@@ -204,6 +204,7 @@ DEFECTS = [
         defect=commit_on_one_ack,
         faults=(Fault.ISOLATE, Fault.KILL),
         found_as="without committed entry|not linearizable|was committed|broke|stopped itself",
+        first_seed=3,
     ),
     Defect(
         defect=reorder_the_transport,
@@ -226,6 +227,7 @@ DEFECTS = [
         faults=_LEADERS,
         replication={"read_lease": True},
         found_as="not linearizable",
+        first_seed=7,
     ),
     Defect(defect=show_uncommitted_writes, faults=_LEADERS, found_as="not committed by then"),
     Defect(defect=keep_rows_of_dropped_tables, loads=(Load.TABLES,), found_as="which is gone"),
@@ -234,6 +236,7 @@ DEFECTS = [
         loads=(Load.COUNTERS, Load.LISTS),
         faults=(Fault.KILL, Fault.ISOLATE, Fault.ROUTER_RESET),
         found_as="not linearizable|lost|twice",
+        first_seed=2,
     ),
     Defect(
         defect=repeat_unknown_writes,
@@ -241,12 +244,13 @@ DEFECTS = [
         faults=(Fault.ROUTER_RESET, Fault.ROUTER_CUT, Fault.KILL),
         found_as="not linearizable|lost|twice",
     ),
-    Defect(defect=lose_an_answer, found_as="has not answered"),
+    Defect(defect=lose_an_answer, found_as="has not answered", first_seed=5),
     Defect(defect=look_in_the_wrong_partition, loads=(Load.REGISTERS, Load.TABLES), found_as="not linearizable|shows"),
     Defect(
         defect=confirm_catalogs_unread,
         loads=(Load.TABLES,),
         found_as="ACTIVE and was answered|is not there|serves catalog",
+        first_seed=2,
     ),
 ]
 

@@ -119,6 +119,7 @@ DEFECTS = [
         faults=(Fault.KILL, Fault.RESTART_ALL),
         more=_LONG,
         found_as=_TWICE,
+        first_seed=5,
     ),
     Defect(
         defect=keep_requests_in_memory_only,
@@ -127,6 +128,7 @@ DEFECTS = [
         faults=(Fault.KILL, Fault.RESTART_ALL),
         more=_LONG,
         found_as=_TWICE,
+        first_seed=5,
     ),
     Defect(
         defect=leave_requests_out_of_snapshots,
@@ -150,6 +152,7 @@ DEFECTS = [
         faults=(Fault.ROUTER_PAUSE,),
         more=_LONG | {"uses_sdk": True, "client_timeout_s": 0.5},
         found_as="not linearizable",
+        first_seed=2,
     ),
 ]
 

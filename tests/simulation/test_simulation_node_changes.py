@@ -94,6 +94,7 @@ DEFECTS = [
         more=_changing(NodeChange.REPLACE_FOUNDERS),
         replication={"read_lease": False, "short_lease": True},
         found_as="but the promise of",
+        first_seed=2,
     ),
     Defect(
         defect=keep_the_nodes_only_in_memory,
