@@ -43,7 +43,7 @@ def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: S
     return skipped - _finished(before, parents)
 
 
-def _finished(checkpoints: Mapping[str, str], parents: Mapping[str, str | None]) -> set[str]:
+def _finished(checkpoints: Mapping[str, str], parents: dict[str, str | None]) -> set[str]:
     finished = {shard for shard, at in checkpoints.items() if at == ENDED}
     for shard, parent in reversed(parents.items()):
         if parent and (shard in checkpoints or shard in finished):
