@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -31,7 +32,10 @@ def run_suite(folder: Path, files: dict[str, str], *options: str) -> subprocess.
     for name, text in files.items():
         (folder / "tests" / name).write_text(f"import pytest\n{text}\n")
     command = [sys.executable, "-m", "pytest", f"--basetemp={folder / 'tmp'}", *options]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=100)
+    environment = os.environ | {"PYTEST_ADDOPTS": ""}
+    return subprocess.run(
+        command, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=100
+    )
 
 
 @pytest.mark.parametrize(("tier", "names"), [("not slow", ["fast_cluster", "unit"]), ("slow", ["cluster"])])
