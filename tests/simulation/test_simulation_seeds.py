@@ -84,12 +84,13 @@ def with_story() -> Report:
 
 @pytest.mark.timeout(600)
 def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(with_story: Report) -> None:
-    program = f"from simulation.run import run_seed; r = run_seed({with_story.seed}); print(r.digest, r.events)"
+    seed = with_story.seed
+    program = f"from simulation.run import run_seed; r = run_seed({seed}); print(r.digest, r.events, r.answered)"
     environment = {**os.environ, "PYTHONHASHSEED": "4242"}
     done = subprocess.run(
         [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True, timeout=240
     )
-    assert done.stdout.splitlines()[-1] == f"{with_story.digest} {with_story.events}"
+    assert done.stdout.splitlines()[-1] == f"{with_story.digest} {with_story.events} {with_story.answered}"
     assert len(with_story.story.lines) > 1000
 
 
