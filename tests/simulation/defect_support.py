@@ -5,6 +5,7 @@ Invariant: a seed catches a defect only if the same seed, in the same cluster bu
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -31,6 +32,12 @@ _good_runs: set[str] = set()
 
 def nothing(_patch: Patch) -> None:
     """The code as it is."""
+
+
+async def until(is_so: Callable[[], object]) -> None:
+    """Wait in virtual time until the condition holds."""
+    while not is_so():  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
 
 
 def lose_answers(patch: Patch) -> None:

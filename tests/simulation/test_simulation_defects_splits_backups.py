@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import cache
 
 import pytest
-from defect_support import Defect, Patch, nothing
+from defect_support import Defect, Patch, nothing, until
 
 from node.machine.stream import StreamRecords
 from node.splitting.births import ChildBirths
@@ -194,11 +194,6 @@ class Script:
     async def _report(self, child: int) -> None:
         self._cluster.held_reports._held_until[child] = 0.0
         await until(lambda: find(self._cluster.newest_catalog(), child))
-
-
-async def until(is_so: Callable[[], object]) -> None:
-    while not is_so():  # noqa: ASYNC110
-        await asyncio.sleep(0.02)
 
 
 CLUSTER = Defect(

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import trizone
-from defect_support import Defect, Patch, must_be_caught, name_of
+from defect_support import Defect, Patch, must_be_caught, name_of, until
 from trizone import positions, streams
 
 from node.eventual_reads import EventualReads
@@ -77,11 +77,6 @@ class Script(run.Run):
 
 def address(key: str) -> Json:
     return {"TableName": TABLE, "Key": {"k": {"S": key}}}
-
-
-async def until(is_so: Callable[[], object]) -> None:
-    while not is_so():  # noqa: ASYNC110
-        await asyncio.sleep(0.02)
 
 
 class AfterASnapshot(Script):

@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from defect_support import until
 
 from node.machine.stream import StreamRecords
 from services.global_tables import merging
@@ -103,8 +104,7 @@ class Script(run.RegionsRun):
 
         async def ask_after_the_split(*arguments: Any, **options: Any) -> bytes:
             held.append(arguments)
-            while not children:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+            await until(lambda: children)
             return await ask(*arguments, **options)
 
         def hold(cluster: Cluster, asked: int, *arguments: Any, **options: Any) -> Awaitable[bytes]:
