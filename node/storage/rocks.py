@@ -54,6 +54,10 @@ _CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_bloc
 # what they brought. A scan looks into every such file, so the fewer the more a family is read.
 _FILES_BEFORE_COMPACTION: Final = {"log": 32, "meta": 32, "outbox": 16, "default": 12}
 
+# Once the items are this many times the size of a memtable, as many of their flushed files wait for a compaction, which
+# saves a quarter of its work. In a smaller store compactions are cheap, and more files would only slow down reads.
+_FILES_OF_LARGE_STORE: Final = 8
+
 # RocksDB starts a new manifest when the current one has reached this size. node.encryption.purge has to get it there.
 MANIFEST_BYTES_MAX: Final = 1024 * 1024
 
@@ -163,6 +167,7 @@ class RocksStore(_Reading):
         # Of all batches since the store was opened.
         self.written_bytes = 0
         self._flush: threading.Thread | None = None
+        self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
         cache = rocksdict.Cache(block_cache_bytes)
@@ -269,9 +274,20 @@ class RocksStore(_Reading):
         if self.is_flushing:
             return
         self._unflushed_bytes = 0
-        self._flush = threading.Thread(target=self.flush_all, name="flush")
+        self._flush = threading.Thread(target=self._flush_in_background, name="flush")
         self._flush.start()
         self._size_flushes()
+
+    def _flush_in_background(self) -> None:
+        self.flush_all()
+        if self._is_large or int(self.property_text(Family.DATA, "live-sst-files-size") or 0) < self._large_from_bytes:
+            return
+        # This writes a file. If the disk is full or broken, the next batch reports it.
+        with contextlib.suppress(Exception):
+            files, level_bytes = str(_FILES_OF_LARGE_STORE), str(self._large_from_bytes)
+            options = {"level0_file_num_compaction_trigger": files, "max_bytes_for_level_base": level_bytes}
+            self._families[Family.DATA].set_options(options)
+            self._is_large = True
 
     @property
     def is_flushing(self) -> bool:

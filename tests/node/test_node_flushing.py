@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import random
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -98,6 +99,25 @@ def flush_log_entries(store: RocksStore, flush_count: int) -> Iterator[int]:
 def test_small_flushes_of_the_log_wait_for_a_compaction_until_they_take_two_memtables(tmp_path: Path) -> None:
     with closing(RocksStore(tmp_path, memtable_bytes=6 * MIB, slots=FlushSlots(MIB // 2))) as store:
         assert 10 <= max(flush_log_entries(store, 30)) <= 12
+
+
+def test_more_flushes_of_items_wait_for_a_compaction_once_the_store_is_large(tmp_path: Path) -> None:
+    source, waiting = random.Random(1), []
+    with closing(RocksStore(tmp_path, memtable_bytes=2 * MIB, slots=FlushSlots(MIB // 2))) as store:
+
+        def is_at_rest() -> bool:
+            counts = [
+                store.property_text(Family.DATA, one) for one in ("compaction-pending", "num-running-compactions")
+            ]
+            return not store.is_flushing and counts == ["0", "0"]
+
+        for _ in range(32):
+            for _ in range(100):
+                store.put(Family.DATA, source.randbytes(8), source.randbytes(MIB // 100))
+            store.write_batch()
+            wait_until(is_at_rest, timeout_s=30, what="the flush and its compactions have ended")
+            waiting.append(int(store.property_text(Family.DATA, "num-files-at-level0")))
+    assert (max(waiting[:12]), max(waiting[12:])) == (3, 7)
 
 
 @pytest.mark.parametrize(
