@@ -39,7 +39,7 @@ def open_votes(host: NodeHost) -> list[OpenVote]:
         for partition, replica in host.replicas.items()
         if replica.leadership is not None
         for row in replica.state.transactions.unfinished.values()
-        if row.vote.answer.vote == data_pb2.VOTE_YES
+        if not row.is_applied
     ]
 
 

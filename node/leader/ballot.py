@@ -12,6 +12,7 @@ from node.evaluate import OK, Decision, depends_on_item
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
 from node.leader.pending import Draft
+from node.leader.transactions import OpenVote
 from node.leader.write_context import WriteContext, is_written
 from node.storage import keyspace
 from wire import data_pb2, log_pb2
@@ -27,6 +28,7 @@ class Ballot:
 
     __slots__ = (
         "_changes_bytes",
+        "_checked",
         "_conflicts",
         "_context",
         "_draft",
@@ -36,9 +38,10 @@ class Ballot:
         "is_no",
         "status",
         "vote",
+        "yes",
     )
 
-    def __init__(self, context: WriteContext, request: data_pb2.Transaction) -> None:
+    def __init__(self, context: WriteContext, request: data_pb2.Transaction, time: int) -> None:
         self._context = context
         self._draft = Draft(context.pending)
         self._changes_bytes = 0
@@ -46,8 +49,14 @@ class Ballot:
         partitions = request.partitions[:]
         self.is_alone = len(partitions) == 1
         self.vote = log_pb2.TransactionVote(id=request.id, partitions=partitions)
+        # What the leader keeps of the vote, unless it turns out to be a no.
+        self.yes = OpenVote([], [], time, None, partitions[0] == context.state.group_id)
+        self._checked: list[bytes] = []
         if request.HasField("token"):
-            self.vote.token.CopyFrom(request.token)
+            token = request.token
+            self.vote.token.CopyFrom(token)
+            if self.yes.is_first:
+                self.yes.token = token.key, token.digest
         self.answer = self.vote.answer
         # Of the writes of the vote, in their order.
         self.effects: list[Effects | None] = []
@@ -56,6 +65,7 @@ class Ballot:
         self.status: data_pb2.ResultStatus = OK
         for action in request.actions[:]:
             self._judge(action)
+        self.yes.keys += self._checked
         # Counted only now: a deferred transaction is judged again from its first action.
         for table_id, item_key in self._conflicts:
             context.transactions.statistics.note_conflict(table_id, item_key)
@@ -65,27 +75,35 @@ class Ballot:
 
     def _judge(self, action: data_pb2.Operation) -> None:
         table_id, item_key = action.table_id, action.key
-        decision, effects = self._decide(action, table_id, item_key)
+        key = keyspace.item_key(table_id, item_key)
+        decision, effects = self._decide(action, table_id, item_key, key)
         if decision.status in _OF_THE_MOMENT:
             self.status = decision.status
         elif decision.status != OK:
             self.is_no = True
         if decision.status != OK or action.flags:
             decision.fill(self.answer.actions.add(id=action.id))
-        if not (decision.changes or is_written(self._context, action, keyspace.item_key(table_id, item_key), decision)):
+        if not (decision.changes or is_written(self._context, action, key, decision)):
+            self._checked.append(key)
             self.vote.checks.add(table_id=table_id, key=item_key)
             return
         item = decision.item
-        self.vote.writes.add(table_id=table_id, key=item_key, item=item or b"", deleted=item is None)
+        if item is None:
+            self.vote.writes.add(table_id=table_id, key=item_key, deleted=True)
+        else:
+            self.vote.writes.add(table_id=table_id, key=item_key, item=item)
+        self.yes.keys.append(key)
+        self.yes.items.append(item)
         self.effects.append(effects)
 
-    def _decide(self, action: data_pb2.Operation, table_id: int, item_key: bytes) -> tuple[Decision, Effects | None]:
+    def _decide(
+        self, action: data_pb2.Operation, table_id: int, item_key: bytes, key: bytes
+    ) -> tuple[Decision, Effects | None]:
         context, kind = self._context, action.kind
         if table_id in context.state.dropped_tables:
             return Decision(data_pb2.TABLE_GONE), None
         if table_id in context.state.history.closed_tables:
             return Decision(data_pb2.UNAVAILABLE), None
-        key = keyspace.item_key(table_id, item_key)
         if context.transactions.locks.is_held(key):
             self._conflicts.append((table_id, item_key))
             return Decision(data_pb2.TRANSACTION_CONFLICT), None

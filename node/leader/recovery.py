@@ -177,7 +177,7 @@ class Recovery:
                 self._end(attempt)
 
     def _deference_s(self, opened: OpenVote) -> float:
-        return 0.0 if opened.vote.partitions[0] == self._state.group_id else OTHERS_WAIT_S
+        return 0.0 if opened.is_first else OTHERS_WAIT_S
 
     def _first_look_at(self, transaction_id: bytes, now: float) -> float:
         vote = self._transactions.open.get(transaction_id)
@@ -199,9 +199,9 @@ class Recovery:
         self._untold.discard(transaction_id)
         if row is None or transaction_id in self._attempts:
             return
-        answer = row.vote.answer
-        attempt = _Attempt(transaction_id, tuple(row.vote.partitions))
-        if answer.vote == data_pb2.VOTE_YES:
+        vote = row.vote
+        attempt = _Attempt(transaction_id, tuple(vote.partitions))
+        if not row.is_applied:
             if transaction_id not in self._transactions.open:
                 heappush(self._due, (now + UNTOLD_S_MAX, transaction_id))  # its end is under way
                 return
@@ -211,7 +211,7 @@ class Recovery:
             heappush(self._due, (now + UNTOLD_S_MAX, transaction_id))
             return
         else:
-            attempt.time = answer.time
+            attempt.time = vote.answer.time
             attempt.begin(_Step.END)
         log.info("transaction_recovery", partition=self._state.group_id, transaction=transaction_id.hex())
         self._attempts[transaction_id] = attempt

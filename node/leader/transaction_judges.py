@@ -15,7 +15,7 @@ from node.indexing.changes import Effects
 from node.leader.ballot import Ballot
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
-from node.leader.transactions import keys_of
+from node.leader.transactions import OpenVote
 from node.leader.write_context import Judge, WriteContext, add_effects, settled_effects
 from node.sessions import RouterSession
 from node.splitting.range_rule import has_moved_part
@@ -56,22 +56,21 @@ def judge_transaction(
     if not transactions.has_room:
         proposal.readers.append((session, operation.id, Decision(data_pb2.OVERLOADED)))
         return
-    ballot = Ballot(context, request)
+    ballot = Ballot(context, request, time)
     vote, answer = ballot.vote, ballot.answer
     if ballot.status != OK:
         proposal.readers.append((session, operation.id, Decision(ballot.status)))
         return
     if ballot.is_no:
         answer.vote = data_pb2.VOTE_NO
-    else:
-        is_alone = ballot.is_alone
-        answer.vote = data_pb2.VOTE_APPLIED if is_alone else data_pb2.VOTE_YES
-        answer.time = time
-        if is_alone:
-            writes = vote.writes[:]
-            _write(context, proposal, keys_of(writes), writes)
-            _add_effects(context, proposal, writes, ballot.effects)
-    transactions.add_vote(proposal, session, operation, vote)
+        transactions.add_vote(proposal, session, operation, vote)
+        return
+    answer.vote = data_pb2.VOTE_APPLIED if ballot.is_alone else data_pb2.VOTE_YES
+    answer.time = time
+    if ballot.is_alone:
+        _write(context, proposal, ballot.yes)
+        _add_effects(context, proposal, vote.writes[:], ballot.effects)
+    transactions.add_vote(proposal, session, operation, vote, ballot.yes)
 
 
 def judge_end(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
@@ -90,10 +89,10 @@ def judge_end(context: WriteContext, proposal: Proposal, session: RouterSession,
         if not context.cluster.is_known:
             proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
             return
-        effects = _effects_now(context, vote.writes)
+        effects = _effects_now(context, vote)
     end = transactions.add_end(proposal, session, operation.id, transaction_id, time)
     if time:
-        _write(context, proposal, vote.keys, vote.writes)
+        _write(context, proposal, vote)
     if any(effects):
         _add_effects(context, proposal, [end.effects.add() for _ in effects], effects)
         proposal.size += end.ByteSize()
@@ -174,24 +173,23 @@ def judge_watch(
     proposal.readers.append((session, operation.id, Decision(status)))
 
 
-def _effects_now(context: WriteContext, writes: Iterable[log_pb2.Mutation]) -> list[Effects | None]:
+def _effects_now(context: WriteContext, vote: OpenVote) -> list[Effects | None]:
     """What writes that were voted for do to indexes by now."""
     draft = Draft(context.pending)
     found: list[Effects | None] = []
-    for write in writes:
-        table_id = write.table_id
-        key = keyspace.item_key(table_id, write.key)
+    for key, item in zip(vote.keys, vote.items, strict=False):
+        (table_id,) = keyspace.table_ids_of([key])
         old = context.evaluator.newest(key) if table_id in context.state.indexes else None
-        found.append(settled_effects(context, draft, table_id, write.key, old or b"", write.item))
+        found.append(settled_effects(context, draft, table_id, keyspace.without_table(key), old or b"", item or b""))
     return found
 
 
-def _write(context: WriteContext, proposal: Proposal, keys: list[bytes], writes: list[log_pb2.Mutation]) -> None:
-    """From now on these items are the newest at the first of `keys`."""
+def _write(context: WriteContext, proposal: Proposal, vote: OpenVote) -> None:
+    """From now on the items of the vote are the newest."""
     under_way = context.pending.under_way
-    for place, write in enumerate(writes):
-        proposal.keys.append(keys[place])
-        under_way[keys[place]] = (None if write.deleted else write.item, proposal)
+    for place, item in enumerate(vote.items):
+        proposal.keys.append(vote.keys[place])
+        under_way[vote.keys[place]] = (item, proposal)
 
 
 def _add_effects(

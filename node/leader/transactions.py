@@ -8,7 +8,6 @@ the vote. What a vote saw is proven as every write's is: the answer leaves when 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from node.evaluate import OK, Decision
@@ -31,21 +30,31 @@ _END_BYTES: Final = 32
 class OpenVote:
     """A yes whose end is not judged yet, with what the end needs of it: a message is slow to read."""
 
-    __slots__ = ("keeps_token", "keys", "size", "time", "vote", "writes")
+    __slots__ = ("is_first", "items", "keys", "size", "time", "token")
 
-    def __init__(self, vote: log_pb2.TransactionVote, size: int, *, keeps_token: bool) -> None:
-        self.vote = vote
-        self.size = size
-        self.keeps_token = keeps_token
-        self.time = vote.answer.time
-        self.writes = vote.writes[:]
+    def __init__(
+        self, keys: list[bytes], items: list[bytes | None], time: int, token: tuple[bytes, bytes] | None, is_first: bool
+    ) -> None:
         # Logical keys of all that it locks: those of the writes first.
-        self.keys = keys_of(self.writes) + keys_of(vote.checks[:])
+        self.keys = keys
+        # What the writes store; None deletes.
+        self.items = items
+        self.time = time
+        # The key and the digest of its token, if this partition keeps one.
+        self.token = token
+        # Whether this is the first of its partitions.
+        self.is_first = is_first
+        self.size = 0
 
 
-def keys_of(items: Iterable[log_pb2.Mutation | log_pb2.ItemKey]) -> list[bytes]:
-    """Their logical keys."""
-    return [keyspace.item_key(item.table_id, item.key) for item in items]
+def _inherited(vote: log_pb2.TransactionVote, partition: int) -> OpenVote:
+    """The yes of an earlier leader."""
+    keys = [keyspace.item_key(write.table_id, write.key) for write in vote.writes]
+    keys += [keyspace.item_key(check.table_id, check.key) for check in vote.checks]
+    items = [None if write.deleted else write.item for write in vote.writes]
+    is_first = vote.partitions[0] == partition
+    token = (vote.token.key, vote.token.digest) if is_first and vote.HasField("token") else None
+    return OpenVote(keys, items, vote.answer.time, token, is_first)
 
 
 class Transactions:
@@ -65,9 +74,9 @@ class Transactions:
         self.opened: list[bytes] = []
         # While a split waits: no new transaction may lock anything from this hash on.
         self.closed_from = b""
-        for row in state.transactions.unfinished.values():
-            if row.vote.answer.vote == data_pb2.VOTE_YES:
-                self._open(row.vote, row.vote.ByteSize())
+        for transaction_id, row in state.transactions.unfinished.items():
+            if not row.is_applied:
+                self._open(transaction_id, _inherited(row.vote, state.group_id), len(row.stored))
 
     @property
     def has_room(self) -> bool:
@@ -79,7 +88,7 @@ class Transactions:
         return [
             transaction_id
             for transaction_id, opened in self.open.items()
-            if (opened.keeps_token and opened.vote.token.key >= first_hash)
+            if (opened.token is not None and opened.token[0] >= first_hash)
             or any(keyspace.without_table(key) >= first_hash for key in opened.keys)
         ]
 
@@ -97,7 +106,7 @@ class Transactions:
 
     def token_answer(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
         """The no for a token that stands for another transaction; None: it is free, or kept elsewhere."""
-        if not self._keeps_token_of(request):
+        if not request.HasField("token") or request.partitions[0] != self._state.group_id:
             return None
         claim = request.token
         answer = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO)
@@ -118,9 +127,6 @@ class Transactions:
         answer.done_partitions.extend(row.partitions)
         return answer
 
-    def _keeps_token_of(self, transaction: data_pb2.Transaction | log_pb2.TransactionVote) -> bool:
-        return transaction.HasField("token") and transaction.partitions[0] == self._state.group_id
-
     # ------------------------------------------------------------------ records in the turn's entry
     def add_vote(
         self,
@@ -128,26 +134,29 @@ class Transactions:
         session: RouterSession,
         operation: data_pb2.Operation,
         vote: log_pb2.TransactionVote,
+        yes: OpenVote | None = None,
     ) -> None:
-        """Put the vote into the entry; its answer leaves with the commit."""
-        answer, size = vote.answer, vote.ByteSize()
+        """Put the vote into the entry; its answer leaves with the commit. `yes` describes a vote that is not a no."""
+        transaction_id, answer, size = vote.id, vote.answer, vote.ByteSize()
         said, encoded = answer.vote, answer.SerializeToString()
         self.statistics.votes[said] += 1
         proposal.add_record(size, session, operation.id, Decision(OK, returned=encoded)).vote.CopyFrom(vote)
-        self._note(proposal, keyspace.transaction_key(vote.id), encoded)
+        self._note(proposal, keyspace.transaction_key(transaction_id), encoded)
+        if yes is None:
+            return
         if said == data_pb2.VOTE_YES:
-            self._open(vote, size)
-        elif said == data_pb2.VOTE_APPLIED and self._keeps_token_of(vote):
-            self._note_token(proposal, vote)
+            self._open(transaction_id, yes, size)
+        elif yes.token is not None:
+            self._note_token(proposal, yes.token)
 
-    def _open(self, vote: log_pb2.TransactionVote, size: int) -> None:
-        transaction_id = vote.id
-        opened = self.open[transaction_id] = OpenVote(vote, size, keeps_token=self._keeps_token_of(vote))
+    def _open(self, transaction_id: bytes, opened: OpenVote, size: int) -> None:
+        self.open[transaction_id] = opened
+        opened.size = size
         self._open_bytes += size
         self.opened.append(transaction_id)
         self.locks.hold(opened.keys, transaction_id)
-        if opened.keeps_token:
-            self._claims[vote.token.key] = vote.token.digest
+        if opened.token is not None:
+            self._claims[opened.token[0]] = opened.token[1]
 
     def add_end(
         self, proposal: Proposal, session: RouterSession, operation_id: int, transaction_id: bytes, time: int
@@ -158,18 +167,18 @@ class Transactions:
         end = proposal.add_record(_END_BYTES, session, operation_id, None).end
         end.id, end.time = transaction_id, time
         self.locks.release(opened.keys)
-        if opened.keeps_token:
-            del self._claims[opened.vote.token.key]
+        if opened.token is not None:
+            del self._claims[opened.token[0]]
             if time:
-                self._note_token(proposal, opened.vote)
+                self._note_token(proposal, opened.token)
         locked_ms = max(0, proposal.hybrid_time - opened.time) >> 16
         table_ids = keyspace.table_ids_of(opened.keys)
         self.statistics.note_end(EndedTransaction(transaction_id, self._state.group_id, time, locked_ms, table_ids))
         return end
 
-    def _note_token(self, proposal: Proposal, vote: log_pb2.TransactionVote) -> None:
+    def _note_token(self, proposal: Proposal, token: tuple[bytes, bytes]) -> None:
         """Until the entry is applied the store does not have the token yet."""
-        self._note(proposal, keyspace.token_key(0, vote.token.key), vote.token.digest)
+        self._note(proposal, keyspace.token_key(0, token[0]), token[1])
 
     def _note(self, proposal: Proposal, key: bytes, value: bytes) -> None:
         proposal.keys.append(key)

@@ -20,8 +20,10 @@ from replication.ports import Family, Store
 from topology.requests import REQUEST_MEMORY_MS
 from topology.transactions import TOKEN_MS, begun_of
 from wire import data_pb2, log_pb2
+from wire.fields import framed
 
 _OUTBOX: Final = Family.OUTBOX
+_VOTE_FIELD: Final[int] = log_pb2.TransactionRow.VOTE_FIELD_NUMBER
 WINDOW_MS = REQUEST_MEMORY_MS
 # Of one partition, beside those that are open. In memory each takes about 150 bytes.
 ROWS_MAX = 1 << 15
@@ -35,15 +37,20 @@ Write = tuple[log_pb2.Mutation, log_pb2.Mutation | log_pb2.IndexEffects | None]
 
 
 class Row:
-    """What is kept in memory of a transaction that is not closed."""
+    """What is kept in memory of a transaction that is not closed. Bytes take less time and memory than a message."""
 
-    __slots__ = ("key", "stored", "vote")
+    __slots__ = ("is_applied", "stored")
 
-    def __init__(self, transaction_id: bytes, stored: log_pb2.TransactionRow) -> None:
-        self.key = keyspace.transaction_key(transaction_id)
+    def __init__(self, stored: bytes, *, is_applied: bool) -> None:
+        # A serialized TransactionRow.
         self.stored = stored
-        # A part of `stored`, and changed there.
-        self.vote = stored.vote
+        # Otherwise its vote is a yes.
+        self.is_applied = is_applied
+
+    @property
+    def vote(self) -> log_pb2.TransactionVote:
+        """A new copy of the vote, with the answer as it is now."""
+        return log_pb2.TransactionRow.FromString(self.stored).vote
 
 
 class TransactionRecords:
@@ -57,6 +64,8 @@ class TransactionRecords:
         self.unfinished: dict[bytes, Row] = {}
         # Those that are, by the entries that closed them.
         self._closed: deque[tuple[int, list[bytes]]] = deque()
+        # The time of the last entry that closed one, and the serialized field that says so in a row.
+        self._closed_at = 0, b""
         # The buckets that got a token since this state was loaded, and have not been deleted.
         self._buckets: set[int] = set()
         # Of transactions begun before this hybrid time nothing is known but what their rows say.
@@ -76,7 +85,8 @@ class TransactionRecords:
             if stored.closed_at:
                 closed.setdefault(stored.closed_at, []).append(transaction_id)
             else:
-                votes.append((stored.vote.answer.time, transaction_id, Row(transaction_id, stored)))
+                answer = stored.vote.answer
+                votes.append((answer.time, transaction_id, Row(value, is_applied=answer.vote == data_pb2.VOTE_APPLIED)))
         self.unfinished = {transaction_id: row for _, transaction_id, row in sorted(votes, key=lambda vote: vote[:2])}
         self._closed = deque(sorted(closed.items()))
 
@@ -89,8 +99,8 @@ class TransactionRecords:
             return self._end(prefix, mutation.end, hybrid_time)
         for transaction_id in mutation.applied_everywhere[:]:
             row = self.unfinished.get(transaction_id)
-            if row is not None and row.vote.answer.vote == data_pb2.VOTE_APPLIED:
-                self._close(prefix, transaction_id, row, hybrid_time)
+            if row is not None and row.is_applied:
+                self._close(prefix, transaction_id, row.stored, hybrid_time)
         return []
 
     def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[Write]:
@@ -99,36 +109,37 @@ class TransactionRecords:
         if transaction_id in self.known:
             return []
         self.known.add(transaction_id)
-        row = Row(transaction_id, log_pb2.TransactionRow())
-        row.vote.CopyFrom(vote)
         if said == data_pb2.VOTE_YES:
-            self.unfinished[transaction_id] = row
-            self._put(prefix, row)
+            row = self.unfinished[transaction_id] = Row(framed(_VOTE_FIELD, vote.SerializeToString()), is_applied=False)
+            self._put(prefix, transaction_id, row.stored)
             return []
-        self._strip(row.vote)
         if said == data_pb2.VOTE_APPLIED:
             self._keep_token(vote, hybrid_time)
-        self._close(prefix, transaction_id, row, hybrid_time)
+        # A copy, because other parts of the state may still read the entry.
+        stored = log_pb2.TransactionRow(vote=vote)
+        self._strip(stored.vote)
+        self._close(prefix, transaction_id, stored.SerializeToString(), hybrid_time)
         return [(write, write) for write in vote.writes[:]]
 
     def _end(self, prefix: bytes, end: log_pb2.TransactionEnd, hybrid_time: int) -> list[Write]:
-        row = self.unfinished.get(end.id)
-        if row is None:
-            return []
-        vote, time = row.vote, end.time
-        answer = vote.answer
-        if answer.vote != data_pb2.VOTE_YES:
+        transaction_id, time = end.id, end.time
+        row = self.unfinished.get(transaction_id)
+        if row is None or row.is_applied:
             return []  # it has ended before
-        writes, effects = vote.writes[:], end.effects[:]
+        stored = log_pb2.TransactionRow.FromString(row.stored)
+        vote = stored.vote
+        answer, writes = vote.answer, vote.writes[:]
         self._strip(vote)
         answer.time = time
+        answer.vote = data_pb2.VOTE_APPLIED if time else data_pb2.VOTE_NO
+        row.stored = stored.SerializeToString()
         if not time:
-            answer.vote = data_pb2.VOTE_NO
-            self._close(prefix, end.id, row, hybrid_time)
+            self._close(prefix, transaction_id, row.stored, hybrid_time)
             return []
-        answer.vote = data_pb2.VOTE_APPLIED
+        row.is_applied = True
         self._keep_token(vote, hybrid_time)
-        self._put(prefix, row)
+        self._put(prefix, transaction_id, row.stored)
+        effects = end.effects[:]
         return [(write, effects[place] if place < len(effects) else None) for place, write in enumerate(writes)]
 
     @staticmethod
@@ -137,11 +148,12 @@ class TransactionRecords:
         vote.ClearField("writes")
         vote.ClearField("checks")
 
-    def _close(self, prefix: bytes, transaction_id: bytes, row: Row, hybrid_time: int) -> None:
+    def _close(self, prefix: bytes, transaction_id: bytes, stored: bytes, hybrid_time: int) -> None:
         """No partition will need to know of it; who sent a request may still send it again."""
         self.unfinished.pop(transaction_id, None)
-        row.stored.closed_at = hybrid_time
-        self._put(prefix, row)
+        if self._closed_at[0] != hybrid_time:
+            self._closed_at = hybrid_time, log_pb2.TransactionRow(closed_at=hybrid_time).SerializeToString()
+        self._put(prefix, transaction_id, stored + self._closed_at[1])
         if not self._closed or self._closed[-1][0] != hybrid_time:
             self._closed.append((hybrid_time, []))
         self._closed[-1][1].append(transaction_id)
@@ -149,8 +161,8 @@ class TransactionRecords:
         if self._closed[0][0] < oldest_kept or len(self.known) - len(self.unfinished) > ROWS_MAX:
             self._forget(prefix, oldest_kept)
 
-    def _put(self, prefix: bytes, row: Row) -> None:
-        self._store.put(_OUTBOX, prefix + row.key, row.stored.SerializeToString())
+    def _put(self, prefix: bytes, transaction_id: bytes, stored: bytes) -> None:
+        self._store.put(_OUTBOX, prefix + keyspace.transaction_key(transaction_id), stored)
 
     def _forget(self, prefix: bytes, oldest_kept: int) -> None:
         """By whole entries: in which order one closed its transactions is not known after a restart."""

@@ -6,13 +6,14 @@ Used by router.transactions.writing and router.transactions.reading.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache
 from typing import Final
 
 from dynamo.keys import PARTITION_HASH_BYTES
 from wire import data_pb2
+from wire.fields import framed
 
 HASH_BYTES: Final = PARTITION_HASH_BYTES
+_ACTIONS: Final[int] = data_pb2.Transaction.ACTIONS_FIELD_NUMBER
 # The partition that owns a hash, according to the router's current map.
 Locate = Callable[[bytes], int]
 
@@ -46,19 +47,5 @@ def parts_of(
 
 
 def serialized(actions: Iterable[data_pb2.Operation]) -> bytes:
-    """A Transaction with nothing but these. Framed here: copying each into a message costs more."""
-    pieces: list[bytes] = []
-    for action in actions:
-        encoded = action.SerializeToString()
-        pieces += [_action_head(len(encoded)), encoded]
-    return b"".join(pieces)
-
-
-@lru_cache(maxsize=1024)
-def _action_head(length: int) -> bytes:
-    """Tag and length, a varint (protobuf's encoding guide: "Length-Delimited Records")."""
-    head = [data_pb2.Transaction.ACTIONS_FIELD_NUMBER << 3 | 2]
-    while length >= 0x80:
-        head.append(length & 0x7F | 0x80)
-        length >>= 7
-    return bytes([*head, length])
+    """A Transaction with nothing but these."""
+    return b"".join([framed(_ACTIONS, action.SerializeToString()) for action in actions])

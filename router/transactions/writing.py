@@ -192,6 +192,7 @@ class _WriteTransaction:
         "_actions",
         "_deadline_s",
         "_ended",
+        "_has_no",
         "_has_waited",
         "_id",
         "_is_over",
@@ -217,6 +218,7 @@ class _WriteTransaction:
         self._deadline_s = writer.port.new_deadline_s()
         self._id = b""
         self._votes: dict[int, data_pb2.TransactionAnswer] = {}
+        self._has_no = False
         # Behind a no the other reasons were waited for.
         self._has_waited = False
         # Votes are not waited for any more.
@@ -226,7 +228,7 @@ class _WriteTransaction:
         """Ask for all votes."""
         self._id = self._writer.new_id()
         self._votes = {}
-        self._has_waited = False
+        self._has_no = self._has_waited = False
         claim = None
         if self._token is not None:
             first_hash = min(action.key for action in self._actions)[:16]
@@ -252,6 +254,7 @@ class _WriteTransaction:
             return
         had_no = self._has_no
         self._votes[partition] = answer
+        self._has_no = had_no or answer.vote == data_pb2.VOTE_NO
         if len(self._votes) == len(self._partitions):
             # Also when a leader has brought it to its end: each answer has a share of what the client is told.
             time = commit_time(self._votes, self._partitions)
@@ -302,10 +305,6 @@ class _WriteTransaction:
         """
         if self._token is None or self._partitions[0] in self._votes:
             self._cancel()
-
-    @property
-    def _has_no(self) -> bool:
-        return any(answer.vote == data_pb2.VOTE_NO for answer in self._votes.values())
 
     def vote_failed(self, transaction_id: bytes, failure: Failure) -> None:
         """A partition has not voted until the deadline. A leader will find out what becomes of the others' votes."""

@@ -19,6 +19,7 @@ TERM = 7
 VOTE = log_pb2.TransactionVote(
     id=NAME, partitions=[1, 2], answer=data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES, time=5)
 )
+ROW = Row(log_pb2.TransactionRow(vote=VOTE).SerializeToString(), is_applied=False)
 
 
 class Bench:
@@ -26,7 +27,7 @@ class Bench:
 
     def __init__(self, *, is_committed: bool = True) -> None:
         self.sent: list[tuple[int, PartitionMessage]] = []
-        self.rows = {NAME: Row(NAME, log_pb2.TransactionRow(vote=VOTE))} if is_committed else {}
+        self.rows = {NAME: ROW} if is_committed else {}
         cluster = SimpleNamespace(
             replicas_of=lambda _partition: ("n1", "n2", "n3"),
             leader_of=lambda _partition: "n1",
@@ -34,7 +35,9 @@ class Bench:
         )
         state = SimpleNamespace(group_id=1, transactions=SimpleNamespace(unfinished=self.rows))
         leader = SimpleNamespace(
-            open={NAME: OpenVote(VOTE, 0, keeps_token=False)}, opened=[], statistics=SimpleNamespace(recovered=0)
+            open={NAME: OpenVote([], [], VOTE.answer.time, None, is_first=True)},
+            opened=[],
+            statistics=SimpleNamespace(recovered=0),
         )
         self.recovery = Recovery(state, leader, cluster, SimpleNamespace(term=TERM), lambda: 0)
         leader.opened = [] if is_committed else [NAME]
@@ -71,7 +74,7 @@ def test_a_vote_that_is_committed_late_is_looked_at_again() -> None:
     bench = Bench(is_committed=False)
     bench.recovery.batch_written(OPEN_S_MAX + 0.1)
     assert bench.asked() == []
-    bench.rows[NAME] = Row(NAME, log_pb2.TransactionRow(vote=VOTE))
+    bench.rows[NAME] = ROW
     assert bench.recovery.next_event_at < 1.0
     bench.recovery.batch_written(1.0)
     assert bench.asked() == [(data_pb2.TRANSACTION_ASK, 1), (data_pb2.TRANSACTION_ASK, 2)]

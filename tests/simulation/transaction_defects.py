@@ -135,7 +135,7 @@ def forget_what_others_have_not_applied(patch: Patch) -> None:
         writes = original(self, prefix, end, hybrid_time)
         row = self.unfinished.get(end.id)
         if row is not None:
-            self._close(prefix, end.id, row, hybrid_time)
+            self._close(prefix, end.id, row.stored, hybrid_time)
         return writes
 
     patch.setattr(TransactionRecords, "_end", end)
