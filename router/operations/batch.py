@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from mypy_extensions import mypyc_attr
+
 from dynamo.errors import DynamoError, history_full, service_unavailable
 from router.capacity.gate import Metered
 from router.operations.call import Call, Services, operation_of
@@ -20,6 +22,7 @@ from topology.tables import TableInfo
 from wire import data_pb2
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class BatchPart(Metered):
     """One operation: afterwards `result` is the node's verdict, or `failure` why there is none."""
 

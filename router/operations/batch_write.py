@@ -14,12 +14,13 @@ from typing import Any, NamedTuple
 import orjson
 
 from dynamo.errors import validation
+from dynamo.items import measured_item
 from dynamo.json_pieces import loads as loads_in_pieces
 from dynamo.limits import BATCH_WRITE_REQUESTS_MAX, ITEM_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.requests import validator_for
 from dynamo.requests.index_keys import check_index_keys
-from dynamo.values import Item, canonical_item, item_size
+from dynamo.values import Item, canonical_item
 from router import limits
 from router.operations.batch import Batch, BatchPart, check_distinct, find_tables, raise_refusals
 from router.operations.call import Call, Services
@@ -155,8 +156,7 @@ def _read_request(requested: dict[str, Any]) -> dict[str, list[_Write]]:
 def _read_write(given: dict[str, Any]) -> _Write:
     if "DeleteRequest" in given:
         return _Write(canonical_item(given["DeleteRequest"]["Key"]), b"")
-    item = canonical_item(given["PutRequest"]["Item"])
-    size = item_size(item)
+    item, size = measured_item(given["PutRequest"]["Item"])
     if size > ITEM_BYTES_MAX:
         raise validation("Item size has exceeded the maximum allowed size")
     return _Write(item, encode_record(item, size))
