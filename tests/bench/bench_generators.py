@@ -47,6 +47,8 @@ class Measured:
     errors: int
     first_error: str
     cpu_percent: Mapping[str, float | None]
+    # The fewest operations in any whole second. Only our own generator counts them.
+    worst_second: int | None = None
 
     @property
     def operations_per_s(self) -> float:
@@ -67,6 +69,9 @@ class Load:
     dialect: str = "dynamodb"
     rate: float | None = None
     access: Access = OPEN
+    # Only for our own generator: the size of the values in requests from bench_large, and the choice of items.
+    value_bytes: int = 0
+    is_zipfian: bool = False
 
 
 class Generator(Protocol):
@@ -202,6 +207,8 @@ class OwnGenerator:
         command += ["--operation", load.operation.name, "--connections", str(load.connections)]
         command += ["--keys", str(load.keys), "--seconds", str(load.seconds)]
         command += ["--dialect", load.dialect]
+        command += ["--value-bytes", str(load.value_bytes)] if load.value_bytes else []
+        command += ["--zipfian"] if load.is_zipfian else []
         command += ["--each-once"] if each_once else []
         command += ["--rate", str(load.rate)] if load.rate is not None else []
         command += ["--ca-file", load.access.ca_file] if load.access.ca_file else []

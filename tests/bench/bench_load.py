@@ -18,13 +18,17 @@ import ssl
 import sys
 from array import array
 from collections.abc import Awaitable, Callable, Sequence
-from typing import cast
+from random import Random
 
 import uvloop
-from bench_requests import DIALECTS, SENDABLE, signed, signed_wire_requests, wire_requests
-from bench_runs import IDLE, RateRun, Run
+from bench_connections import Connection, GrpcConnection
+from bench_large import LargeRequests
+from bench_requests import DIALECTS, ETCD_GRPC, SENDABLE, VALUE_CHARACTERS, signed, signed_wire_requests, wire_requests
+from bench_runs import RateRun, Run
+from etcd_messages import PATHS
 
 from access.signing import Credentials
+from load.keys import Zipfian
 from runtime.clock import SystemClock
 from runtime.garbage import tune_allocator_for_tls
 from runtime.pacing import Pacer
@@ -35,96 +39,6 @@ LAST_ANSWER_S = 10.0
 RECONNECT_S = 0.1
 # With a rate, how often requests that are due are sent: what this adds to a latency is far below a millisecond.
 TICK_US = 200
-_HEAD_END = b"\r\n\r\n"
-_CLOSE = b"\r\nConnection: close"
-
-
-def content_length(head: bytes) -> int:
-    """The Content-Length of an answer's head; raises ValueError without one (this generator reads nothing else)."""
-    start = head.find(b"\r\nContent-Length:")
-    if start < 0:
-        start = head.lower().find(b"\r\ncontent-length:")
-        if start < 0:
-            raise ValueError(f"an answer without Content-Length: {head[:200]!r}")
-    begin = start + len(b"\r\nContent-Length:")
-    end = head.find(b"\r\n", begin)
-    return int(head[begin:] if end < 0 else head[begin:end])
-
-
-class Connection(asyncio.Protocol):
-    """One connection: send, wait for the whole answer, send again."""
-
-    __slots__ = ("_buffer", "_busy", "_run", "_since", "_transport", "closed_by_answer", "left", "lost")
-
-    def __init__(self, run: Run) -> None:
-        self._run = run
-        self._transport: asyncio.Transport | None = None
-        self._buffer = b""
-        self._since = 0.0
-        self._busy = False
-        self.left = False
-        self.closed_by_answer = False
-        self.lost = asyncio.Event()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Connected; nothing is sent before `go`."""
-        self._transport = cast(asyncio.Transport, transport)
-
-    def go(self) -> None:
-        """Send the next request, wait for one to be due, or leave."""
-        transport = self._transport
-        if transport is None:
-            return  # lost before it began: its keeper makes another
-        request = self._run.next_request(self)
-        if request is IDLE:
-            return
-        if request is None:
-            self.left = True
-            self._run.leave()
-            transport.close()
-            return
-        self._busy = True
-        self._since = self._run.since()
-        transport.write(request)
-
-    def data_received(self, data: bytes) -> None:
-        """A piece of an answer, mostly all of it."""
-        if self._buffer:
-            data = self._buffer + data
-        end = data.find(_HEAD_END)
-        if end < 0:
-            self._buffer = data
-            return
-        try:
-            size = end + len(_HEAD_END) + content_length(data[:end])
-        except ValueError as error:
-            self._busy = False
-            self._run.failed(str(error))
-            if self._transport is not None:
-                self._transport.abort()
-            return
-        if len(data) < size:
-            self._buffer = data
-            return
-        self._buffer = b""
-        self._busy = False
-        run = self._run
-        # "HTTP/1.1 200"
-        run.answered(run.now() - self._since, data[9:10] == b"2", data)
-        if data.find(_CLOSE, 0, end) >= 0:
-            # moto's server ends each connection with its answer: the next request needs another one.
-            self.closed_by_answer = True
-            if self._transport is not None:
-                self._transport.close()
-            return
-        self.go()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        """The peer closed, or this run ended."""
-        if self._busy:
-            self._run.failed(f"connection lost: {exc or 'closed by the server'}")
-        self._transport = None
-        self.lost.set()
 
 
 async def _keep(run: Run, connect: Callable[[], Awaitable[Connection]], first: Connection) -> None:
@@ -149,6 +63,9 @@ async def _keep(run: Run, connect: Callable[[], Awaitable[Connection]], first: C
 
 def _requests_of(options: argparse.Namespace) -> Sequence[bytes]:
     operation = SENDABLE[options.operation]
+    if options.value_bytes or options.dialect == ETCD_GRPC:
+        size = options.value_bytes or VALUE_CHARACTERS
+        return LargeRequests(operation, options.keys, size, options.host, options.dialect)
     if not options.access_key:
         return wire_requests(operation, options.keys, options.host, options.dialect)
     credentials = Credentials(options.access_key, os.environ["AWS_SECRET_ACCESS_KEY"])
@@ -164,7 +81,8 @@ def _run_of(options: argparse.Namespace) -> Run:
         return RateRun(requests, options.seconds, options.rate, now)
     seconds = float("inf") if options.each_once else options.seconds
     limit = len(requests) if options.each_once else 0
-    return Run(requests, seconds, limit, now, in_order=operation.in_order)
+    chooser = Zipfian(Random(2), count=len(requests)) if options.zipfian else None
+    return Run(requests, seconds, limit, now, in_order=operation.in_order, chooser=chooser)
 
 
 async def _arrivals(run: RateRun) -> None:
@@ -183,8 +101,13 @@ async def load(options: argparse.Namespace) -> dict[str, object]:
     run = _run_of(options)
     tls = ssl.create_default_context(cafile=options.ca_file) if options.ca_file else None
 
+    def new_connection() -> Connection:
+        if options.dialect == ETCD_GRPC:
+            return GrpcConnection(run, f"{options.host}:{options.port}", PATHS[options.operation])
+        return Connection(run)
+
     async def connect() -> Connection:
-        return (await loop.create_connection(lambda: Connection(run), options.host, options.port, ssl=tls))[1]
+        return (await loop.create_connection(new_connection, options.host, options.port, ssl=tls))[1]
 
     async with asyncio.timeout(CONNECT_TIMEOUT_S):
         connections = [await connect() for _ in range(options.connections)]
@@ -227,6 +150,7 @@ def summarise(run: Run, elapsed_s: float) -> dict[str, object]:
         "max_ms": ordered[-1] * 1000 if ordered else 0.0,
         "errors": run.errors,
         "first_error": run.first_error,
+        "worst_second": run.worst_second(),
     }
 
 
@@ -239,7 +163,9 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--connections", type=int, required=True)
     parser.add_argument("--keys", type=int, required=True)
     parser.add_argument("--seconds", type=float, required=True)
-    parser.add_argument("--dialect", choices=DIALECTS, default="dynamodb")
+    parser.add_argument("--dialect", choices=[*DIALECTS, ETCD_GRPC], default="dynamodb")
+    parser.add_argument("--value-bytes", type=int, help="build each request when it is sent, with values of this size")
+    parser.add_argument("--zipfian", action="store_true", help="choose items by a Zipfian distribution")
     parser.add_argument("--each-once", action="store_true", help="every item once instead of for a time")
     parser.add_argument("--rate", type=float, help="requests a second, sent when they are due, whatever the answers do")
     parser.add_argument("--access-key", help="sign requests with this key id and $AWS_SECRET_ACCESS_KEY")

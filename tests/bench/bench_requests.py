@@ -282,6 +282,8 @@ def _etcd_requests(operation: Operation, count: int) -> RequestSet:
     return RequestSet(path, ETCD_HEADERS, encoded)
 
 
+# etcd's own protocol. Its requests are in bench_large.
+ETCD_GRPC = "etcd-grpc"
 # How a peer is spoken to: the same keys and values in each.
 DIALECTS: dict[str, Callable[[Operation, int], RequestSet]] = {
     "dynamodb": _dynamodb_requests,

@@ -11,10 +11,12 @@ from __future__ import annotations
 import asyncio
 import math
 from array import array
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Protocol
+
+from load.keys import Chooser, Uniform
 
 # No request now: compared by identity.
 IDLE = b""
@@ -34,7 +36,14 @@ class Run:
     """What all connections of one run share. `limit`: requests in all, each item once in order; 0: random, by time."""
 
     def __init__(
-        self, requests: Sequence[bytes], seconds: float, limit: int, now: Callable[[], float], *, in_order: bool = False
+        self,
+        requests: Sequence[bytes],
+        seconds: float,
+        limit: int,
+        now: Callable[[], float],
+        *,
+        in_order: bool = False,
+        chooser: Chooser | None = None,
     ) -> None:
         """`in_order`: by time, but one after the other and round again instead of random ones."""
         self.now = now
@@ -51,7 +60,8 @@ class Run:
         self._seconds = seconds
         self._left = limit
         self._by_time = limit == 0
-        self._random = Random(2).random
+        self._choose = (chooser or Uniform(Random(2))).choose
+        self._answered_by_second: Counter[int] = Counter()
 
     def begin(self) -> None:
         """The clock starts."""
@@ -70,7 +80,7 @@ class Run:
         return self._requests[self._left]
 
     def _any(self) -> bytes:
-        number = int(self._random() * self._count)
+        number = self._choose(self._count)
         if self._in_order:
             number, self._next = self._next, (self._next + 1) % self._count
         request: bytes = self._requests[number]
@@ -84,8 +94,14 @@ class Run:
         """Count one answer."""
         if ok:
             self.latencies_s.append(latency_s)
+            self._answered_by_second[int(self.now() - self.began)] += 1
         else:
             self.failed(answer.decode("utf-8", errors="replace"))
+
+    def worst_second(self) -> int | None:
+        """The fewest successful answers in any whole second of the run so far; None if it is shorter than one."""
+        whole = int(min(self.now(), self.ends_at) - self.began + 1e-6)
+        return min((self._answered_by_second[second] for second in range(whole)), default=None)
 
     def failed(self, reason: str) -> None:
         """Count one error."""

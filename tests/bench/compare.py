@@ -192,6 +192,10 @@ class Comparison:
             reason = self.missing.get("etcd", "" if "etcd" in options.peers else "etcd was left out")
             self.verdicts += against_etcd(found, reason)
         rest = [group for group in options.goals if group != "etcd"]
+        peaks = {
+            name: {line.operation: line.operations_per_s for line in found if line.peer == name and line.counts}
+            for name in (OURS, "etcd")
+        }
         plan = Plan(
             folder=self._folder,
             seconds=options.seconds,
@@ -199,10 +203,11 @@ class Comparison:
             connections=options.connections,
             items=options.items,
             many_items=options.many_items,
-            peaks={line.operation: line.operations_per_s for line in found if line.peer == OURS and line.counts},
+            peaks=peaks[OURS],
+            etcd_peaks=peaks["etcd"],
         )
         if rest:
-            self.verdicts += GoalRuns(plan, self._generator, self._stops, say).visit(rest)
+            self.verdicts += GoalRuns(plan, self._generator, self._stops, say, self._peers.get("etcd")).visit(rest)
 
     def show(self) -> None:
         """The table and the verdicts of what was measured."""

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 import dax_raw
 import uvloop
-from bench_load import LAST_ANSWER_S, Connection, summarise
+from bench_connections import Connection
+from bench_load import LAST_ANSWER_S, summarise
 from bench_runs import Run, Sender
 
 from local.errors import CommandError

@@ -12,15 +12,17 @@ import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from bench_cluster import CONFIG, Target, own_cluster, pause
 from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator
-from bench_requests import OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS
+from bench_requests import ETCD_GRPC, OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS
 from bench_tables import Tables
 from bench_up import THIS_PROGRAM, served
 from comparison import COMPARED
 from goals import Verdict, unmeasured, verdict
+from peers.peer import Peer, empty_folder
 
 from local.errors import CommandError
 from local.signals import StopRequests
@@ -48,6 +50,7 @@ class Plan:
     items: int
     many_items: int
     peaks: Mapping[str, float]
+    etcd_peaks: Mapping[str, float]
 
 
 Runs = dict[tuple[str, str], list[Measured]]
@@ -71,36 +74,36 @@ def errors(*runs: Sequence[Measured]) -> int:
 class GoalRuns:
     """The visits. `generator`: the closed loop with which peaks are measured."""
 
-    def __init__(self, plan: Plan, generator: Generator, stops: StopRequests, say: Say) -> None:
+    def __init__(self, plan: Plan, generator: Generator, stops: StopRequests, say: Say, etcd: Peer | None) -> None:
+        """`etcd` is installed and not running."""
         self._plan = plan
+        self._etcd = etcd
         self._generator = generator
         self._stops = stops
         self._say = say
         self._peaks = dict(plan.peaks)
 
     def visit(self, groups: Sequence[str]) -> list[Verdict]:
-        """The verdicts of these groups, in this order of work: what needs no cluster, one, two."""
-        verdicts = self._guarded("start", groups, self._start)
+        """The verdicts of these groups. Most of them share one cluster."""
+        verdicts = self._guarded("start", groups, self._start) + self._guarded("idle", groups, self._idle)
+        on_usual: dict[str, Callable[[Target], list[Verdict]]] = {
+            "rates": self._rates,
+            "tail": self._tail,
+            "lone": self._lone,
+            "transactions": self._transactions,
+            "million": self._million,
+        }
+        wanted = [group for group in on_usual if group in groups]
+        if not wanted:
+            return verdicts
         with ExitStack() as running:
-            alone: dict[str, Callable[[Target], list[Verdict]]] = {
-                "rates": self._rates, "half": self._half, "lone": self._lone, "transactions": self._transactions
-            }  # fmt: skip
-            beside: dict[str, Callable[[Target], list[Verdict]]] = {"million": self._million}
-            wanted = {*alone, *beside, "partitions", "idle"} & set(groups)
-            if not wanted:
-                return verdicts
             try:
                 usual = self._cluster(running)
                 self._fill(usual, self._plan.items, query="rates" in wanted)
             except CommandError as error:
-                return verdicts + [one for group in groups if group in wanted for one in unmeasured(group, str(error))]
-            for group, run in alone.items():
-                verdicts += self._guarded(group, groups, lambda run=run: run(usual))
-            if wanted & {"idle", "partitions"}:
-                with ExitStack() as many:
-                    verdicts += self._many_partitions(many, usual, groups)
-            for group, run in beside.items():
-                verdicts += self._guarded(group, groups, lambda run=run: run(usual))
+                return verdicts + [one for group in wanted for one in unmeasured(group, str(error))]
+            for group in wanted:
+                verdicts += self._guarded(group, groups, partial(on_usual[group], usual))
         return verdicts
 
     def _guarded(self, group: str, groups: Sequence[str], run: Callable[[], list[Verdict]]) -> list[Verdict]:
@@ -136,6 +139,7 @@ class GoalRuns:
         connections: int = 0,
         items: int = 0,
         at_rate: float | None = None,
+        dialect: str = "dynamodb",
     ) -> Measured:
         load = Load(
             target.host,
@@ -144,15 +148,17 @@ class GoalRuns:
             connections or self._plan.connections,
             items or self._plan.items,
             seconds,
+            dialect=dialect,
             rate=at_rate,
         )
         generator = self._generator if at_rate is None else OwnGenerator()
         return generator.run(load, CpuMeter(target.processes), self._stops)
 
-    def _at_rate(self, target: Target, operation: str, rate: float, items: int) -> Measured:
+    def _at_rate(self, target: Target, operation: str, rate: float, items: int, dialect: str = "dynamodb") -> Measured:
         """Warm, then measured, so many requests a second."""
-        self._run(target, operation, WARM_UP_S, connections=RATE_CONNECTIONS, items=items, at_rate=rate)
-        return self._run(target, operation, self._plan.seconds, connections=RATE_CONNECTIONS, items=items, at_rate=rate)
+        run = partial(self._run, connections=RATE_CONNECTIONS, items=items, at_rate=rate, dialect=dialect)
+        run(target, operation, WARM_UP_S)
+        return run(target, operation, self._plan.seconds)
 
     def _in_turn(self, targets: Mapping[str, Target], operations: Sequence[str], connections: int = 0) -> Runs:
         """Every operation at every target, round by round, by (name of the target, operation)."""
@@ -203,19 +209,27 @@ class GoalRuns:
             verdict("query20", rate(query), f"p50 {median(query, _p50):.2f} ms", errors=errors(query)),
         ]
 
-    def _half(self, usual: Target) -> list[Verdict]:
-        verdicts = []
-        for operation in COMPARED:
-            half = self._peak(usual, operation) / 2
-            runs = []
-            for _ in range(self._plan.rounds):
-                runs.append(self._at_rate(usual, operation, half, self._plan.items))
-            load = median(runs, lambda run: run.cpu_percent.get(CpuMeter.LOAD) or 0.0)
-            detail = (
-                f"{rate(runs):,.0f}/s of {half:,.0f}/s, p50 {median(runs, _p50):.2f} ms, load generator {load:.0f} %"
-            )
-            verdicts.append(verdict(f"half-{operation}", median(runs, _p99), detail, errors=errors(runs)))
-        return verdicts
+    def _tail(self, usual: Target) -> list[Verdict]:
+        etcd = self._etcd
+        if etcd is None or not set(COMPARED) <= self._plan.etcd_peaks.keys():
+            return unmeasured("tail", "etcd was not measured in this run")
+        try:
+            etcd.start(empty_folder(self._plan.folder, etcd.name))
+            etcd.load(self._plan.items)
+            return [self._tail_of(operation, usual, etcd.target()) for operation in COMPARED]
+        finally:
+            etcd.stop()
+
+    def _tail_of(self, operation: str, usual: Target, etcd: Target) -> Verdict:
+        """The same generator sends to both in turn, at half of the lower of their peak rates."""
+        half = min(self._peak(usual, operation), self._plan.etcd_peaks[operation]) / 2
+        ours, its = [], []
+        for _ in range(self._plan.rounds):
+            ours.append(self._at_rate(usual, operation, half, self._plan.items))
+            its.append(self._at_rate(etcd, operation, half, self._plan.items, ETCD_GRPC))
+        our_ms, its_ms = median(ours, _p99), median(its, _p99)
+        detail = f"{our_ms:.1f} ms and {its_ms:.1f} ms at {half:,.0f}/s"
+        return verdict(f"tail-{operation}", our_ms / its_ms if its_ms else None, detail, errors=errors(ours, its))
 
     def _lone(self, usual: Target) -> list[Verdict]:
         runs = self._in_turn({"single client": usual}, ["put", "strong"], connections=1)
@@ -242,16 +256,11 @@ class GoalRuns:
         detail = f"p99 {median(lone, _p99):.2f} ms, {rate(lone):,.0f}/s"
         return [*verdicts, verdict("lone-transact", median(lone, _p50), detail, errors=errors(lone))]
 
-    def _many_partitions(self, running: ExitStack, usual: Target, groups: Sequence[str]) -> list[Verdict]:
-        wanted = [group for group in ("idle", "partitions") if group in groups]
-        try:
-            many = self._cluster(running, MANY_PARTITIONS)
-        except CommandError as error:
-            return [one for group in wanted for one in unmeasured(group, str(error))]
-        verdicts = self._guarded("idle", groups, lambda: self._idle(many))
-        return verdicts + self._guarded("partitions", groups, lambda: self._partitions(usual, many))
+    def _idle(self) -> list[Verdict]:
+        with ExitStack() as running:
+            return self._idle_cost(self._cluster(running, MANY_PARTITIONS))
 
-    def _idle(self, many: Target) -> list[Verdict]:
+    def _idle_cost(self, many: Target) -> list[Verdict]:
         pause(self._stops, SETTLE_S)
         meter = CpuMeter(many.processes)
         # This process takes the place of the load generator: it does nothing but wait.
@@ -266,17 +275,6 @@ class GoalRuns:
             verdict("idle-cpu", sum(percent.values()), detail),
             verdict("idle-memory", max(memory[name] for name in nodes), sizes),
         ]
-
-    def _partitions(self, usual: Target, many: Target) -> list[Verdict]:
-        self._fill(many, self._plan.items)
-        runs = self._in_turn({"6 partitions": usual, f"{MANY_PARTITIONS} partitions": many}, COMPARED)
-        verdicts = []
-        for operation in COMPARED:
-            few, more = runs["6 partitions", operation], runs[f"{MANY_PARTITIONS} partitions", operation]
-            times = rate(more) / rate(few) if rate(few) else None
-            detail = f"{rate(more):,.0f}/s and {rate(few):,.0f}/s"
-            verdicts.append(verdict(f"partitions-{operation}", times, detail, errors=errors(few, more)))
-        return verdicts
 
     def _million(self, usual: Target) -> list[Verdict]:
         with ExitStack() as running:

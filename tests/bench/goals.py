@@ -35,9 +35,10 @@ GOALS = {
         *_goals(
             "etcd",
             True,
-            ("etcd-put", "PutItem relative to etcd's put", 1.3, "times"),
-            ("etcd-strong", "Strong GetItem relative to etcd's linearizable get", 1.3, "times"),
-            ("etcd-eventual", "Eventual GetItem relative to etcd's serializable get", 1.3, "times"),
+            ("etcd-put", "PutItem relative to etcd's put", 2.0, "times"),
+            ("etcd-strong", "Strong GetItem relative to etcd's linearizable get", 1.8, "times"),
+            ("etcd-eventual", "Eventual GetItem relative to etcd's serializable get", 1.5, "times"),
+            ("etcd-transact", "TransactWriteItems of two items relative to etcd's Txn", 1.0, "times"),
         ),
         *_goals("start", False, ("start", "Start-up time of `trizone up`", 3.0, "s")),
         *_goals(
@@ -48,11 +49,11 @@ GOALS = {
             ("query20", "Query of 20 items", 5_000, "/s"),
         ),
         *_goals(
-            "half",
+            "tail",
             False,
-            ("half-put", "p99 of PutItem at half its peak rate", 10.0, "ms"),
-            ("half-strong", "p99 of strong GetItem at half its peak rate", 10.0, "ms"),
-            ("half-eventual", "p99 of eventual GetItem at half its peak rate", 10.0, "ms"),
+            ("tail-put", "p99 of PutItem relative to etcd's at the same rate", 1.0, "times"),
+            ("tail-strong", "p99 of strong GetItem relative to etcd's at the same rate", 1.0, "times"),
+            ("tail-eventual", "p99 of eventual GetItem relative to etcd's at the same rate", 1.0, "times"),
         ),
         *_goals(
             "lone",
@@ -76,13 +77,6 @@ GOALS = {
             False,
             ("idle-cpu", "Idle cluster of 24 partitions: total CPU", 5.0, "% of a core"),
             ("idle-memory", "Idle cluster of 24 partitions: memory of the largest node", 120.0, "MB"),
-        ),
-        *_goals(
-            "partitions",
-            True,
-            ("partitions-put", "PutItem with 24 partitions relative to 6", 0.9, "times"),
-            ("partitions-strong", "Strong GetItem with 24 partitions relative to 6", 0.8, "times"),
-            ("partitions-eventual", "Eventual GetItem with 24 partitions relative to 6", 0.8, "times"),
         ),
         *_goals(
             "million",
@@ -136,7 +130,7 @@ def unmeasured(group: str, reason: str) -> list[Verdict]:
 def against_etcd(found: Sequence[Line], reason: str) -> list[Verdict]:
     """From the lines of a comparison; `reason`: why etcd is not among them, if so."""
     verdicts = []
-    for operation in ("put", "strong", "eventual"):
+    for operation in ("put", "strong", "eventual", "transact"):
         ours, its = (find(found, operation, peer) for peer in ("trizone", "etcd"))
         if ours is None or its is None:
             verdicts.append(verdict(f"etcd-{operation}", None, reason or "not measured in this run"))

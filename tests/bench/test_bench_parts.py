@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from bench_cluster import endpoint_target
+from bench_connections import content_length
 from bench_generators import Load, Measured, read_wrk, wrk_file
-from bench_load import content_length, percentile
+from bench_load import percentile
 from bench_requests import (
     DIALECTS,
     ITEMS_OF_A_QUERY,

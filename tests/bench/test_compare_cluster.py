@@ -50,7 +50,7 @@ def compared(tmp_path: Path, *options: str, path: str | None = None) -> tuple[st
 def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tmp_path: Path) -> None:
     # A machine without any program but our own.
     said, found = compared(
-        tmp_path, "--peers", "etcd,dynalite,dynamodb-local", "--goals", "etcd,start,lone,idle", path=str(tmp_path)
+        tmp_path, "--peers", "etcd,dynalite,dynamodb-local", "--goals", "etcd,tail,start,lone,idle", path=str(tmp_path)
     )
     assert "etcd, three nodes: could not be installed: h2load is not on the PATH" in said
     assert "dynalite on disk: could not be installed: there is no `node` on the PATH" in said
@@ -60,10 +60,10 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
         assert visit["operations"] > 0
         assert visit["memory_bytes"] > 50e6
     verdicts = {goal["name"]: goal for goal in found["goals"]}
-    assert {verdicts[f"etcd-{name}"]["verdict"] for name in ("put", "strong", "eventual")} == {"not measured"}
+    assert [one["verdict"] for one in verdicts.values() if one["group"] in ("etcd", "tail")] == ["not measured"] * 7
     measured = ("start", "lone-put", "lone-strong", "idle-cpu", "idle-memory")
     assert all(verdicts[name]["figure"] > 0 for name in measured)
-    assert len(verdicts) == 3 + len(measured)
+    assert len(verdicts) == 7 + len(measured)
 
 
 @pytest.mark.skipif(
@@ -71,7 +71,7 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
     reason="no etcd or h2load on this machine, and tests install nothing",
 )
 def test_etcd_is_visited_beside_trizone_and_stopped(tmp_path: Path) -> None:
-    said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd", "--apart")
+    said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd,tail", "--apart")
     visits = {(visit["peer"], visit["operation"]): visit for visit in found["visits"]}
     assert len(visits) == 2 * len(WITH_TRANSACTIONS)
     assert all(visit["errors"] == 0 and visit["operations"] > 0 for visit in visits.values())

@@ -11,8 +11,9 @@ from bench_generators import Load, Measured, read_wrk
 from bench_requests import OPERATIONS
 from compare import OTHERS, parse
 from comparison import Visit, find, line, lines, ratio, ratios, summary, table
+from etcd_messages import message
 from goals import GOALS, GROUPS, against_etcd, report, unmeasured, verdict
-from peers.grpc_load import PUT, RANGE, TXN, message, read_h2load
+from peers.grpc_load import read_h2load
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, PACKAGE_LOCK, Cache
 from peers.peer import Peer
 
@@ -98,15 +99,17 @@ traffic: 150.00KB (150000) total, 20.00KB (20000) headers (space savings 90.00%)
 
 
 def test_etcd_is_asked_in_its_own_protocol_and_only_answers_with_content_count() -> None:
-    assert message("put", "k", "v") == (PUT, b"\0\0\0\0\6\x0a\1k\x12\1v")
-    assert message("strong", "k", "v") == (RANGE, b"\0\0\0\0\3\x0a\1k")
-    assert message("eventual", "k", "v") == (RANGE, b"\0\0\0\0\5\x0a\1k\x38\1")
+    one, two = [(b"k", b"v")], [(b"k", b"v"), (b"l", b"v")]
+    assert message("put", one) == b"\0\0\0\0\6\x0a\1k\x12\1v"
+    assert message("put", [(b"k", b"v" * 300)]) == b"\0\0\0\1\x32\x0a\1k\x12\xac\2" + b"v" * 300
+    assert message("strong", one) == b"\0\0\0\0\3\x0a\1k"
+    assert message("eventual", one) == b"\0\0\0\0\5\x0a\1k\x38\1"
     put = b"\x12\x08\x12\6\x0a\1%b\x12\1v"
-    assert message("transact", "k", "v", "l") == (TXN, b"\0\0\0\0\x14" + put % b"k" + put % b"l")
+    assert message("transact", two) == b"\0\0\0\0\x14" + put % b"k" + put % b"l"
     read = b"\x12\5\x0a\3\x0a\1%b"
-    assert message("transact-get", "k", "v", "l") == (TXN, b"\0\0\0\0\x0e" + read % b"k" + read % b"l")
+    assert message("transact-get", two) == b"\0\0\0\0\x0e" + read % b"k" + read % b"l"
     with pytest.raises(ValueError, match="update"):
-        message("update", "k", "v")
+        message("update", one)
     log = "".join(f"1700000000000000\t200\t{number * 1000}\n" for number in range(1, 101))
     load = Load("h", 1, OPERATIONS["strong"], 64, 10, 2.0)
     found = read_h2load(H2LOAD, log, load, {})
@@ -121,10 +124,10 @@ def test_etcd_is_asked_in_its_own_protocol_and_only_answers_with_content_count()
 @pytest.mark.parametrize(
     ("name", "figure", "expected"),
     [
-        ("etcd-put", 1.3, True),
-        ("etcd-put", 1.29, False),
-        ("half-put", 9.9, True),
-        ("half-put", 10.0, False),
+        ("etcd-put", 2.0, True),
+        ("etcd-put", 1.99, False),
+        ("tail-put", 0.99, True),
+        ("tail-put", 1.01, False),
         ("batch", 40_000.0, True),
         ("million-put", 1.2, False),
         ("idle-cpu", None, None),
@@ -144,7 +147,7 @@ def test_verdicts_against_etcd() -> None:
         [visit("trizone", name, 3000) for name in ("put", "strong", "eventual")]
         + [visit("etcd", "put", 1000), visit("etcd", "strong", 2500), visit("etcd", "eventual", 9000, errors=9000)]
     )
-    assert [one.reached for one in against_etcd(found, "")] == [True, False, None]
+    assert [one.reached for one in against_etcd(found, "")] == [True, False, None, None]
     ours = lines([visit("trizone", "put", 3000)])
     missing = against_etcd(ours, "could not be installed")
     assert {(one.reached, one.detail) for one in missing} == {(None, "could not be installed")}

@@ -30,6 +30,7 @@ class Etcd(EtcdPeer):
     title = "etcd, three nodes"
     keeps = "three copies, synced"
     operations = WITH_TRANSACTIONS
+    flags: tuple[str, ...] = ()
 
     def __init__(self, stops: StopRequests, say: Say) -> None:
         super().__init__(stops, say)
@@ -55,7 +56,7 @@ class Etcd(EtcdPeer):
                 command += [f"--listen-{kind}-urls", f"http://{HOST}:{own}", advertise, f"http://{HOST}:{own}"]
             command += ["--initial-cluster", cluster, "--initial-cluster-state", "new"]
             command += ["--initial-cluster-token", folder.name, "--logger", "zap", "--log-level", "warn"]
-            self._processes.start(name, command, folder)
+            self._processes.start(name, [*command, *self.flags], folder)
         self._processes.wait(self._serves)
 
     def _serves(self) -> bool:

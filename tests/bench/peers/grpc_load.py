@@ -11,57 +11,20 @@ import math
 import os
 import re
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 
 from bench_generators import SILENCE_S, CpuMeter, Load, Measured, started
-from bench_requests import TRANSACTIONS, VALUE_CHARACTERS, key_name, values
+from bench_requests import VALUE_CHARACTERS, key_name, values
+from etcd_messages import PATHS, message
 
 from local.errors import CommandError
 from local.signals import StopRequests
 
-PUT, RANGE, TXN = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"
 # Of each message: a byte for its compression and four for its length.
 PREFIX_BYTES = 5
 # An answer names its cluster, its member and its revision at least.
 ANSWER_BYTES_MIN = PREFIX_BYTES + 10
-_KEY, _VALUE, _SERIALIZABLE = 0x0A, 0x12, 0x38
-# Of a Txn without conditions, which always succeeds; and of each operation in it.
-_SUCCESS, _REQUEST_RANGE, _REQUEST_PUT = 0x12, 0x0A, 0x12
-
-
-def _field(tag: int, content: str | bytes) -> bytes:
-    data = content.encode() if isinstance(content, str) else content
-    assert len(data) < 128, "a longer one has a longer length"
-    return bytes((tag, len(data))) + data
-
-
-def _transaction(operation: str, keys: Sequence[str], value: str) -> bytes:
-    """Puts or linearizable reads of these keys, all at once."""
-    if operation == "transact":
-        parts = [_field(_REQUEST_PUT, _field(_KEY, key) + _field(_VALUE, value)) for key in keys]
-    else:
-        parts = [_field(_REQUEST_RANGE, _field(_KEY, key)) for key in keys]
-    return b"".join(_field(_SUCCESS, part) for part in parts)
-
-
-def message(operation: str, key: str, value: str, other_key: str = "") -> tuple[str, bytes]:
-    """Path and body of `put`, `strong` (linearizable) or `eventual` (serializable), as protobuf and gRPC write them.
-
-    `transact` and `transact-get` put and read two keys in one transaction.
-    """
-    if operation in TRANSACTIONS:
-        body = _transaction(operation, (key, other_key), value)
-        return TXN, b"\0" + len(body).to_bytes(4, "big") + body
-    paths = {"put": PUT, "strong": RANGE, "eventual": RANGE}
-    if operation not in paths:
-        raise ValueError(f"etcd has no {operation!r}")
-    body = _field(_KEY, key)
-    if operation == "put":
-        body += _field(_VALUE, value)
-    if operation == "eventual":
-        body += bytes((_SERIALIZABLE, 1))
-    return paths[operation], b"\0" + len(body).to_bytes(4, "big") + body
 
 
 def read_h2load(output: str, log: str, load: Load, cpu_percent: Mapping[str, float | None]) -> Measured:
@@ -100,7 +63,8 @@ class GrpcGenerator:
 
     def run(self, load: Load, meter: CpuMeter, stops: StopRequests) -> Measured:
         """One call after the other on each connection, for `load.seconds`, rounded up to whole seconds."""
-        path, body = message(load.operation.name, key_name(0), values(1)[0], key_name(1))
+        items = [(key_name(number).encode(), values(1)[0].encode()) for number in range(load.operation.items)]
+        path, body = PATHS[load.operation.name], message(load.operation.name, items)
         with tempfile.TemporaryDirectory(prefix="trizone-bench-") as folder:
             data, log = Path(folder) / "body", Path(folder) / "log"
             data.write_bytes(body)
