@@ -42,14 +42,15 @@ $(BUILD): $(STAMP)
 # run interpreted.
 .PHONY: compile wheel test-compiled bench-paired
 compile: $(BUILD)
-	@$(BIN)/python -m scripts.compile
+	@$(BIN)/trizone compile
 
 # Build a compiled wheel for this Python version and platform in dist/.
 wheel: compile
 	@$(BIN)/python -m hatchling build --target wheel
 
+# This also compiles the hot modules in the background, for the next start. ARGS=--no-compile turns that off.
 up: $(STAMP)
-	@$(BIN)/trizone up $(ARGS)
+	@$(BIN)/trizone up --compile $(ARGS)
 
 down: $(STAMP)
 	@$(BIN)/trizone down $(ARGS)
@@ -221,6 +222,11 @@ bench-page: $(TESTS)
 .PHONY: bench-checkers
 bench-checkers: $(STAMP)
 	PYTHONPATH=tests/support $(BIN)/python tests/bench/checkers.py $(ARGS)
+
+# Load two million items of 1 KB into Trizone and etcd, then read and write them for a minute at a time.
+.PHONY: bench-sustained
+bench-sustained: $(STAMP)
+	$(BIN)/python tests/bench/sustained.py $(ARGS)
 
 bench-goals: $(TESTS)
 	$(BIN)/python tests/bench/compare.py --peers etcd $(ARGS)

@@ -31,6 +31,11 @@ COMMANDS = {
             "init", "cli.init:init", "Create a commented cluster.yaml, or prepare a data directory for containers."
         ),
         Command("env", "cli.access:env", "Print the variables that connect the AWS CLI and SDKs to a cluster."),
+        Command(
+            "compile",
+            "cli.compile:compile_command",
+            "Compile the modules on the request path to C, which makes clusters faster.",
+        ),
         Command("version", "cli.version:version", "Print the version."),
     ),
     "Monitor and diagnose": (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Annotated
 
@@ -13,6 +13,7 @@ from cli.access import link_lines, show_access
 from cli.console import out, say, show
 from cli.options import DataOption, DaxOption, SecureOption
 from cli.start_options import DurabilityOption, PartitionsOption, RegionsOption, SeedOption
+from local.compiling.background import compiling, stop_compiling
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
@@ -27,6 +28,7 @@ from local.status_text import process_table
 from local.supervisor import Say, Supervisor
 from local.temporary.cluster import temporary_cluster
 from local.temporary.directory import remove
+from runtime import compiled
 from topology.settings import ClusterSettings
 
 # How long `down` waits for a foreground `up` to stop everything, beyond what its processes may take.
@@ -39,6 +41,13 @@ HttpPortOption = Annotated[
     int | None,
     typer.Option(
         "--http-port", min=0, max=65535, help="First of the routers' consecutive HTTP ports; 0 selects free ones."
+    ),
+]
+CompileOption = Annotated[
+    bool,
+    typer.Option(
+        "--compile/--no-compile",
+        help="Run `trizone compile` in the background, for the next start. Ignored with --temporary.",
     ),
 ]
 
@@ -63,6 +72,7 @@ def up(
     ] = False,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
+    compiles: CompileOption = False,
 ) -> None:
     """Start a cluster, or its stopped processes, and supervise it until Ctrl-C.
 
@@ -85,9 +95,17 @@ def up(
         durability=durability,
         seeds=tuple(seed or ()),
         detach=detach,
+        compiles=compiles and not temporary and compiled.could_be_faster(),
     )
-    with _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster:
+    with (
+        _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster,
+        _compiling(cluster.folder, options),
+    ):
         _supervise(cluster, detach=detach)
+
+
+def _compiling(folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[None]:
+    return compiling(folder.path, say, detach=options.detach) if options.compiles else nullcontext()
 
 
 def _temporary(context: typer.Context, options: StartOptions) -> AbstractContextManager[Running]:
@@ -202,6 +220,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
         say("the temporary cluster was deleted")
         return
     with folder.lock(), StopRequests() as stops:
+        stop_compiling(folder.path)
         stopped = sum(
             Supervisor(one, settings, stops, tell, die_with_parent=False).stop_all() for one, settings, tell in clusters
         )

@@ -32,13 +32,13 @@ Use \`make up-compose\`, which downloads the wheels first."; \
         exit 1; \
     }
 
-# scripts.compile exits with status 3 if there is no compiler. botocore keeps all its service models, because functions
+# `compile` exits with status 3 if there is no compiler. botocore keeps all its service models, because functions
 # may call any service. The .pth file puts Trizone's modules and extensions on the import path, so that containers can
 # run `python -m node` (see trizone_server/path.py). This is safe because the image contains no other project whose
 # module names could conflict. amazon.ion pulls in numpy for a JSON encoder that Trizone does not use.
 COPY . .
 RUN set -eu; \
-    /opt/build/bin/python -m scripts.compile || [ $? = 3 ]; \
+    /opt/build/bin/python -m trizone_server compile || [ $? = 3 ]; \
     /opt/build/bin/python -m hatchling build --target wheel; \
     pip=/opt/trizone/bin/pip; \
     $pip install --quiet --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl; \

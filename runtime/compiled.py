@@ -1,4 +1,4 @@
-"""Which form of the hot modules a process runs: the C extensions that scripts.compile made of them, or their sources.
+"""Which form of the hot modules a process runs: the C extensions that local.compiling made of them, or their sources.
 
 Called by trizone_server before any hot module is imported. Extensions lie in a folder of their own, where Python does
 not look by itself. Invariant: all of them are used or none, and only if they were made of exactly the sources that are
@@ -103,15 +103,18 @@ def form_of_children() -> str:
     return COMPILED if not _is_disabled() and current_modules(ROOT) else INTERPRETED
 
 
-def describe() -> str:
-    """That form for people, with the way to the faster one."""
+def could_be_faster() -> bool:
+    """Whether compiling would change the form of new processes."""
+    # If this process runs the extensions, it has checked them already.
+    return not _is_disabled() and form() == INTERPRETED and not current_modules(ROOT)
+
+
+def describe(program: str = "trizone") -> str:
+    """That form for people, with the way to the faster one. `program` is how they run the `trizone` command."""
     if _is_disabled():
         return f"{INTERPRETED}, because {VARIABLE}=0 is set"
-    # If this process runs the extensions, it has checked them already.
-    if form() == COMPILED or form_of_children() == COMPILED:
+    if not could_be_faster():
         return COMPILED
-    if not (ROOT / "Makefile").exists():
-        return f"{INTERPRETED}; `make wheel` in a clone builds a compiled wheel, which is faster"
     if (folder_of(ROOT) / MANIFEST).exists():
-        return f"{INTERPRETED}: sources have changed since `make compile`"
-    return f"{INTERPRETED}; `make compile` makes it faster (takes a few minutes, needs a C compiler)"
+        return f"{INTERPRETED}: sources have changed since `{program} compile`"
+    return f"{INTERPRETED}; `{program} compile` makes it faster (takes a few minutes, needs a C compiler)"

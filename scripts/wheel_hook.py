@@ -1,4 +1,4 @@
-"""What the build of a wheel adds to the folders: cluster.yaml, and the extensions if `make compile` has made them.
+"""What the build of a wheel adds to the packages: a few top-level files, and the extensions if they are current.
 
 Called by hatchling (pyproject.toml). A hook, because a file that pyproject.toml itself maps would be copied by an
 editable installation too, and the copy would not follow the one in the repository.
@@ -21,7 +21,9 @@ class WheelHook(BuildHookInterface):  # type: ignore[type-arg]
         if version == "editable":
             return
         root = Path(self.root)
-        build_data["force_include"]["cluster.yaml"] = "trizone_server/cluster.yaml"
+        # `trizone compile` needs the last two.
+        for name in ("cluster.yaml", "requirements.lock", "typings"):
+            build_data["force_include"][name] = f"trizone_server/{name}"
         # By its path: nothing of ours is installed where a wheel is built.
         compiled = runpy.run_path(str(root / "runtime" / "compiled.py"))
         if compiled["current_modules"](root):

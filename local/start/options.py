@@ -29,3 +29,5 @@ class StartOptions:
     seeds: tuple[Path, ...] = ()
     # Whether the cluster outlives the process that starts it.
     detach: bool = False
+    # Whether the hot modules are compiled in the background once the cluster serves.
+    compiles: bool = False

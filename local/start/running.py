@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from local.credentials import client_environment
 from local.folder import ClusterFolder
 from local.forking.client import ForkServer
-from local.invocation import DATA_VARIABLE, option
+from local.invocation import DATA_VARIABLE, TRIZONE, option
 from local.ports import PortClaims
 from local.seed.remembered import remember_seed, unfinished_seed
 from local.signals import StopRequests
@@ -60,7 +60,7 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
         stops, is_temporary = stack.enter_context(StopRequests()), root.is_temporary
         settings = record_plan(root, plan, options, stack.enter_context(PortClaims()))
         warn_of_risks(next(iter(settings.values())), say, is_temporary=is_temporary)
-        say(f"execution mode: {compiled.describe()}")
+        say(f"execution mode: {compiled.INTERPRETED if options.compiles else compiled.describe(TRIZONE)}")
         clusters: dict[str, Supervisor] = {}
         with ExitStack() as undo:
             for name, one in settings.items():

@@ -12,8 +12,8 @@ from importlib.machinery import EXTENSION_SUFFIXES
 import pytest
 
 from dynamo.values import canonical_item
+from local.compiling.build import hot_modules
 from runtime import compiled
-from scripts.compile import hot_modules
 
 pytestmark = pytest.mark.simulation
 

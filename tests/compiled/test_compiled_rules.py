@@ -4,18 +4,14 @@ from __future__ import annotations
 
 import ast
 import json
-import os
-import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from syntax_trees import parse_source
 
+from local.compiling.build import hot_modules
 from runtime import compiled
-from scripts.compile import EXIT_NO_COMPILER, hot_modules
 
 pytestmark = pytest.mark.integration
 
@@ -75,18 +71,6 @@ def test_extensions_of_other_sources_are_not_used(tmp_path: Path, changed: str) 
     assert compiled.current_modules(tmp_path) == modules
     (manifest if changed == "manifest" else tmp_path / changed).write_text("A = 2\n")
     assert compiled.current_modules(tmp_path) == []
-
-
-def test_without_a_compiler_one_line_says_what_is_missing(tmp_path: Path) -> None:
-    for package in ("scripts", "runtime"):
-        shutil.copytree(compiled.ROOT / package, tmp_path / package)
-    command = [sys.executable, "-m", "scripts.compile"]
-    ended = subprocess.run(command, cwd=tmp_path, env=os.environ | {"CC": "no-cc"}, capture_output=True, text=True)
-    assert ended.returncode == EXIT_NO_COMPILER
-    assert [line.split(" (")[0] for line in ended.stderr.splitlines()] == [
-        "cannot compile: C compiler `no-cc` not found"
-    ]
-    assert not (tmp_path / "extensions").exists()
 
 
 @pytest.mark.parametrize("is_changed", [False, True])

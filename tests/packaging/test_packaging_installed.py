@@ -79,7 +79,7 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return install(wheel, tmp_path_factory.mktemp("environment"))
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def installed_from_git(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Installed from a new repository with this tree's files, so that uncommitted changes are tested too."""
     repository = tmp_path_factory.mktemp("repository")
@@ -95,7 +95,7 @@ def test_the_wheel_owns_one_name_and_has_every_file(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = {name for name in archive.namelist() if ".dist-info/" not in name}
     assert {name.split("/")[0] for name in names} == {NAME}
-    folders = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"scripts", "simulation"}
+    folders = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"scripts", "simulation"} | {"typings"}
     assert len(folders) > 10
     ours = {
         str(path.relative_to(ROOT / NAME if folder == NAME else ROOT))
@@ -107,7 +107,7 @@ def test_the_wheel_owns_one_name_and_has_every_file(wheel: Path) -> None:
     assert wheel.name.endswith("-py3-none-any.whl") is not is_compiled
     if is_compiled:
         ours |= {str(path.relative_to(ROOT)) for path in compiled.folder_of(ROOT).rglob("*") if path.is_file()}
-    assert names == {f"{NAME}/{name}" for name in ours | {"cluster.yaml"}}
+    assert names == {f"{NAME}/{name}" for name in ours | {"cluster.yaml", "requirements.lock"}}
 
 
 @pytest.fixture
@@ -196,3 +196,19 @@ def test_the_example_finds_both_of_its_bugs_with_the_wheel(installed: Path, proj
 
 def test_the_fixed_example_passes_in_parallel_when_installed_from_git(installed_from_git: Path, project: Path) -> None:
     assert failures_of_example(installed_from_git, project, "-o", "pythonpath=fixed", "-n", "2") == {}
+
+
+def test_up_serves_and_says_in_one_line_why_it_does_not_compile(installed_from_git: Path, project: Path) -> None:
+    trizone = installed_from_git / "trizone"
+    up = ["env", "CC=no-cc", f"{compiled.VARIABLE}=1", trizone, "up", "--compile", "--detach", "--http-port", "0"]
+    started = run(up, project)
+    assert run([trizone, "down"], project).returncode == 0
+    assert started.returncode == 0, started.stderr
+    (line,) = (line for line in started.stdout.splitlines() if "compil" in line.replace(str(trizone), ""))
+    assert line.startswith("not compiling, so Trizone runs more slowly: C compiler `no-cc` not found")
+
+    temporary = run([*up, "--temporary"], project)
+    (directory,) = project.glob("trizone-temporary-*")
+    assert run([trizone, "down", "--data", directory / "data"], project).returncode == 0
+    assert "endpoint" in temporary.stdout
+    assert "compiling" not in temporary.stdout

@@ -1,0 +1,139 @@
+"""`trizone compile` publishes only extensions that work, and `up --compile` never gets in the way of its cluster."""
+
+from __future__ import annotations
+
+import os
+import queue
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from local.compiling.background import NAME, compiling, stop_compiling
+from local.compiling.packages import missing_packages
+from local.compiling.tools import missing_tool
+from local.compiling.workspace import remove_leftovers, workspace
+from local.processes import ProcessTable
+from runtime import compiled
+
+pytestmark = pytest.mark.integration
+
+needs_compiler = pytest.mark.skipif(bool(missing_tool()), reason=missing_tool())
+FOREVER = [sys.executable, "-c", "import signal; signal.pause()"]
+
+
+@pytest.fixture
+def tree(tmp_path):
+    """An installation whose only hot module is `tiny.hot`."""
+    for package in ("cli", "local", "runtime", "trizone_server", "typings"):
+        shutil.copytree(compiled.ROOT / package, tmp_path / package)
+    (tmp_path / "local/compiling/hot_modules.txt").write_text("tiny.hot\n")
+    (tmp_path / "tiny").mkdir()
+    (tmp_path / "tiny/__init__.py").touch()
+    (tmp_path / "tiny/hot.py").write_text("def double(number: int) -> int:\n    return 2 * number\n")
+    return tmp_path
+
+
+def run(tree, *arguments, **variables):
+    environment = os.environ | {"CFLAGS": "-O0", compiled.VARIABLE: "1"} | variables
+    return subprocess.run([sys.executable, *arguments], cwd=tree, env=environment, capture_output=True, text=True)
+
+
+def compile_in(tree, **variables):
+    return run(tree, "-m", "trizone_server", "compile", **variables)
+
+
+def test_without_a_compiler_one_line_says_what_is_missing(tree):
+    ended = compile_in(tree, CC="no-cc")
+    assert ended.returncode == 3
+    assert [line.split(" (")[0] for line in ended.stderr.splitlines()] == [
+        "error: cannot compile: C compiler `no-cc` not found"
+    ]
+    assert not (tree / "extensions").exists()
+
+
+@needs_compiler
+def test_extensions_are_published_only_if_they_can_be_imported(tree):
+    ended = compile_in(tree, CC=breaking_compiler(tree))
+    assert ended.returncode == 1
+    assert "cannot compile: importing the extensions failed" in ended.stderr
+    assert [path.name for path in (tree / "extensions").iterdir()] == [".lock"]
+
+
+def breaking_compiler(folder: Path) -> str:
+    """It succeeds, and writes empty files."""
+    script = folder / "cc"
+    script.write_text('#!/bin/sh\nfor last; do :; done\n: > "$last"\n')
+    script.chmod(0o755)
+    return str(script)
+
+
+def test_only_missing_packages_of_the_build_extra_are_installed():
+    requirements = [
+        "absent-at-run-time",
+        "absent-for-tests; extra == 'dev'",
+        "absent-everywhere; python_version >= '3'",
+        "absent>=2; extra == 'build'",
+        "pytest>=1; extra == 'build'",
+        "psutil<1; extra == 'build'",
+    ]
+    assert missing_packages(requirements) == ["absent>=2", "psutil<1"]
+
+
+def test_the_files_of_a_running_build_are_not_leftovers(tmp_path):
+    with workspace(tmp_path, print) as work:
+        remove_leftovers(tmp_path)
+        assert work.exists()
+    work.mkdir(parents=True)
+    remove_leftovers(tmp_path)
+    assert not work.parent.exists()
+
+
+@needs_compiler
+@pytest.mark.parametrize(("status", "line"), [(0, "compiled; the cluster will be faster"), (1, "compiling failed")])
+def test_the_end_of_a_background_build_takes_one_line(tmp_path, status, line):
+    said = queue.Queue()
+    with compiling(tmp_path, said.put, detach=False, command=[sys.executable, "-c", f"print('why'); exit({status})"]):
+        assert said.get(timeout=30).startswith("compiling in the background")
+        assert said.get(timeout=30).startswith(line)
+    assert said.empty()
+    assert (tmp_path / "compile.log").read_text() == "why\n"
+
+
+@needs_compiler
+def test_the_compiler_stops_silently_with_a_foreground_cluster(tmp_path):
+    said = []
+    with compiling(tmp_path, said.append, detach=False, command=FOREVER):
+        record = ProcessTable(tmp_path).find(NAME)
+        assert record.is_alive
+    assert not record.is_alive
+    assert len(said) == 1
+
+
+@needs_compiler
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_detached_cluster_has_one_compiler_until_it_is_stopped(tmp_path):
+    records = []
+    for _ in range(2):
+        with compiling(tmp_path, print, detach=True, command=FOREVER):
+            pass
+        records.append(ProcessTable(tmp_path).find(NAME))
+    assert records[0] == records[1]
+    assert records[0].is_alive
+    stop_compiling(tmp_path)
+    assert not records[0].is_alive
+
+
+@needs_compiler
+def test_a_compiler_that_cannot_start_takes_one_line(tmp_path):
+    said = []
+    with compiling(tmp_path / "missing", said.append, detach=False, command=FOREVER):
+        pass
+    assert [line.partition(":")[0] for line in said] == ["not compiling, so Trizone runs more slowly"]
+
+
+def test_children_inherit_the_lowest_priority():
+    script = "from local.compiling.background import lower_priority; import os; lower_priority(); os.system('nice')"
+    assert run(compiled.ROOT, "-c", script).stdout == "19\n"
