@@ -40,6 +40,7 @@ for module in compiled.current_modules(compiled.ROOT):
     importlib.import_module(module)
 """
 _ERROR_LINES_SHOWN = 10
+_ONLY_SLOWER = "fix the problem and try again, or run Trizone uncompiled, which is only slower"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,14 +68,15 @@ def compile_modules(root: Path, say: Callable[[str], None]) -> None:
     if is_compiled(root):
         return
     if missing := missing_tool():
-        raise CommandError(f"cannot compile: {missing}", exit_code=EXIT_NO_COMPILER)
+        raise CommandError(f"cannot compile: {missing}", hint=_ONLY_SLOWER, exit_code=EXIT_NO_COMPILER)
     try:
         with workspace(root, say) as work:
             # Another build may have finished while this one waited.
             if not is_compiled(root):
                 _Build(root, work, say).run()
     except OSError as error:
-        raise CommandError(f"cannot compile: {error}") from error
+        hint = f"make sure that {root} is writable and that its disk has 1 GB free, then try again"
+        raise CommandError(f"cannot compile: {error}", hint=hint) from error
 
 
 class _Build:
@@ -140,7 +142,7 @@ class _Build:
             target.rename(self._work / "replaced")
         built.rename(target)
 
-    def _run(self, step: str, command: Sequence[object], hint: str = "") -> None:
+    def _run(self, step: str, command: Sequence[object], hint: str = _ONLY_SLOWER) -> None:
         paths = [str(self._packages), *filter(None, [os.environ.get("PYTHONPATH")])]
         environment = {
             **os.environ,

@@ -30,7 +30,7 @@ ACTIONS = {
     "fault cut", "fault delay", "fault loss", "fault reset", "fault az", "fault slow-disk", "fault fail-sync",
     "fault full-disk", "fault clock", "fault stall", "fault pause", "fault kill", "fault clear", "load report",
     "node add", "node drain", "node remove", "node replace", "router add", "router remove", "encryption rotate",
-    "console", "certs create", "certs renew", "certs client", "dax flush", "dax ttl", "run",
+    "console", "certs create", "certs renew", "certs client", "dax flush", "dax ttl", "run", "compile",
 }  # fmt: skip
 # Their output is JSON already.
 JSON_BY_ITSELF = {"logs", "policy record"}

@@ -45,12 +45,10 @@ def compile_in(tree, **variables):
     return run(tree, "-m", "trizone_server", "compile", **variables)
 
 
-def test_without_a_compiler_one_line_says_what_is_missing(tree):
+def test_without_a_compiler_the_error_says_what_is_missing(tree):
     ended = compile_in(tree, CC="no-cc")
     assert ended.returncode == 3
-    assert [line.split(" (")[0] for line in ended.stderr.splitlines()] == [
-        "error: cannot compile: C compiler `no-cc` not found"
-    ]
+    assert ended.stderr.startswith("error: cannot compile: C compiler `no-cc` not found")
     assert not (tree / "extensions").exists()
 
 
