@@ -162,10 +162,8 @@ class RocksStore(_Reading):
         self.on_damage = lambda _: None
         self._largest_slots = slots or FlushSlots(memtable_bytes)
         self._wall_ms = wall_ms
-        # Bytes of the log since all families were flushed.
-        self._unflushed_bytes = 0
-        # Of all batches since the store was opened.
-        self.written_bytes = 0
+        # Bytes of the log since all families were flushed, and since the store was opened.
+        self._unflushed_bytes = self.written_bytes = 0
         self._flush: threading.Thread | None = None
         self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
         if damage := _silent_damage(folder):
