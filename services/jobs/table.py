@@ -179,8 +179,14 @@ class JobTable:
             "ConditionExpression": "attribute_not_exists(job) OR job = :seen",
             "ExpressionAttributeValues": {":seen": newest["job"]},
         }
-        puts = [{"Put": {"TableName": TABLE, **put}} for put in (turn, {"Item": _item(**asdict(job))})]
-        await self._client.call("TransactWriteItems", TransactItems=puts)
+        is_absent = {"TableName": TABLE, "ConditionExpression": "attribute_not_exists(id)"}
+        actions = [{"Put": {"TableName": TABLE, **turn}}, {"Put": {"Item": _item(**asdict(job)), **is_absent}}]
+        newest_id = newest["job"]["S"]
+        if newest_id not in ("", job.id, *(other.id for other in others)):
+            # Either it was removed, or its transaction has not been applied in its partition yet: a Query does not
+            # wait for that. In the second case this check cancels, and the next attempt sees the job.
+            actions.append({"ConditionCheck": {"Key": _item(kind=job.kind, id=newest_id), **is_absent}})
+        await self._client.call("TransactWriteItems", TransactItems=actions)
 
     async def revise(self, job: Job, spec: Json, *, is_active: bool) -> Job | None:
         """Ask for something else; None: it was changed or removed since `job` was read."""
