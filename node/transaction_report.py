@@ -34,13 +34,14 @@ class OpenVote(NamedTuple):
 def open_votes(host: NodeHost) -> list[OpenVote]:
     """Those of all partitions that this node leads."""
     now_ms = host.hybrid_clock.reading() >> 16
-    return [
-        OpenVote(max(0, now_ms - (row.vote.answer.time >> 16)), partition, row.vote)
+    votes = [
+        (partition, row.vote)
         for partition, replica in host.replicas.items()
         if replica.leadership is not None
         for row in replica.state.transactions.unfinished.values()
         if not row.is_applied
     ]
+    return [OpenVote(max(0, now_ms - (vote.answer.time >> 16)), partition, vote) for partition, vote in votes]
 
 
 class _Places:
