@@ -4,7 +4,7 @@ Run by hand, with the commit that a storage format was released with, before the
 
     python tests/upgrade/make_data.py CHECKOUT OUT.tar.xz
 
-CHECKOUT has that commit and its `.venv`. test_upgrade_data.py opens every such folder with the present code.
+CHECKOUT has that commit and its `.venv`. Then add the format to the list in test_upgrade_data.py.
 """
 
 from __future__ import annotations

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).parent
-FOLDERS = sorted(HERE.glob("data-*.tar.xz"))
 
 
 def unpack(packed: Path, folder: Path) -> Any:
