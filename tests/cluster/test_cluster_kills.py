@@ -1,6 +1,7 @@
 """kill -9, SIGSTOP and SIGTERM at full load: nothing acknowledged is lost and no strong reader goes back.
 
-With one node dead, reads and writes go on after an election under 1.5 s.
+Reads and writes continue while one node is dead or paused. These tests only print how long the interruption was:
+tests/replication/test_replication_failover.py bounds elections and leadership transfers in virtual time.
 """
 
 from __future__ import annotations
@@ -26,8 +27,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 TABLE = "registers"
 PARTITIONS = 6
 KEYS_EACH = 2
-# The goal is 1.5 s. Tests share their cores with each other; the real figure is printed.
-GAP_S_MAX = 3.0
 RECOVERY_TIMEOUT_S = 20.0
 
 
@@ -92,7 +91,6 @@ def test_a_killed_node_costs_an_election_and_no_write(
         f"kill -9 {victim}: {write_gap_s:.2f} s without a write and {read_gap_s:.2f} s without a strong read in its"
         f" partitions, {other_gap_s:.2f} s in the others; {load.report()}"
     )
-    assert max(write_gap_s, read_gap_s) < GAP_S_MAX
     # It missed little: the log was enough, no snapshot moved its first index past what it had.
     after = cluster.replicas(victim)
     assert all(after[partition].first_index <= first_index[partition] for partition in after)
@@ -124,7 +122,6 @@ def test_the_node_that_leads_everything_is_killed_and_leads_everything_again(
         f"kill -9 of the leader of everything: {lost_gap_s:.2f} s at most without a write or a read,"
         f" {return_gap_s:.2f} s when it leads again; {load.report()}"
     )
-    assert max(lost_gap_s, return_gap_s) < GAP_S_MAX
 
 
 @pytest.mark.fast
@@ -159,8 +156,6 @@ def test_a_leader_that_is_silent_for_a_while_serves_nothing_stale(
         f"SIGSTOP n2: {write_gap_s:.2f} s without a write and {read_gap_s:.2f} s without a strong read in its"
         f" partitions; {load.report()}"
     )
-    # Reads that wait on the silent node are asked again of its successor, long before their time is up.
-    assert read_gap_s < 2.5
 
 
 def test_nodes_restarted_one_after_the_other_fail_no_request(

@@ -1,7 +1,8 @@
 """A majority lost, a replica far behind, a disk that fails: what clients see, and that the cluster mends itself.
 
-With two nodes dead, strong operations fail with an InternalServerError or ServiceUnavailable within their time-out and
-eventual reads still answer. A restarted node catches up by log or snapshot by itself.
+With two nodes dead, strong operations fail with an InternalServerError or ServiceUnavailable, and eventual reads still
+answer. tests/router/test_router_state.py checks in virtual time that they fail at their deadline. A restarted node
+catches up by log or snapshot by itself.
 """
 
 from __future__ import annotations
@@ -26,8 +27,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 TABLE = "things"
 OPERATION_MS = 2000
-# Between the router's own deadline and the answer in the client's hands, on a busy machine.
-ANSWER_MARGIN_S = 1.5
 LOG_ENTRIES_KEPT = 64
 # A table waits for a node that has just died until the node counts as dead.
 ACTIVATION_S_MAX = 15
@@ -132,7 +131,7 @@ def test_a_node_far_behind_gets_a_snapshot_and_answers_when_the_others_are_dead(
 
 
 @pytest.mark.parametrize("survivor", ["n1", "n2"])
-def test_with_two_nodes_dead_strong_operations_fail_in_time_and_eventual_reads_answer(
+def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
     cluster: LocalCluster, measured: Callable[[str], None], survivor: str
 ) -> None:
     names = list(keys_for_partitions(6, 1, prefix=f"two-dead-{survivor}"))
@@ -157,7 +156,6 @@ def test_with_two_nodes_dead_strong_operations_fail_in_time_and_eventual_reads_a
     for (operation, _), (answer, _) in zip(calls, strong, strict=True):
         assert (answer.status, answer.error[0]) in FAILURES_ALLOWED, (operation, answer)
     slowest_s = max(seconds for _, seconds in strong)
-    assert slowest_s < OPERATION_MS / 1000 + ANSWER_MARGIN_S
     eventual = [timed_call(cluster, "GetItem", key(name)) for name in names]
     assert [answer.json["Item"]["v"] for answer, _ in eventual] == [{"S": "before"}] * len(names)
     measured(

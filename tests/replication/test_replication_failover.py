@@ -1,4 +1,4 @@
-"""How long a group is without a leader when its leader falls silent, on three real nodes in virtual time."""
+"""How long a group is without a leader after silence, a crash or a transfer, on three real nodes in virtual time."""
 
 from __future__ import annotations
 
@@ -64,6 +64,30 @@ def test_a_silent_leader_is_replaced_within_the_maximum_time_out_every_time() ->
     # Quiet groups hear of their leader in rounds, which are further apart than heartbeats.
     round_s = SETTINGS.election_timeout_min_s / ROUNDS_PER_ELECTION_TIMEOUT
     assert found[0] > SETTINGS.election_timeout_min_s - round_s - STEP_S, "the silence was heard"
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_crashed_leader_is_replaced_within_the_maximum_timeout(seed: int) -> None:
+    cluster = QuietCluster(seed=seed)
+    for group_id in GROUPS:
+        cluster.settle(group_id)
+    victim = cluster.leader(1)
+    survivors = [cluster.process(node_id).host for node_id in cluster.machines if node_id != victim.node_id]
+    victim.machine.crash(power_loss=False)
+    cluster.run(SETTINGS.election_timeout_max_s)
+    for group_id in GROUPS:
+        assert any(host.group(group_id).is_ready_leader for host in survivors), group_id
+
+
+def test_a_leadership_transfer_does_not_wait_for_an_election_timeout() -> None:
+    cluster = QuietCluster(seed=1)
+    cluster.settle(1)
+    leader = cluster.leader(1)
+    successor = next(node_id for node_id in cluster.machines if node_id != leader.node_id)
+    write(cluster, 1)
+    leader.host.start_transfer(1, successor)
+    cluster.run(SETTINGS.election_timeout_min_s / 4)
+    assert cluster.process(successor).host.group(1).is_ready_leader
 
 
 @pytest.fixture
