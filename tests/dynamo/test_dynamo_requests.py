@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from copy import deepcopy
 from typing import Any
 
@@ -12,7 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dynamo.errors import DynamoError
+from dynamo.limits import VALIDATION_ERRORS_MAX
 from dynamo.requests import operation_names, validator_for
+from dynamo.requests.constraints import violations
 from dynamo.requests.model import input_shape
 
 pytestmark = pytest.mark.unit
@@ -31,13 +32,11 @@ def refusal(operation: str, body: Any) -> tuple[str, str]:
     return caught.value.code, caught.value.message
 
 
-def detected(*violations: tuple[str, str, str]) -> str:
+def detected(*found: tuple[str, str, str]) -> str:
     """The message for (value, path, rule) each; value None prints null without quotes."""
-    plural = "" if len(violations) == 1 else "s"
-    listed = "; ".join(
-        f"Value {value} at '{path}' failed to satisfy constraint: {rule}" for value, path, rule in violations
-    )
-    return f"{len(violations)} validation error{plural} detected: {listed}"
+    plural = "" if len(found) == 1 else "s"
+    listed = "; ".join(f"Value {value} at '{path}' failed to satisfy constraint: {rule}" for value, path, rule in found)
+    return f"{len(found)} validation error{plural} detected: {listed}"
 
 
 def test_the_operations_are_those_of_the_model() -> None:
@@ -447,11 +446,10 @@ def test_violations(operation: str, body: Any, message: str) -> None:
     assert refusal(operation, body) == ("ValidationException", message)
 
 
-def test_a_body_of_a_million_faults_is_refused_quickly() -> None:
-    body = {"TableName": "abc", "AttributeDefinitions": [None] * 1_000_000, "KeySchema": []}
-    started_s = time.process_time()
+def test_the_search_for_violations_stops_when_enough_are_found() -> None:
+    body = {"TableName": "abc", "AttributeDefinitions": [None] * 1000, "KeySchema": []}
+    assert len(violations(input_shape("CreateTable"), body)) < 2 * VALIDATION_ERRORS_MAX
     code, message = refusal("CreateTable", body)
-    assert time.process_time() - started_s < 3
     assert code == "ValidationException"
     assert message.startswith("10 validation errors detected: ")
 

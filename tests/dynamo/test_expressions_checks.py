@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from time import process_time
 from typing import Any
 
 import pytest
@@ -232,15 +231,26 @@ def test_overlapping_and_conflicting_paths_of_a_projection(text: str, detail: st
     assert refusal(projection=text) == f"Invalid ProjectionExpression: {detail}"
 
 
-def test_overlap_is_found_in_time_linear_in_the_paths() -> None:
-    # An update of 4 KB has up to 1300 paths and is checked for every request, so pairs must not be compared. Twenty
-    # thousand paths take some hundredths of a second; all their pairs would take half a minute.
-    paths: list[tuple[str | int, ...]] = [(f"name{i}", "member", i) for i in range(20_000)]
-    started = process_time()
+def test_overlap_is_found_without_comparing_all_pairs_of_paths() -> None:
+    # An update of 4 KB has up to 1300 paths and is checked for every request, so the work must be linear.
+    uses = 0
+
+    class CountedName(str):
+        def __eq__(self, other: object) -> bool:
+            nonlocal uses
+            uses += 1
+            return super().__eq__(other)
+
+        def __hash__(self) -> int:
+            nonlocal uses
+            uses += 1
+            return super().__hash__()
+
+    paths: list[tuple[str | int, ...]] = [(CountedName(f"name{i}"), "member", i) for i in range(1300)]
     check_overlap(paths, "UpdateExpression")
     with pytest.raises(DynamoError, match=r"path one: \[name7, member, \[7\]\], path two: \[name7\]"):
         check_overlap([*paths, ("name7",)], "UpdateExpression")
-    assert process_time() - started < 5
+    assert len(paths) <= uses < 20 * len(paths)
 
 
 TYPED = "Incorrect operand type for operator or function; operator or function: "

@@ -5,11 +5,10 @@ from __future__ import annotations
 import itertools
 import math
 import random
-import time
 
 import pytest
 
-from histories.transactions import Transaction, check_transactions
+from histories.transactions import Transaction, _Order, check_transactions
 
 pytestmark = pytest.mark.unit
 
@@ -134,11 +133,13 @@ def test_a_list_that_never_was_is_found_also_in_an_eventual_read() -> None:
     assert check_transactions([written(), seen], {"x": ["a"], "y": ["a"]}) == ""
 
 
-def test_thousands_of_calls_are_judged_in_a_moment() -> None:
-    calls, final = serial(random.Random(5), 4000)
-    began = time.process_time()
+def test_the_graph_of_a_long_history_has_few_edges_per_call() -> None:
+    calls, final = serial(random.Random(5), 1000)
     assert check_transactions(calls, final) == ""
-    assert time.process_time() - began < 5
+    writers = {(key, element): call for call in calls for key, element in call.appends.items()}
+    edges = sum(len(successors) for successors in _Order(calls, writers, final).later)
+    # An edge for every pair of calls that do not overlap would make about 500 per call.
+    assert len(calls) < edges < 20 * len(calls)
 
 
 @pytest.mark.parametrize(
