@@ -6,7 +6,6 @@ import gzip
 import json
 import socket
 import threading
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -69,14 +68,13 @@ def test_a_cluster_that_listens_everywhere_serves_both_families(make_cluster: Ca
 
 def test_the_sdk_at_the_port_for_http_is_told_the_right_one_at_once(shared_cluster: LocalCluster) -> None:
     router = shared_cluster.settings.routers[0]
-    began_s = time.monotonic()
     with (
         trizone.Client(f"{HOST}:{router.http_port}", timeout_s=60) as db,
-        pytest.raises(trizone.errors.NoRouter) as told,
+        # At its deadline, the client would report "no router is reachable" instead.
+        pytest.raises(trizone.errors.NoRouter, match=r"^not the SDK address of a router") as told,
     ):
         db.list_tables()
     assert router.grpc_address in str(told.value)
-    assert time.monotonic() - began_s < 30, "it did not wait for its deadline"
 
 
 def test_boto3_at_the_port_of_the_sdk_is_told_the_right_one_at_once(shared_cluster: LocalCluster) -> None:

@@ -30,7 +30,6 @@ from local.processes import (
     wait_for_end,
 )
 from local.signals import StopRequests
-from runtime.clock import SystemClock
 from runtime.listening import reachable_host
 from topology.addresses import is_loopback
 from topology.settings import NodeSettings, RouterSettings
@@ -39,6 +38,8 @@ pytestmark = pytest.mark.integration
 
 # Runs until its standard input, the null device, or a signal ends it.
 SLEEP = [sys.executable, "-S", "-c", "import signal; print('ready', flush=True); signal.pause()"]
+# Longer than pytest lets a test run, so a wait that returns was ended by its event.
+NEVER_S = 3600.0
 
 
 def record_of(child: subprocess.Popen[bytes], name: str = "n1") -> ProcessRecord:
@@ -116,10 +117,8 @@ def test_an_end_is_noticed_when_it_happens_and_not_at_the_time_out(
     try:
         records = [record_of(child), record_of(other, "n2")]
         assert wait_for_end(records, 0.01) == []
-        began = SystemClock.monotonic()
         threading.Timer(0.1, other.kill).start()
-        assert wait_for_end(records, 60.0) == [records[1]]
-        assert SystemClock.monotonic() - began < 30
+        assert wait_for_end(records, NEVER_S) == [records[1]]
     finally:
         other.kill()
         other.wait()
@@ -205,9 +204,7 @@ def test_stop_requests_wake_a_wait_and_are_taken_once() -> None:
     with StopRequests() as stops:
         assert not stops.take()
         os.kill(os.getpid(), signal.SIGTERM)
-        began = SystemClock.monotonic()
-        wait_for_end([], 60.0, stops.wake)
-        assert SystemClock.monotonic() - began < 30
+        wait_for_end([], NEVER_S, stops.wake)
         assert stops.take()
         assert not stops.take()
     assert signal.getsignal(signal.SIGTERM) == before
@@ -310,17 +307,15 @@ def closed_port() -> int:
     return port
 
 
-def test_probes_give_the_reason_within_their_time(silent_port: int, closed_port: int) -> None:
+def test_probes_tell_a_silent_process_from_a_missing_one(silent_port: int, closed_port: int) -> None:
     def node(name: str, port: int) -> NodeSettings:
         return NodeSettings(id=name, az="a", port=port, metrics_port=1)
 
     with NodeProbe([node("n1", silent_port), node("n2", closed_port)], "c") as probe:
-        began = SystemClock.monotonic()
         answers = probe.ask(0.4)
-        assert SystemClock.monotonic() - began < 10
     assert [answer.status for answer in answers] == [None, None]
     assert [answer.node_id for answer in answers] == ["n1", "n2"]
-    assert answers[1].reason == "no connection"
+    assert [answer.reason for answer in answers] == ["timed out", "no connection"]
 
     def router(name: str, port: int) -> RouterSettings:
         return RouterSettings(id=name, az="a", http_port=port, metrics_port=1)

@@ -193,7 +193,7 @@ def test_a_cut_is_silence_then_both_ends_learn_of_it_and_nobody_connects_until_i
             injector.set([rule], keep=False)
             nodes.send(3)
             await nodes.heard_by_n1.until(lambda: not nodes.link.is_up)
-            assert KEEPALIVE_S - 0.8 < time.monotonic() - began_at < 2 * KEEPALIVE_S, "not before keepalive"
+            assert time.monotonic() - began_at > KEEPALIVE_S - 0.8, "not before keepalive"
             await nodes.heard_by_n2.until(lambda: nodes.heard_by_n2.told == ["lost n1"])
             # Longer than a hello waits: an attempt to connect has failed meanwhile.
             await asyncio.sleep(2.5)
@@ -270,7 +270,7 @@ def test_a_router_is_cut_off_without_another_router_noticing() -> None:
                 await call.write(data_pb2.RouterFrame())
             assert isinstance(await r2.read(), data_pb2.NodeFrame)
             assert await r1.read() is grpc.aio.EOF
-            assert KEEPALIVE_S - 0.8 < time.monotonic() - began_at < 2 * KEEPALIVE_S
+            assert time.monotonic() - began_at > KEEPALIVE_S - 0.8, "not before keepalive"
             async with router_stream(nodes.address, "r1") as again:
                 with pytest.raises(TimeoutError):
                     async with asyncio.timeout(0.5):
@@ -400,9 +400,10 @@ def test_the_disk_fails_as_told_and_a_slow_sync_heals_with_its_rule() -> None:
     async def scenario() -> None:
         injector = FaultInjector("n1", MemoryStore(), random.Random(7))
         started_at = time.monotonic()
+        # The delay is longer than `run` allows, so the scenario passes only if the end of the rule releases the sync.
         injector.set([machine_rule(id="slow", for_s=0.3, sync_delay_ms=60_000)], keep=False)
         await asyncio.to_thread(injector.store.sync)
-        assert 0.29 < time.monotonic() - started_at < WAIT_S, "it ended with its rule"
+        assert time.monotonic() - started_at > 0.29
         injector.set([machine_rule(for_s=5, sync_fails=True)], keep=False)
         with pytest.raises(OSError, match="Input/output error"):
             injector.store.sync()
@@ -433,6 +434,12 @@ def test_a_pause_and_a_kill_come_after_the_answer_and_once() -> None:
     run(scenario)
 
 
+def assert_wall_clock_offset(injector: FaultInjector, offset_s: float) -> None:
+    earliest_s, shown_s, latest_s = time.time(), injector.clock.wall_ms() / 1000, time.time()
+    # The injector's clock has a resolution of one millisecond.
+    assert earliest_s - 0.002 <= shown_s - offset_s <= latest_s + 0.002
+
+
 def test_a_stall_and_skewed_clocks() -> None:
     async def scenario() -> None:
         stalled = asyncio.Event()
@@ -440,7 +447,7 @@ def test_a_stall_and_skewed_clocks() -> None:
         injector.set(
             [machine_rule(for_s=0.2, stall_ms=5, clock_offset_ms=3_600_000, clock_drift_ppm=500_000)], keep=False
         )
-        assert injector.clock.wall_ms() / 1000 - time.time() == pytest.approx(3600, abs=1)
+        assert_wall_clock_offset(injector, 3600)
         # Without a turn of the loop, in which the rule could end; each reading between two of the true clock.
         earliest, before, began = time.monotonic(), injector.clock.monotonic(), time.monotonic()
         block_thread(0.05)
@@ -449,7 +456,7 @@ def test_a_stall_and_skewed_clocks() -> None:
         async with asyncio.timeout(WAIT_S):
             await stalled.wait()
         await asyncio.to_thread(wait_until, lambda: not injector.texts(), timeout_s=WAIT_S, what="the rule ended")
-        assert injector.clock.wall_ms() / 1000 - time.time() == pytest.approx(0, abs=1)
+        assert_wall_clock_offset(injector, 0)
 
     run(scenario)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import re
+import socket
 import textwrap
 import threading
 import time
@@ -15,6 +16,7 @@ from typing import Any
 
 import pytest
 import trizone
+from jumping_clock import run_jumping
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -175,13 +177,17 @@ def test_threads_share_a_client_without_async(shared_cluster: LocalCluster, new_
         db.get_item(table, {"pk": "n"})
 
 
-@in_loop
-async def test_nobody_there_is_said_in_time() -> None:
-    async with trizone.AsyncClient("127.0.0.1:1", timeout_s=0.3) as db:
-        began_at = time.monotonic()
-        with pytest.raises(errors.NoRouter, match=r"127\.0\.0\.1:1"):
-            await db.put_item("any", {"pk": "a"})
-        assert time.monotonic() - began_at < 2.0
+def test_a_call_that_reaches_no_router_fails_at_its_deadline() -> None:
+    async def virtual_seconds_until_failure(address: str) -> float:
+        async with trizone.AsyncClient(address, timeout_s=0.3) as db:
+            with pytest.raises(errors.NoRouter, match=f"no router is reachable.*{address}"):
+                await db.put_item("any", {"pk": "a"})
+            return asyncio.get_running_loop().time()
+
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{not_listening.getsockname()[1]}"
+        assert run_jumping(virtual_seconds_until_failure(address)) == pytest.approx(0.3)
 
 
 @in_loop
