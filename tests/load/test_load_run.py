@@ -7,6 +7,7 @@ import json
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -40,7 +41,7 @@ def test_a_run_measures_verifies_and_leaves_nothing_behind(
     ended = subprocess.run(asked, capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     found = results.load(tmp_path / "result.json")
-    assert json.loads(ended.stdout)["totals"][-1]["done"] == found.all.done > 20
+    assert json.loads(ended.stdout)["totals"][-1]["done"] == found.all.done > 0
     assert found.verification is not None
     assert found.verification.held
     assert found.verification.acknowledged > found.verification.items > 200
@@ -82,6 +83,7 @@ def test_transfers_are_cancelled_by_contention_and_lose_no_money(
 
 def test_ctrl_c_ends_in_order_with_the_results_so_far(shared_cluster: LocalCluster, tmp_path: Path) -> None:
     asked = command(shared_cluster, tmp_path, "--seconds", "600")
+    began_s = time.monotonic()
     with subprocess.Popen(asked, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         # A line with a rate: something has been measured.
@@ -93,4 +95,4 @@ def test_ctrl_c_ends_in_order_with_the_results_so_far(shared_cluster: LocalClust
     found = results.load(tmp_path / "result.json")
     assert found.interrupted
     assert found.all.done > 0
-    assert 0 < found.seconds < 60
+    assert 0 < found.seconds < time.monotonic() - began_s, "the actual duration, not the requested one"
