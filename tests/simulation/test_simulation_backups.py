@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from services.backups.shipping import reachable_time
 from simulation.limited import limited
 from simulation.replay import LogReplay
 from simulation.run import Run, run_seed
@@ -69,15 +68,3 @@ def test_a_table_of_another_moment_is_noticed(ended: Run) -> None:
     workload.restored[last] = min(workload.restored.values())
     with pytest.raises(Violation, match=f"{last} has .* the logs at"):
         workload.judge()
-
-
-@pytest.mark.usefixtures("fixed_nodes")
-def test_the_next_whole_second_is_closed_while_hybrid_clocks_stand_still() -> None:
-    assert reachable_time(90_466 << 16, wall_ms=90_400) >> 16 == 90_466
-    assert reachable_time(90_466 << 16, wall_ms=5000) >> 16 == 91_000
-    assert not run_seed(36, only="backups").violation
-
-
-@pytest.mark.usefixtures("fixed_nodes")
-def test_a_backup_is_found_although_its_job_could_not_be_written_at_once() -> None:
-    assert not run_seed(99, only="backups").violation

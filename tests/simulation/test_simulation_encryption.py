@@ -129,11 +129,3 @@ def test_a_log_entry_from_before_the_root_key_may_stay_until_a_purge() -> None:
     learn(4, pb.ENCRYPTED)
     with pytest.raises(Violation, match="plaintext in LOG"):
         checks.check_pair("n1 still has", Family.LOG, b"1", early)
-
-
-def test_the_user_goes_on_when_a_router_dies_before_it_has_begun_a_call() -> None:
-    assert not run_seed(82140392, splits=False).violation
-
-
-def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_source() -> None:
-    assert not run_seed(6000279, only="everything", splits=False).violation

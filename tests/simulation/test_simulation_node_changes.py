@@ -49,13 +49,6 @@ def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest
     assert (report.joins, report.drains, report.losses) == (3, one.knobs.machines, 0)
 
 
-def test_the_operator_removes_a_node_when_too_many_are_gone_to_be_replaced_automatically() -> None:
-    # Two of five machines, in two zones, are gone before the cluster has marked either as lost.
-    report = run.run_seed(82140398, splits=False)
-    assert not report.violation
-    assert report.losses == 2
-
-
 def take_leases_from_other_hosts(patch: Patch) -> None:
     """All nodes are believed to share one clock."""
     patch.setattr(directory, "_host_of", lambda _address: "")

@@ -1,0 +1,81 @@
+"""A simulated cluster without random faults, in which a test creates one situation step by step."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from replication.group import ReplicationSettings
+from simulation.cluster import Cluster
+from simulation.jobs import Workers
+from simulation.quiet import quiet_knobs
+from simulation.transactions import leaders_of
+from simulation.workloads.base import Scene
+from simulation.world import World
+
+Result = TypeVar("Result")
+Json = dict[str, Any]
+
+# The longest that any step may take, in virtual seconds.
+TIMEOUT_S = 60.0
+_POLL_S = 0.05
+
+
+class ScriptedCluster(Cluster):
+    """Virtual time passes only inside the methods that wait. They raise Violation if a check fails meanwhile."""
+
+    def __init__(self, **knobs: Any) -> None:
+        super().__init__(World(1), replace(quiet_knobs(ReplicationSettings()), **knobs))
+        self.workers = Workers(self)
+        self.scene = Scene(self.world, self.knobs, self.clients, self.machines, self.checks, self.objects)
+
+    def start_workers(self) -> None:
+        self.workers.begin()
+        self.workers.heal()
+
+    def end(self) -> None:
+        self.workers.end()
+        super().end()
+
+    def run_for(self, seconds: float) -> None:
+        self.world.run_until(self.world.now + seconds)
+
+    def run_until(self, condition: Callable[[], object]) -> None:
+        """Stop right after the event that makes the condition true."""
+        self.world.run_until(self.world.now + TIMEOUT_S, lambda: bool(condition()))
+        assert condition(), f"the condition is still false after {TIMEOUT_S:.0f} s"
+
+    def poll_until(self, condition: Callable[[], object]) -> None:
+        """Like `run_until`, for conditions that are too expensive to evaluate after every event."""
+        deadline = self.world.now + TIMEOUT_S
+        while not condition():
+            assert self.world.now < deadline, f"the condition is still false after {TIMEOUT_S:.0f} s"
+            self.run_for(_POLL_S)
+
+    def settle(self) -> None:
+        """Wait until the cluster is quiescent, and has no leadership left to transfer."""
+        self.poll_until(lambda: not self.unrest() and self.leaders() == self._preferred_leaders())
+
+    def leaders(self) -> dict[int, str]:
+        """The leader of each partition that has one, including the catalog's."""
+        return {partition: leader.node_id for partition, leader in leaders_of(self.machines).items()}
+
+    def _preferred_leaders(self) -> dict[int, str]:
+        return {partition.id: partition.preferred_leader for partition in self.newest_catalog().partitions}
+
+    def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+        """Start a coroutine in the clients' process."""
+        return self.clients.loop.create_task(work)
+
+    def complete(self, work: Coroutine[Any, Any, Result]) -> Result:
+        task = self.spawn(work)
+        self.run_until(task.done)
+        return task.result()
+
+    def request(self, action: str, **members: Any) -> Json:
+        """Send a request that must succeed to the router r2, and return the response."""
+        answer = self.complete(self.clients.ask("r2", action, members, TIMEOUT_S))
+        assert answer.is_ok, f"{action} failed with {answer.code}"
+        return answer.body

@@ -1,0 +1,252 @@
+"""Regression tests for failures that random seeds have found, in the product or in the simulation's own checks.
+
+A seed stops reaching its situation as soon as the random draws shift. So each test here creates its situation on
+purpose, and asserts that it occurred.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import combinations, count, permutations
+from typing import Any
+
+import pytest
+from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
+
+from dynamo.keys import KeyAttribute, KeySchema
+from replication.group import ReplicationSettings
+from services.backups.shipping import reachable_time
+from simulation.faults import Faults
+from simulation.knobs import Encryption, Load, NodeChange
+from simulation.loop import run_on
+from simulation.table import ring_over
+from simulation.transactions import OPEN_S_MAX
+from simulation.workloads.backups import Backups
+from simulation.workloads.base import key_schema, table_shape
+from simulation.workloads.transactions import Transactions
+from topology import nodes
+from topology.job_kinds import TAKE_BACKUP
+from topology.ring import HASH_BYTES
+from topology.settings import MembershipSettings
+from wire import catalog_pb2 as pb
+
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+
+StartCluster = Callable[..., ScriptedCluster]
+TABLE = "Notes"
+ITEM = {"k": {"S": "note"}}
+HOUR_MS = 3_600_000
+# Between the requests of a workload's clients, which these tests never start.
+PAUSE_S = 1.0
+
+
+@pytest.fixture
+def start_cluster() -> Iterator[StartCluster]:
+    clusters: list[ScriptedCluster] = []
+
+    def start(**knobs: Any) -> ScriptedCluster:
+        cluster = ScriptedCluster(**knobs)
+        clusters.append(cluster)
+        cluster.start()
+        cluster.settle()
+        return cluster
+
+    yield start
+    for cluster in clusters:
+        cluster.end()
+
+
+def create_table(cluster: ScriptedCluster) -> None:
+    cluster.request("CreateTable", TableName=TABLE, **table_shape(("k",)))
+    cluster.settle()
+
+
+# ------------------------------------------------------------------ backups
+def set_wall_clocks(cluster: ScriptedCluster, wall_ms: int) -> None:
+    for machine in (*cluster.machines.values(), *cluster.routers.values()):
+        machine.clock.jump(wall_ms - machine.clock.wall_ms())
+
+
+def test_hybrid_clocks_may_advance_to_the_next_whole_second_only_if_they_are_ahead() -> None:
+    assert reachable_time(90_466 << 16, wall_ms=90_400) >> 16 == 90_466
+    assert reachable_time(90_466 << 16, wall_ms=5000) >> 16 == 91_000
+
+
+def test_a_restore_to_the_earliest_time_finishes_after_the_clocks_were_set_back(start_cluster: StartCluster) -> None:
+    """The earliest time is rounded up to a whole second, which the hybrid clocks would reach only in an hour."""
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    create_table(cluster)
+    now_ms = cluster.routers["r2"].clock.wall_ms()
+    set_wall_clocks(cluster, now_ms // 1000 * 1000 + HOUR_MS + 100)
+    cluster.request("PutItem", TableName=TABLE, Item=ITEM)
+    set_wall_clocks(cluster, now_ms)
+
+    recovery = {"PointInTimeRecoveryEnabled": True}
+    cluster.request("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=recovery)
+    backups = cluster.request("DescribeContinuousBackups", TableName=TABLE)["ContinuousBackupsDescription"]
+    earliest_s = backups["PointInTimeRecoveryDescription"]["EarliestRestorableDateTime"]
+    states = [state for process in cluster.scene.processes() for state in process.data_states().values()]
+    assert now_ms + HOUR_MS / 2 < max(state.applied_time >> 16 for state in states) < earliest_s * 1000
+
+    cluster.start_workers()
+    cluster.request(
+        "RestoreTableToPointInTime", SourceTableName=TABLE, TargetTableName="Restored", RestoreDateTime=earliest_s
+    )
+    cluster.poll_until(
+        lambda: cluster.request("DescribeTable", TableName="Restored")["Table"]["TableStatus"] == "ACTIVE"
+    )
+    assert cluster.request("Scan", TableName="Restored", ConsistentRead=True)["Items"] == [ITEM]
+
+
+def test_a_backup_is_found_while_only_the_catalog_has_its_job(start_cluster: StartCluster) -> None:
+    """The router dies after it has changed the catalog, and before it has written to the table of jobs."""
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    create_table(cluster)
+    survivor = cluster.routers["r2"].process
+    cluster.spawn(cluster.clients.ask("r1", "CreateBackup", {"TableName": TABLE, "BackupName": "nightly"}))
+    cluster.run_until(lambda: any(table.recordings for table in cluster.newest_catalog().tables))
+    cluster.routers["r1"].crash()
+    cluster.settle()
+    assert cluster.complete(run_on(survivor.loop, survivor.core.cluster.jobs.all_of(TAKE_BACKUP))) == []
+
+    (summary,) = cluster.request("ListBackups")["BackupSummaries"]
+
+    def status() -> str:
+        description = cluster.request("DescribeBackup", BackupArn=summary["BackupArn"])["BackupDescription"]
+        return description["BackupDetails"]["BackupStatus"]
+
+    assert status() == "CREATING"
+    cluster.start_workers()
+    cluster.poll_until(lambda: status() == "AVAILABLE")
+
+
+# ------------------------------------------------------------------ encryption
+def test_key_changes_continue_if_a_router_dies_before_it_starts_a_call(start_cluster: StartCluster) -> None:
+    cluster = start_cluster()
+    calls = []
+
+    async def handler(router: object) -> Json:
+        calls.append(router)
+        return {"Started": True}
+
+    for router in cluster.routers.values():
+        router.process.pause(TIMEOUT_S)
+    call = cluster.spawn(Faults(cluster).key_changes._call(handler))
+    cluster.run_for(0.1)
+    assert not call.done()
+    for router in cluster.routers.values():
+        router.crash()
+    cluster.run_for(0.1)
+    assert not calls
+    assert not call.cancelled(), "the router's death has cancelled the caller"
+    assert call.result() == {}
+
+
+class BackupsWithGlobalIndex(Backups):
+    """The table always has a global index. The workload itself leaves that to the seed."""
+
+    async def make_tables(self) -> None:
+        index = {"IndexName": "by-value", "KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
+        attributes = table_shape(("g", "k", "v"))["AttributeDefinitions"]
+        await self.make_table(self.table, ("g", "k"), GlobalSecondaryIndexes=[index], AttributeDefinitions=attributes)
+
+
+def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_source(start_cluster: StartCluster) -> None:
+    """The workload notes the source's indexes while encryption is replacing one of them with a hidden copy."""
+    cluster = start_cluster(loads=(Load.BACKUPS,), encryption=Encryption.KEY_LATER)
+    workload = BackupsWithGlobalIndex(cluster.scene, PAUSE_S)
+    cluster.complete(workload.setup())
+
+    def source() -> pb.Table:
+        return next(table for table in cluster.newest_catalog().tables if table.name == workload.table)
+
+    cluster.start_workers()
+    encrypt = {"TableName": workload.table, "SSESpecification": {"Enabled": True, "SSEType": "KMS"}}
+    cluster.spawn(cluster.clients.ask("r2", "UpdateTable", encrypt, TIMEOUT_S))
+    cluster.run_until(lambda: [index.name for index in source().indexes] == ["by-value", ""])
+    workload.note_table()
+    cluster.poll_until(lambda: len(source().indexes) == 1)
+
+    cluster.complete(workload.finish())
+    assert workload.restored
+    workload.judge()
+
+
+# ------------------------------------------------------------------ transactions
+def test_indexes_are_checked_only_when_every_replica_has_the_last_transaction(start_cluster: StartCluster) -> None:
+    """A follower that is behind has no index changes to send, but its items are older than the index."""
+    cluster = start_cluster()
+    workload = Transactions(cluster.scene, PAUSE_S)
+    cluster.complete(workload.setup())
+    cluster.settle()
+    data_leaders = {cluster.leaders()[partition] for partition in cluster.knobs.groups}
+    follower = next(process for process in cluster.scene.processes() if process.node_id not in data_leaders)
+    follower.pause(TIMEOUT_S)
+
+    finish = cluster.spawn(workload.finish())
+    cluster.run_for(5.0)
+    replicas = [replica for process in cluster.scene.processes() for replica in process.host.replicas.values()]
+    assert not any(replica.index_backlog for replica in replicas)
+    assert not finish.done()
+    assert "have not applied the same" in workload.unrest()
+
+    follower.end_pause()
+    cluster.run_until(finish.done)
+    finish.result()
+    workload.judge()
+
+
+def item_in(cluster: ScriptedCluster, partition: int) -> Json:
+    ring, schema = ring_over(cluster.knobs.groups), KeySchema(KeyAttribute("k", "S"), None)
+    items = ({"k": {"S": str(number)}} for number in count())
+    return next(item for item in items if ring.locate(schema.item_key_of_key(item)[:HASH_BYTES]) == partition)
+
+
+@pytest.mark.parametrize("same_leader", [False, True], ids=["between its leaders", "between leader and followers"])
+def test_a_transaction_may_stay_open_while_messages_are_delayed(start_cluster: StartCluster, same_leader: bool) -> None:
+    """Its router dies after the votes. The leaders then have to ask each other, and to commit the outcome."""
+    # One of three nodes leads two of four partitions. The election timeout is longer than the delay.
+    delay_s = 2 * OPEN_S_MAX
+    replication = ReplicationSettings(election_timeout_min_s=3 * delay_s, election_timeout_max_s=4 * delay_s)
+    cluster = start_cluster(partitions=4, replication=replication)
+    create_table(cluster)
+    leaders = cluster.leaders()
+    pairs = combinations(cluster.knobs.groups, 2)
+    pair = next((one, other) for one, other in pairs if (leaders[one] == leaders[other]) == same_leader)
+    puts = [{"Put": {"TableName": TABLE, "Item": item_in(cluster, partition)}} for partition in pair]
+    cluster.spawn(cluster.clients.ask("r1", "TransactWriteItems", {"TransactItems": puts}))
+    open_transactions = cluster.checks.transactions.open
+    cluster.run_until(lambda: any(len(one.votes) == len(pair) for one in open_transactions.values()))
+    cluster.routers["r1"].crash()
+
+    delayed_nodes = cluster.machines if same_leader else [leaders[partition] for partition in pair]
+    for source, target in permutations(delayed_nodes, 2):
+        cluster.network.slow(source, target, seconds=delay_s, extra_s=delay_s)
+    cluster.run_for(1.5 * OPEN_S_MAX)
+    assert open_transactions
+    assert cluster.leaders() == leaders
+    cluster.run_until(lambda: not open_transactions)
+
+
+# ------------------------------------------------------------------ node changes
+def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_cluster: StartCluster) -> None:
+    """Two of five machines, in two zones, are gone before the cluster has marked either as lost."""
+    membership = MembershipSettings(replace_after_ms=2000)
+    cluster = start_cluster(machines=5, partitions=1, membership=membership, node_changes=(NodeChange.LOSE,))
+    catalog = cluster.newest_catalog()
+    gone = next(
+        pair
+        for pair in combinations(catalog.nodes, 2)
+        if nodes.is_outage(pair, len(catalog.nodes))
+        and set(nodes.held_by(catalog, pair[0].id)).isdisjoint(nodes.held_by(catalog, pair[1].id))
+    )
+    for node in gone:
+        cluster.machines[node.id].retire()
+
+    # Once it is stopped, the operator loses no further machine, and only waits for the nodes to settle.
+    operator = Faults(cluster).node_changes
+    operator.stop()
+    operator.begin()
+    operator.finish(cluster.world)
+    assert (operator.losses, operator.drains) == (0, 1)
+    assert list(cluster.newest_catalog().former_nodes) == [gone[0].id]
