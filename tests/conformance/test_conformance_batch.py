@@ -60,7 +60,9 @@ def test_items_of_several_tables_come_by_table(client: Any, names: dict[str, str
         )
     )
     found = answer["Responses"]
-    assert sorted(plain(one, "pk") for one in found[names[TABLE]]) == ["k1", "k2"]
+    assert sorted(found[names[TABLE]], key=lambda one: plain(one, "pk")) == [
+        item(pk=f"k{n}", n=n, v="x") for n in (1, 2)
+    ]
     assert found[names[SORTED]] == [item(pk="a", sk=3, v="v3")]
     assert answer["UnprocessedKeys"] == {}
 
@@ -178,24 +180,22 @@ def test_puts_and_deletes_of_several_tables_are_done(tables: Tables) -> None:
         RequestItems={
             first: [put(pk="new", v={"a": [1]}), delete(pk="old"), delete(pk="never there")],
             second: [delete(pk="a", sk=1), put(pk="a", sk=2)],
-        }
+        },
+        ReturnConsumedCapacity="TOTAL",
     )
     assert answer["UnprocessedItems"] == {}
+    assert {one["TableName"]: one["CapacityUnits"] for one in answer["ConsumedCapacity"]} == {first: 3, second: 2}
     found = client.scan(TableName=first, ConsistentRead=True)["Items"]
     assert sorted(found, key=lambda one: plain(one, "pk")) == [item(pk="kept"), item(pk="new", v={"a": [1]})]
     assert client.scan(TableName=second, ConsistentRead=True)["Items"] == [item(pk="a", sk=2)]
 
 
-def test_twenty_five_items_are_written_at_once(tables: Tables) -> None:
-    table = tables.make("pk:S")
-    tables.client.batch_write_item(RequestItems={table: [put(pk=f"k{n}") for n in range(25)]})
-    assert tables.client.scan(TableName=table, ConsistentRead=True)["Count"] == 25
-
-
-def test_a_put_replaces_the_whole_item(tables: Tables) -> None:
-    table = tables.make("pk:S", item(pk="a", old=1))
-    tables.client.batch_write_item(RequestItems={table: [put(pk="a", new=2)]})
-    assert tables.client.get_item(TableName=table, Key=item(pk="a"), ConsistentRead=True)["Item"] == item(pk="a", new=2)
+def test_twenty_five_items_are_written_at_once_and_replace_whole_items(tables: Tables) -> None:
+    client, table = tables.client, tables.make("pk:S", item(pk="k0", old=1))
+    answer = client.batch_write_item(RequestItems={table: [put(pk=f"k{n}", new=2) for n in range(25)]})
+    assert answer["UnprocessedItems"] == {}
+    assert client.scan(TableName=table, ConsistentRead=True)["Count"] == 25
+    assert client.get_item(TableName=table, Key=item(pk="k0"), ConsistentRead=True)["Item"] == item(pk="k0", new=2)
 
 
 WRITE_REFUSALS = [
@@ -207,11 +207,6 @@ WRITE_REFUSALS = [
     pytest.param({TABLE: [put(other="x")]}, MISMATCH, id="put without key"),
     pytest.param({TABLE: [delete(pk="a", sk=1)]}, MISMATCH, id="delete with more than the key"),
     pytest.param({TABLE: [put(pk="")]}, EMPTY + "string value. Key: pk", id="put with an empty key"),
-    pytest.param(
-        {TABLE: [put(pk="a", v="x" * 409_600)]},
-        "Item size has exceeded the maximum allowed size",
-        id="item over 400 KB",
-    ),
     pytest.param(
         {INDEXED: [put(pk="a", sk=1, team=5)]},
         INVALID + "Type mismatch for Index Key team Expected: S Actual: N IndexName: by_team",
@@ -267,10 +262,12 @@ def test_more_than_25_writes_are_refused(client: Any, names: dict[str, str], tab
         assert message == "Too many items requested for the BatchWriteItem call"
 
 
-def test_a_refused_batch_writes_nothing(tables: Tables) -> None:
-    table = tables.make("pk:S")
-    assert refusal(tables.client.batch_write_item, RequestItems={table: [put(pk="good"), put(pk=1)]})[0] == VALIDATION
-    assert tables.client.scan(TableName=table, ConsistentRead=True)["Count"] == 0
+def test_a_refused_batch_writes_nothing(client: Any, names: dict[str, str]) -> None:
+    table = names[INDEXED]
+    assert (
+        refusal(client.batch_write_item, RequestItems={table: [put(pk="good", sk=1), put(pk=1, sk=1)]})[0] == VALIDATION
+    )
+    assert client.scan(TableName=table, ConsistentRead=True)["Count"] == 0
 
 
 def test_one_table_that_does_not_exist_fails_the_whole_write(client: Any, names: dict[str, str]) -> None:

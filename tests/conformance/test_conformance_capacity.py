@@ -208,15 +208,16 @@ def test_a_get_costs_a_unit_for_each_4_kilobytes(
             ReturnConsumedCapacity="TOTAL",
             ProjectionExpression="sk",
         )
-        return answer["ConsumedCapacity"]["CapacityUnits"]
+        return answer.get("Item"), answer["ConsumedCapacity"]["CapacityUnits"]
 
-    settled(look, units * factor)
+    settled(look, (item(sk=1), units * factor))
 
 
 def test_what_is_not_there_costs_the_least(client: Any, plain_table: str) -> None:
     absent = {"Key": item(pk="absent", sk=1), "ReturnConsumedCapacity": "TOTAL"}
     for strong, units in ((True, 1.0), (False, 0.5)):
         answer = client.get_item(TableName=plain_table, ConsistentRead=strong, **absent)
+        assert "Item" not in answer
         assert answer["ConsumedCapacity"]["CapacityUnits"] == units
 
 
@@ -266,6 +267,12 @@ def test_a_page_costs_the_sum_of_what_is_read(
     call: Callable[..., Any] = getattr(client, operation)
     answer = call(TableName=read_table, ConsistentRead=strong, ReturnConsumedCapacity="TOTAL", **request)
     assert answer["ConsumedCapacity"] == {"TableName": read_table, "CapacityUnits": units}
+
+
+def test_a_query_costs_only_the_items_in_its_range(client: Any, read_table: str) -> None:
+    request = {"KeyConditionExpression": "pk = :p AND sk < :x", "ExpressionAttributeValues": values(p="a", x=5)}
+    answer = client.query(TableName=read_table, ConsistentRead=True, ReturnConsumedCapacity="TOTAL", **request)
+    assert (answer["Count"], answer["ConsumedCapacity"]["CapacityUnits"]) == (5, 2.0)
 
 
 @pytest.mark.parametrize(("strong", "units"), [(True, 1.0), (False, 0.5)], ids=["strong", "eventual"])

@@ -7,10 +7,11 @@ limit ended has a LastEvaluatedKey even if nothing follows it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from conformance_support import Index, Tables, item, items_of, pages, plain, settled, values
+from conformance_support import Index, Tables, item, item_size, items_of, pages, plain, settled, values
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -174,9 +175,34 @@ def test_the_lower_of_both_limits_ends_the_page(client: Any, big_table: str) -> 
     assert len(client.scan(TableName=big_table, ConsistentRead=True, Limit=20)["Items"]) == BIG_ITEMS_A_PAGE
 
 
-def test_a_scan_over_many_partition_keys_pages_at_a_megabyte(tables: Tables) -> None:
-    table = tables.make("pk:S", *(item(pk=f"key-{n}", v="x" * 60_000) for n in range(40)))
-    found = list(pages(tables.client.scan, TableName=table, ConsistentRead=True))
+WIDE_KEYS = sorted(f"key-{n}" for n in range(40))
+
+
+@pytest.fixture(scope="module")
+def wide_table(tables: Tables) -> str:
+    """40 items of about 60,000 bytes, each with its own partition key."""
+    return tables.make("pk:S", *(item(pk=key, v="x" * 60_000) for key in WIDE_KEYS))
+
+
+def test_a_scan_over_many_partition_keys_pages_at_a_megabyte(client: Any, wide_table: str) -> None:
+    found = list(pages(client.scan, TableName=wide_table, ConsistentRead=True, ReturnConsumedCapacity="TOTAL"))
     full = -(-PAGE_BYTES // 60_009)
     assert [len(page["Items"]) for page in found] == [full, full, 40 - 2 * full]
-    assert len({plain(one, "pk") for page in found for one in page["Items"]}) == 40
+    assert sorted(plain(one, "pk") for page in found for one in page["Items"]) == WIDE_KEYS
+    assert found[0]["ConsumedCapacity"]["CapacityUnits"] == -(-sum(map(item_size, found[0]["Items"])) // 4096)
+
+
+@pytest.mark.parametrize("total", [2, 16])
+def test_parallel_segments_of_large_items_share_the_table(client: Any, wide_table: str, total: int) -> None:
+    request = {"TableName": wide_table, "TotalSegments": total, "ProjectionExpression": "pk", "ConsistentRead": True}
+    with ThreadPoolExecutor(4) as pool:
+        segments = pool.map(lambda segment: items_of(client.scan, Segment=segment, **request), range(total))
+        assert sorted(plain(one, "pk") for segment in segments for one in segment) == WIDE_KEYS
+
+
+def test_the_counts_of_a_filtered_scan_add_up_over_its_pages(client: Any, wide_table: str) -> None:
+    request = {"FilterExpression": "begins_with(pk, :p)", "ExpressionAttributeValues": values(p="key-3")}
+    found = list(pages(client.scan, TableName=wide_table, Select="COUNT", ConsistentRead=True, **request))
+    assert sum(page["Count"] for page in found) == 11
+    assert sum(page["ScannedCount"] for page in found) == len(WIDE_KEYS)
+    assert not any("Items" in page for page in found)

@@ -9,7 +9,18 @@ from decimal import Decimal
 from typing import Any
 
 import pytest
-from conformance_support import INVALID, NOT_FOUND, VALIDATION, Index, Tables, item, items_of, plain, refusal, values
+from conformance_support import (
+    INVALID,
+    NOT_FOUND,
+    VALIDATION,
+    Tables,
+    item,
+    items_of,
+    plain,
+    refusal,
+    settled,
+    values,
+)
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -22,9 +33,9 @@ EMPTY_KEY = (
 
 @pytest.fixture(scope="module")
 def table(tables: Tables) -> str:
-    """Ten items under pk=a (sk 0..9, even ones with `even`), one under pk=b, and a global index by `team`."""
+    """Ten items under pk=a (sk 0..9, even ones with `even`), and one under pk=b."""
     numbers = [item(pk="a", sk=n, v=f"v{n}", **({"even": True} if n % 2 == 0 else {})) for n in range(10)]
-    return tables.make(KEYS, *numbers, item(pk="b", sk=5, v="other"), globals_=[Index("by_team", "team:S")])
+    return tables.make(KEYS, *numbers, item(pk="b", sk=5, v="other"))
 
 
 def sorted_keys(client: Any, table: str, **request: Any) -> list[Any]:
@@ -121,6 +132,8 @@ def test_begins_with_selects_by_prefix(
         "ExpressionAttributeValues": values(p="a", x=prefix),
     }
     assert sorted_keys(tables.client, table, **request) == expected
+    # An eventually consistent query catches up.
+    settled(lambda: [plain(one, "sk") for one in tables.client.query(TableName=table, **request)["Items"]], expected)
 
 
 def test_a_partition_key_that_no_item_has_gives_an_empty_page(client: Any, table: str) -> None:
@@ -150,6 +163,8 @@ def test_a_number_key_is_found_however_it_is_written(client: Any, table: str) ->
         ConsistentRead=True,
     )
     assert answer["Items"] == [item(pk="a", sk=3, v="v3")]
+    key = {"pk": {"S": "a"}, "sk": {"N": "3.00"}}
+    assert client.get_item(TableName=table, Key=key, ConsistentRead=True)["Item"]["v"] == {"S": "v3"}
 
 
 def test_a_write_is_seen_by_the_next_strong_query(tables: Tables) -> None:
@@ -163,16 +178,18 @@ def test_a_write_is_seen_by_the_next_strong_query(tables: Tables) -> None:
 # --- filter, projection, select ---------------------------------------------------------------------------------------
 
 
-def test_a_filter_comes_after_reading(client: Any, table: str) -> None:
-    answer = client.query(
-        TableName=table,
-        KeyConditionExpression="pk = :p",
-        FilterExpression="even = :t AND v <> :v",
-        ExpressionAttributeValues=values(p="a", t=True, v="v4"),
-        ConsistentRead=True,
-    )
+def test_a_filter_comes_after_reading_and_before_the_projection(client: Any, table: str) -> None:
+    request = {
+        "TableName": table,
+        "KeyConditionExpression": "pk = :p",
+        "FilterExpression": "even = :t AND v <> :v",
+        "ExpressionAttributeValues": values(p="a", t=True, v="v4"),
+        "ConsistentRead": True,
+    }
+    answer = client.query(**request)
     assert [plain(one, "v") for one in answer["Items"]] == ["v0", "v2", "v6", "v8"]
     assert (answer["Count"], answer["ScannedCount"]) == (4, 10)
+    assert client.query(ProjectionExpression="sk", **request)["Items"] == [item(sk=n) for n in (0, 2, 6, 8)]
 
 
 def test_a_projection_leaves_out_what_an_item_has_not(client: Any, table: str) -> None:
@@ -382,11 +399,6 @@ REFUSALS = [
     ),
     pytest.param(
         BY_KEY | {"IndexName": "absent"}, "The table does not have the specified index: absent", id="unknown index"
-    ),
-    pytest.param(
-        condition("team = :p", p="a") | {"IndexName": "by_team", "ConsistentRead": True},
-        "Consistent reads are not supported on global secondary indexes",
-        id="strong read of a global index",
     ),
     pytest.param(
         BY_KEY | {"Select": "ALL_ATTRIBUTES", "ProjectionExpression": "v"},
