@@ -95,19 +95,6 @@ def test_protection_set_through_one_router_is_known_to_the_other_at_once(
         one.delete_table(TableName=name)
 
 
-def test_billing_changes_there_and_back(dynamodb: Any, new_table: Callable[..., str]) -> None:
-    name = new_table()
-    units = {"ReadCapacityUnits": 5, "WriteCapacityUnits": 6}
-    answer = dynamodb.update_table(TableName=name, BillingMode="PROVISIONED", ProvisionedThroughput=units)
-    assert answer["TableDescription"]["TableStatus"] == "UPDATING"
-    shown = dynamodb.describe_table(TableName=name)["Table"]["ProvisionedThroughput"]
-    assert {member: shown[member] for member in units} == units
-    code, message = refusal(dynamodb.update_table, TableName=name, ProvisionedThroughput=units)
-    assert (code, "will not change" in message) == ("ValidationException", True)
-    dynamodb.update_table(TableName=name, BillingMode="PAY_PER_REQUEST")
-    assert dynamodb.describe_table(TableName=name)["Table"]["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST"
-
-
 def test_time_to_live_is_set_once(routers: tuple[Any, Any], new_table: Callable[..., str]) -> None:
     one, other = routers
     name = new_table()
@@ -120,29 +107,7 @@ def test_time_to_live_is_set_once(routers: tuple[Any, Any], new_table: Callable[
     assert described == {"TimeToLiveStatus": "ENABLED", "AttributeName": "at"}
 
 
-def test_a_policy_comes_back(dynamodb: Any, new_table: Callable[..., str]) -> None:
-    arn = dynamodb.describe_table(TableName=new_table())["Table"]["TableArn"]
-    assert refusal(dynamodb.get_resource_policy, ResourceArn=arn)[0] == "PolicyNotFoundException"
-    policy = '{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Resource":"*"}]}'
-    revision = dynamodb.put_resource_policy(ResourceArn=arn, Policy=policy)["RevisionId"]
-    found = dynamodb.get_resource_policy(ResourceArn=arn)
-    assert (found["Policy"], found["RevisionId"]) == (policy, revision)
-    assert dynamodb.delete_resource_policy(ResourceArn=arn)["RevisionId"] == revision
-
-
 def test_the_endpoint_is_the_one_the_client_came_to(shared_cluster: LocalCluster, dynamodb: Any) -> None:
     (endpoint,) = dynamodb.describe_endpoints()["Endpoints"]
     assert endpoint["CachePeriodInMinutes"] == 1440
     assert dynamodb.meta.endpoint_url.endswith(f"//{endpoint['Address']}")
-
-
-def test_what_there_is_not_is_told(dynamodb: Any, new_table: Callable[..., str]) -> None:
-    name = new_table()
-    backups = dynamodb.describe_continuous_backups(TableName=name)["ContinuousBackupsDescription"]
-    assert backups["PointInTimeRecoveryDescription"]["PointInTimeRecoveryStatus"] == "DISABLED"
-    assert dynamodb.list_backups()["BackupSummaries"] == []
-    assert dynamodb.describe_limits()["TableMaxReadCapacityUnits"] == 40000
-    assert refusal(dynamodb.describe_continuous_backups, TableName="nope") == (
-        "TableNotFoundException",
-        "Table not found: nope",
-    )

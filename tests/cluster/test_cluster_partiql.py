@@ -1,4 +1,4 @@
-"""PartiQL through boto3: what statements answer, one by one and in batches.
+"""PartiQL through boto3: the cases that tests/conformance does not cover.
 
 The expectations are answers of the real service as public conformance suites recorded them.
 """
@@ -106,32 +106,6 @@ def indexed(dynamodb: Any, run: Any) -> str:
 
 
 class TestWrites:
-    def test_insert_stores_every_kind_of_literal(self, dynamodb: Any, hash_table: str, run: Any) -> None:
-        answer = run(
-            f"INSERT INTO \"{hash_table}\" VALUE {{'pk': 'kinds', 'n': -1.5e2, 's': 'it''s', 't': true, 'u': null, "
-            "'l': [1, 'x', <<'a', 'b'>>], 'm': {'k': {'j': 2}}, 'p': ?}",
-            {"B": b"\x00\xff"},
-        )
-        assert answer["Items"] == []
-        assert stored(dynamodb, hash_table, "kinds") == {
-            "pk": {"S": "kinds"},
-            "n": {"N": "-150"},
-            "s": {"S": "it's"},
-            "t": {"BOOL": True},
-            "u": {"NULL": True},
-            "l": {"L": [{"N": "1"}, {"S": "x"}, {"SS": ["a", "b"]}]},
-            "m": {"M": {"k": {"M": {"j": {"N": "2"}}}}},
-            "p": {"B": b"\x00\xff"},
-        }
-
-    def test_insert_does_not_replace(self, dynamodb: Any, hash_table: str, run: Any) -> None:
-        pk = put(dynamodb, hash_table, data={"S": "first"})
-        assert refusal(lambda: run(f"INSERT INTO \"{hash_table}\" VALUE {{'pk': '{pk}', 'data': 'second'}}")) == (
-            "DuplicateItemException",
-            "Duplicate primary key exists in table",
-        )
-        assert stored(dynamodb, hash_table, pk)["data"] == {"S": "first"}
-
     def test_update_changes_lists_maps_numbers_and_sets(self, dynamodb: Any, hash_table: str, run: Any) -> None:
         pk = put(
             dynamodb,
@@ -157,34 +131,6 @@ class TestWrites:
         assert not {"ss", "gone"} & set(item)
         assert item["fresh"] == {"BS": [b"\x01"]}
 
-    @pytest.mark.parametrize(
-        ("clause", "returning", "items"),
-        [
-            ("SET data = 'new'", "ALL OLD", [{"data": {"S": "old"}, "keep": {"S": "same"}, "pk": ...}]),
-            ("SET data = 'new'", "ALL NEW", [{"data": {"S": "new"}, "keep": {"S": "same"}, "pk": ...}]),
-            ("SET data = 'new'", "MODIFIED OLD", [{"data": {"S": "old"}}]),
-            ("SET data = 'new'", "MODIFIED NEW", [{"data": {"S": "new"}}]),
-            ("REMOVE data", "MODIFIED OLD", [{"data": {"S": "old"}}]),
-            ("REMOVE data", "MODIFIED NEW", []),
-            ("SET other = 1", "MODIFIED OLD", []),
-        ],
-    )
-    def test_update_returning(
-        self, dynamodb: Any, hash_table: str, run: Any, clause: str, returning: str, items: list[Any]
-    ) -> None:
-        pk = put(dynamodb, hash_table, data={"S": "old"}, keep={"S": "same"})
-        for item in items:
-            if "pk" in item:
-                item["pk"] = {"S": pk}
-        answer = run(f"UPDATE \"{hash_table}\" {clause} WHERE pk = '{pk}' RETURNING {returning} *")
-        assert answer["Items"] == items
-
-    def test_update_is_no_upsert(self, dynamodb: Any, hash_table: str, run: Any) -> None:
-        failed = ("ConditionalCheckFailedException", "The conditional request failed")
-        assert refusal(lambda: run(f"UPDATE \"{hash_table}\" SET a = 1 WHERE pk = 'never'")) == failed
-        assert refusal(lambda: run(f"FROM \"{hash_table}\" WHERE pk = 'never' SET a = 1")) == failed
-        assert stored(dynamodb, hash_table, "never") is None
-
     def test_further_conditions_guard_a_write(self, dynamodb: Any, hash_table: str, run: Any) -> None:
         pk = put(dynamodb, hash_table, name={"S": "alpha"}, tags={"SS": ["b", "a"]})
         failed = ("ConditionalCheckFailedException", "The conditional request failed")
@@ -205,15 +151,6 @@ class TestWrites:
             )
         assert raised.value.response["Item"] == {"pk": {"S": pk}, "v": {"N": "1"}}
 
-    def test_delete_returns_what_was_there(self, dynamodb: Any, hash_table: str, run: Any) -> None:
-        pk = put(dynamodb, hash_table, n={"N": "7"})
-        statement = f"DELETE FROM \"{hash_table}\" WHERE pk = '{pk}' RETURNING ALL OLD *"
-        assert run(statement)["Items"] == [{"pk": {"S": pk}, "n": {"N": "7"}}]
-        assert run(statement)["Items"] == []
-
-    def test_delete_of_a_missing_item_with_a_condition_succeeds(self, hash_table: str, run: Any) -> None:
-        assert run(f"DELETE FROM \"{hash_table}\" WHERE pk = 'never' AND a = 'x'")["Items"] == []
-
     def test_a_path_that_is_not_there_is_refused(self, dynamodb: Any, hash_table: str, run: Any) -> None:
         pk = put(dynamodb, hash_table)
         assert refusal(lambda: run(f"UPDATE \"{hash_table}\" SET fresh[0] = 'x' WHERE pk = '{pk}'")) == (
@@ -226,22 +163,16 @@ class TestSelect:
     @pytest.mark.parametrize(
         ("where", "found"),
         [
-            ("pk = 'o'", "o1 o2 o3"),
-            ("pk = 'o' AND sk = '2'", "o2"),
             ("pk = 'o' AND sk = '2' AND n = 3", ""),
             ("pk = 'o' AND sk = 'none'", ""),
-            ("pk = 'o' AND sk > '1'", "o2 o3"),
             ("pk = 'o' AND sk > '1' AND sk < '3'", "o2"),
-            ("pk = 'o' AND sk BETWEEN '2' AND '3'", "o2 o3"),
             ("pk = 'o' AND begins_with(sk, '3')", "o3"),
-            ("pk = 'o' AND sk <> '2'", "o1 o3"),
             ("pk = 'o' AND NOT sk IN ['1', '3']", "o2"),
             ("pk = 'o' AND sk IN ['3', '1']", "o1 o3"),
             ("pk = 'o' AND n BETWEEN 2 AND 9", "o2 o3"),
             ("pk IN ['p', 'o'] AND n = 2", "o2 p2"),
             ("pk = 'o' AND sk = '1' OR pk = 'p' AND sk > '2'", "o1 p3"),
             ("pk = 'o' OR pk = 'o' AND NOT sk = '1'", "o1 o2 o3"),
-            ("pk = 'o' ORDER BY sk DESC", "o3 o2 o1"),
             ("pk = 'o' ORDER BY pk ASC", "o3 o2 o1"),
             ("pk IN ['o', 'p'] ORDER BY pk DESC, sk ASC", "p1 p2 p3 o1 o2 o3"),
             ("pk = 'o' AND nul IS NULL", "o2"),
@@ -256,18 +187,6 @@ class TestSelect:
         answer = run(f'SELECT pk, sk FROM "{rows}" WHERE {where}', ConsistentRead=True)
         assert [item["pk"]["S"] + item["sk"]["S"] for item in answer["Items"]] == found.split()
         assert "NextToken" not in answer
-
-    def test_a_scan_filters_on_anything(self, rows: str, run: Any) -> None:
-        items = run(f"SELECT * FROM \"{rows}\" WHERE n >= 3 OR sk = '1'", ConsistentRead=True)["Items"]
-        assert sorted(item["pk"]["S"] + item["sk"]["S"] for item in items) == ["o1", "o3", "p1", "p3"]
-
-    def test_columns_are_named_by_the_end_of_their_path(self, rows: str, run: Any) -> None:
-        answer = run(f"SELECT sk, m.k[0], nope FROM \"{rows}\" WHERE pk = 'p' AND sk = '1'")
-        assert answer["Items"] == [{"sk": {"S": "1"}, "k[0]": {"S": "p"}}]
-
-    def test_parameters_stand_for_values(self, rows: str, run: Any) -> None:
-        answer = run(f'SELECT sk FROM "{rows}" WHERE pk = ? AND n IN [?, 3]', {"S": "o"}, {"N": "1.0"})
-        assert [item["sk"]["S"] for item in answer["Items"]] == ["1", "3"]
 
     @pytest.mark.parametrize(
         "where",
@@ -301,7 +220,7 @@ class TestSelect:
 
     @pytest.mark.parametrize(
         ("where", "units"),
-        [("WHERE pk = 'o'", 0.5), ("WHERE pk = 'o' AND sk = '1'", 0.5), ("WHERE pk IN ['o', 'p']", 1.0)],
+        [("WHERE pk = 'o'", 0.5), ("WHERE pk IN ['o', 'p']", 1.0)],
     )
     def test_capacity_is_the_sum_of_the_reads(self, rows: str, run: Any, where: str, units: float) -> None:
         answer = run(f'SELECT * FROM "{rows}" {where}', ReturnConsumedCapacity="TOTAL")
@@ -316,16 +235,6 @@ class TestSelect:
             "CapacityUnits": 1.0,
             "Table": {"CapacityUnits": 1.0},
         }
-
-    def test_a_table_that_is_not_there(self, run: Any) -> None:
-        missing = ("ResourceNotFoundException", "Requested resource not found")
-        for statement in (
-            "SELECT * FROM \"never-made\" WHERE pk = 'x'",
-            "INSERT INTO \"never-made\" VALUE {'pk': 'x'}",
-            "UPDATE \"never-made\" SET a = 1 WHERE pk = 'x'",
-            "DELETE FROM \"never-made\" WHERE pk = 'x'",
-        ):
-            assert refusal(lambda statement=statement: run(statement)) == missing
 
     def test_the_text_is_judged_before_the_table(self, run: Any) -> None:
         assert refusal(lambda: run('SELECT * FROM "never-made" WHERE')) == (
@@ -357,53 +266,19 @@ class TestIndexes:
         items = run(statement, ConsistentRead=True)["Items"]
         assert items == [{"sk": {"S": "2"}, "np": {"S": "np2"}}, {"sk": {"S": "1"}, "np": {"S": "np1"}}]
 
-    @pytest.mark.parametrize(
-        ("source", "where", "options", "message"),
-        [
-            ('"none"', "pk = 'p'", {}, "The table does not have the specified index"),
-            (
-                '"global"',
-                "g = 'x'",
-                {"ConsistentRead": True},
-                "Strongly consistent read is not supported on Global Secondary Indexes",
-            ),
-            (
-                '"local"',
-                "pk = 'p' AND np = '1'",
-                {},
-                "One or more parameter values were invalid: Secondary index local does not project one or more filter "
-                "attributes: [np]",
-            ),
-        ],
-    )
-    def test_refusals(
-        self, indexed: str, run: Any, source: str, where: str, options: dict[str, Any], message: str
-    ) -> None:
-        statement = f'SELECT pk FROM "{indexed}".{source} WHERE {where}'
-        assert refusal(lambda: run(statement, **options)) == ("ValidationException", message)
+    def test_a_local_index_cannot_filter_on_what_it_does_not_project(self, indexed: str, run: Any) -> None:
+        statement = f"SELECT pk FROM \"{indexed}\".\"local\" WHERE pk = 'p' AND np = '1'"
+        assert refusal(lambda: run(statement)) == (
+            "ValidationException",
+            "One or more parameter values were invalid: Secondary index local does not project one or more filter "
+            "attributes: [np]",
+        )
 
 
 class TestBatch:
     def batch(self, dynamodb: Any, *statements: Any, **options: Any) -> Any:
         members = [one if isinstance(one, dict) else {"Statement": one} for one in statements]
         return dynamodb.batch_execute_statement(Statements=members, **options)
-
-    def test_reads_answer_in_order(self, dynamodb: Any, hash_table: str) -> None:
-        first, second = put(dynamodb, hash_table, v={"S": "1"}), put(dynamodb, hash_table, v={"S": "2"})
-        select = f'SELECT v FROM "{hash_table}" WHERE pk = ?'
-        answer = self.batch(
-            dynamodb,
-            {"Statement": select, "Parameters": [{"S": second}], "ConsistentRead": True},
-            {"Statement": select, "Parameters": [{"S": "never"}]},
-            {"Statement": select, "Parameters": [{"S": first}], "ConsistentRead": True},
-            ReturnConsumedCapacity="TOTAL",
-        )
-        assert answer["Responses"] == [
-            {"TableName": hash_table, "Item": {"v": {"S": "2"}}},
-            {"TableName": hash_table},
-            {"TableName": hash_table, "Item": {"v": {"S": "1"}}},
-        ]
-        assert answer["ConsumedCapacity"] == [{"TableName": hash_table, "CapacityUnits": 2.5}]
 
     def test_each_write_fails_or_succeeds_for_itself(self, dynamodb: Any, hash_table: str) -> None:
         pk = put(dynamodb, hash_table, v={"S": "old"})
@@ -426,30 +301,3 @@ class TestBatch:
         assert ["TableName" in response for response in answer["Responses"]] == [True] * 4 + [False] * 3
         assert answer["Responses"][3]["Item"] == {"w": {"S": "new"}}
         assert stored(dynamodb, hash_table, fresh) == {"pk": {"S": fresh}}
-
-    def test_reads_name_one_item(self, dynamodb: Any, composite: str) -> None:
-        message = "Select statements within BatchExecuteStatement must specify the primary key in the where clause."
-        answer = self.batch(
-            dynamodb,
-            f"SELECT * FROM \"{composite}\" WHERE pk = 'x'",
-            f"SELECT * FROM \"{composite}\" WHERE pk = 'x' AND sk = 'y' AND v = 1",
-        )
-        assert [response["Error"] for response in answer["Responses"]] == [
-            {"Code": "ValidationError", "Message": message}
-        ] * 2
-
-    def test_reads_and_writes_do_not_mix(self, dynamodb: Any, hash_table: str) -> None:
-        statements = (
-            f"SELECT * FROM \"{hash_table}\" WHERE pk = 'x'",
-            f"DELETE FROM \"{hash_table}\" WHERE pk = 'x'",
-        )
-        assert refusal(lambda: self.batch(dynamodb, *statements)) == (
-            "ValidationException",
-            "Read and write requests together in the same batch is not supported.",
-        )
-
-    def test_a_batch_has_at_most_25_statements(self, dynamodb: Any, hash_table: str) -> None:
-        select = f"SELECT * FROM \"{hash_table}\" WHERE pk = 'x'"
-        code, message = refusal(lambda: self.batch(dynamodb, *[select] * 26))
-        assert code == "ValidationException"
-        assert "Member must have length less than or equal to 25" in message

@@ -1,4 +1,4 @@
-"""Tables through their life: made, used at once, listed, described, deleted, made again; in two regions."""
+"""Tables through their life: created, used at once, described, deleted and created again."""
 
 from __future__ import annotations
 
@@ -60,20 +60,6 @@ def test_a_table_is_described_as_it_was_made(dynamodb: Any, new_table: Callable[
     assert by_arn["TableId"] == table["TableId"]
 
 
-def test_tables_are_listed_in_pages(dynamodb: Any) -> None:
-    names = [f"listed-{number:02d}" for number in range(7)]
-    for name in names:
-        create(dynamodb, name)
-    pages = list(dynamodb.get_paginator("list_tables").paginate(PaginationConfig={"PageSize": 3}))
-    found = [name for page in pages for name in page["TableNames"]]
-    assert all(len(page["TableNames"]) == 3 for page in pages[:-1])
-    assert len(found) == len(set(found))
-    assert [name for name in found if name.startswith("listed-")] == names
-    first = dynamodb.list_tables(ExclusiveStartTableName="listed-02", Limit=2)
-    assert first["TableNames"] == ["listed-03", "listed-04"]
-    assert first["LastEvaluatedTableName"] == "listed-04"
-
-
 def test_a_deleted_table_is_gone_and_a_new_one_of_its_name_is_empty(shared_cluster: LocalCluster) -> None:
     client, other = shared_cluster.dynamodb(), shared_cluster.dynamodb(router=1)
     seen = set()
@@ -110,18 +96,3 @@ def test_of_many_racing_creators_of_one_name_one_wins(shared_cluster: LocalClust
     assert len(won) == 1
     clients[0].get_waiter("table_exists").wait(TableName="raced", WaiterConfig={"Delay": 1, "MaxAttempts": 20})
     assert clients[1].describe_table(TableName="raced")["Table"]["TableId"] == won[0]
-
-
-def test_regions_are_separate(shared_cluster: LocalCluster) -> None:
-    here, there = (shared_cluster.dynamodb(region=region) for region in ("us-east-1", "eu-central-1"))
-    for client in (here, there):
-        create(client, "both")
-        client.get_waiter("table_exists").wait(TableName="both", WaiterConfig={"Delay": 1, "MaxAttempts": 20})
-    create(there, "only-there")
-    assert "only-there" not in here.list_tables()["TableNames"]
-    assert there.list_tables()["TableNames"] == ["both", "only-there"]
-    assert ":eu-central-1:" in there.describe_table(TableName="both")["Table"]["TableArn"]
-    here.put_item(TableName="both", Item=KEY)
-    assert "Item" not in there.get_item(TableName="both", Key=KEY, ConsistentRead=True)
-    there.delete_table(TableName="both")
-    assert "Item" in here.get_item(TableName="both", Key=KEY, ConsistentRead=True)

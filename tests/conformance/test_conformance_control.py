@@ -15,6 +15,12 @@ from conformance_support import VALIDATION, Tables, client_for, item, refusal, s
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
 
+@pytest.fixture(scope="module")
+def table(tables: Tables) -> str:
+    """A table with default settings, for tests that do not change them."""
+    return tables.make("pk:S", item(pk="a"))
+
+
 def arn_of(client: Any, table: str) -> str:
     arn: str = client.describe_table(TableName=table)["Table"]["TableArn"]
     return arn
@@ -53,8 +59,8 @@ def test_fifty_tags_are_kept(tables: Tables) -> None:
     settled(lambda: tags_of(client, arn), expected)
 
 
-def test_a_table_without_tags_has_an_empty_list(tables: Tables) -> None:
-    assert tables.client.list_tags_of_resource(ResourceArn=arn_of(tables.client, tables.make("pk:S")))["Tags"] == []
+def test_a_table_without_tags_has_an_empty_list(client: Any, table: str) -> None:
+    assert client.list_tags_of_resource(ResourceArn=arn_of(client, table))["Tags"] == []
 
 
 @pytest.mark.parametrize(
@@ -77,8 +83,7 @@ def test_what_is_no_arn_is_refused(client: Any, operation: str, members: dict[st
         pytest.param({"Key": "k", "Value": "v" * 257}, id="value of 257 characters"),
     ],
 )
-def test_a_tag_out_of_bounds_is_refused(tables: Tables, tag: dict[str, str]) -> None:
-    client, table = tables.client, tables.make("pk:S")
+def test_a_tag_out_of_bounds_is_refused(client: Any, table: str, tag: dict[str, str]) -> None:
     assert refusal(client.tag_resource, ResourceArn=arn_of(client, table), Tags=[tag])[0] == VALIDATION
 
 
@@ -90,11 +95,11 @@ def ttl(client: Any, table: str) -> dict[str, Any]:
     return found
 
 
-def test_time_to_live_is_off_at_first(tables: Tables) -> None:
-    assert ttl(tables.client, tables.make("pk:S")) == {"TimeToLiveStatus": "DISABLED"}
+def test_time_to_live_is_off_at_first(client: Any, table: str) -> None:
+    assert ttl(client, table) == {"TimeToLiveStatus": "DISABLED"}
 
 
-def test_time_to_live_is_switched_on(tables: Tables) -> None:
+def test_time_to_live_is_switched_on_once(tables: Tables) -> None:
     client, table = tables.client, tables.make("pk:S")
     wanted = {"Enabled": True, "AttributeName": "expires"}
     answer = client.update_time_to_live(TableName=table, TimeToLiveSpecification=wanted)
@@ -102,6 +107,13 @@ def test_time_to_live_is_switched_on(tables: Tables) -> None:
     found = ttl(client, table)
     assert found["TimeToLiveStatus"] in ("ENABLING", "ENABLED")
     assert found["AttributeName"] == "expires"
+    code, message = refusal(client.update_time_to_live, TableName=table, TimeToLiveSpecification=wanted)
+    assert code == VALIDATION
+    # The one when it is on already, the other within the hour in which the service takes one change.
+    assert message in (
+        "TimeToLive is already enabled",
+        "Time to live has been modified multiple times within a fixed interval",
+    )
 
 
 def test_an_expired_item_is_shown_until_it_is_swept(tables: Tables) -> None:
@@ -122,24 +134,10 @@ def test_an_expired_item_is_shown_until_it_is_swept(tables: Tables) -> None:
         pytest.param({"Enabled": True, "AttributeName": "x" * 256}, None, id="name of 256 characters"),
     ],
 )
-def test_a_change_of_time_to_live_is_refused(tables: Tables, specification: Any, message: str | None) -> None:
-    table = tables.make("pk:S")
-    code, said = refusal(tables.client.update_time_to_live, TableName=table, TimeToLiveSpecification=specification)
+def test_a_change_of_time_to_live_is_refused(client: Any, table: str, specification: Any, message: str | None) -> None:
+    code, said = refusal(client.update_time_to_live, TableName=table, TimeToLiveSpecification=specification)
     assert code == VALIDATION
     assert message is None or said == message
-
-
-def test_time_to_live_cannot_be_switched_on_twice(tables: Tables) -> None:
-    client, table = tables.client, tables.make("pk:S")
-    wanted = {"Enabled": True, "AttributeName": "expires"}
-    client.update_time_to_live(TableName=table, TimeToLiveSpecification=wanted)
-    code, message = refusal(client.update_time_to_live, TableName=table, TimeToLiveSpecification=wanted)
-    assert code == VALIDATION
-    # The one when it is on already, the other within the hour in which the service takes one change.
-    assert message in (
-        "TimeToLive is already enabled",
-        "Time to live has been modified multiple times within a fixed interval",
-    )
 
 
 @pytest.mark.parametrize("operation", ["describe_time_to_live", "update_time_to_live"])
@@ -169,7 +167,7 @@ def test_a_policy_is_stored_returned_and_removed(tables: Tables) -> None:
     assert found["RevisionId"] == revision
     wrong = {"ResourceArn": arn, "Policy": policy, "ExpectedRevisionId": "1"}
     assert refusal(client.put_resource_policy, **wrong)[0] == "PolicyNotFoundException"
-    client.delete_resource_policy(ResourceArn=arn)
+    assert client.delete_resource_policy(ResourceArn=arn)["RevisionId"] == revision
     settled(lambda: _has_policy(client, arn), False)
 
 
@@ -202,34 +200,37 @@ def test_the_endpoints(client: Any) -> None:
     assert found["Address"]
 
 
-def test_continuous_backups_are_on_and_point_in_time_recovery_off(tables: Tables) -> None:
-    table = tables.make("pk:S")
-    found = tables.client.describe_continuous_backups(TableName=table)["ContinuousBackupsDescription"]
+def test_continuous_backups_are_on_and_point_in_time_recovery_off(client: Any, table: str) -> None:
+    found = client.describe_continuous_backups(TableName=table)["ContinuousBackupsDescription"]
     assert found["ContinuousBackupsStatus"] == "ENABLED"
     assert found["PointInTimeRecoveryDescription"]["PointInTimeRecoveryStatus"] == "DISABLED"
 
 
-def test_a_new_table_has_no_backup(tables: Tables) -> None:
-    assert tables.client.list_backups(TableName=tables.make("pk:S"))["BackupSummaries"] == []
+def test_a_new_table_has_no_backup(client: Any, table: str) -> None:
+    assert client.list_backups(TableName=table)["BackupSummaries"] == []
+    assert table not in [one["TableName"] for one in client.list_backups()["BackupSummaries"]]
 
 
-@pytest.mark.parametrize(
-    "operation",
-    ["describe_continuous_backups", "describe_contributor_insights", "describe_kinesis_streaming_destination"],
-)
+def test_continuous_backups_of_a_table_that_does_not_exist(client: Any) -> None:
+    assert refusal(client.describe_continuous_backups, TableName="conformance-absent") == (
+        "TableNotFoundException",
+        "Table not found: conformance-absent",
+    )
+
+
+@pytest.mark.parametrize("operation", ["describe_contributor_insights", "describe_kinesis_streaming_destination"])
 def test_the_state_of_a_table_that_does_not_exist(client: Any, operation: str) -> None:
     code, _ = refusal(getattr(client, operation), TableName="conformance-absent")
     assert code in ("ResourceNotFoundException", "TableNotFoundException")
 
 
-def test_nothing_is_streamed_to_kinesis(tables: Tables) -> None:
-    table = tables.make("pk:S")
-    found = tables.client.describe_kinesis_streaming_destination(TableName=table)
+def test_nothing_is_streamed_to_kinesis(client: Any, table: str) -> None:
+    found = client.describe_kinesis_streaming_destination(TableName=table)
     assert found.get("KinesisDataStreamDestinations", []) == []
 
 
-def test_contributor_insights_are_off(tables: Tables) -> None:
-    found = tables.client.describe_contributor_insights(TableName=tables.make("pk:S"))
+def test_contributor_insights_are_off(client: Any, table: str) -> None:
+    found = client.describe_contributor_insights(TableName=table)
     assert found["ContributorInsightsStatus"] == "DISABLED"
 
 
@@ -245,28 +246,31 @@ def test_tables_are_listed_in_the_order_of_their_names_by_pages(tables: Tables) 
         found += page["TableNames"]
         if "LastEvaluatedTableName" not in page:
             break
-        assert page["LastEvaluatedTableName"] == page["TableNames"][-1]
+        assert page["TableNames"][1:] == [page["LastEvaluatedTableName"]]
         request["ExclusiveStartTableName"] = page["LastEvaluatedTableName"]
-    assert found == sorted(found)
+    assert found == sorted(set(found))
     assert [name for name in found if name in made] == made
+    assert client.list_tables(ExclusiveStartTableName=found[0], Limit=2)["TableNames"] == found[1:3]
 
 
-def test_a_table_can_be_named_by_its_arn(tables: Tables) -> None:
-    client, table = tables.client, tables.make("pk:S", item(pk="a"))
+def test_a_table_can_be_named_by_its_arn(client: Any, table: str) -> None:
     arn = arn_of(client, table)
     assert client.get_item(TableName=arn, Key=item(pk="a"), ConsistentRead=True)["Item"] == item(pk="a")
     assert client.describe_table(TableName=arn)["Table"]["TableName"] == table
     assert client.scan(TableName=arn, ConsistentRead=True)["Count"] == 1
 
 
-def test_regions_are_name_spaces_of_their_own(endpoint: str, tables: Tables) -> None:
+def test_regions_are_name_spaces_of_their_own(endpoint: str, tables: Tables, table: str) -> None:
     here, there = tables.client, client_for(endpoint, region="eu-west-1")
     request = table_request("pk:S")
     name = request["TableName"]
-    for client in (here, there):
+    for client in (there, here):
+        assert name not in _names(client)
         client.create_table(**request)
         wait_active(client, name)
     try:
+        assert name in _names(there)
+        assert table not in _names(there)
         here.put_item(TableName=name, Item=item(pk="here"))
         assert there.scan(TableName=name, ConsistentRead=True)["Items"] == []
         assert ":eu-west-1:" in arn_of(there, name)
@@ -284,6 +288,7 @@ def test_a_name_can_be_used_again_without_what_it_held(tables: Tables) -> None:
     for _ in range(2):
         client.create_table(**request)
         wait_active(client, name)
+        assert refusal(client.create_table, **request) == ("ResourceInUseException", f"Table already exists: {name}")
         assert client.scan(TableName=name, ConsistentRead=True)["Count"] == 0
         client.put_item(TableName=name, Item=item(pk=uuid.uuid4().hex))
         client.delete_table(TableName=name)

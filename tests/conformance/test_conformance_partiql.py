@@ -5,12 +5,14 @@ Sources: developer guide (PartiQL reference), answers of the service recorded by
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import Any
 
 import pytest
 from conformance_support import (
     CONDITION_FAILED,
     INVALID,
+    NOT_FOUND,
     VALIDATION,
     Index,
     Tables,
@@ -69,6 +71,9 @@ SELECTS = [
     pytest.param("SELECT * FROM T! WHERE pk = 'p' AND sk = 1", [], ["1"], id="whole key"),
     pytest.param("SELECT * FROM T! WHERE pk = 'p'", [], ["1", "2", "3", "4"], id="partition key"),
     pytest.param("SELECT * FROM T! WHERE pk = ? AND sk > ?", ["p", 2], ["3", "4"], id="parameters"),
+    pytest.param(
+        "SELECT * FROM T! WHERE pk = ? AND age IN [?, 31]", ["p", Decimal("30.0")], ["1", "3"], id="parameter in a list"
+    ),
     pytest.param("select * from T! where pk = 'p' and sk >= 3", [], ["3", "4"], id="keywords in lower case"),
     pytest.param("SELECT * FROM T! WHERE pk = 'p' AND sk BETWEEN 2 AND 3", [], ["2", "3"], id="BETWEEN"),
     pytest.param("SELECT * FROM T! WHERE pk = 'p' AND sk IN [1, 4]", [], ["1", "4"], id="IN"),
@@ -94,13 +99,16 @@ SELECTS = [
 
 @pytest.mark.parametrize(("statement", "parameters", "expected"), SELECTS)
 def test_a_select_finds(client: Any, table: str, statement: str, parameters: list[Any], expected: list[str]) -> None:
-    found = execute(client, statement, table, *parameters, ConsistentRead=True)["Items"]
-    assert [plain(one, "sk") for one in found] == expected
+    answer = execute(client, statement, table, *parameters, ConsistentRead=True)
+    assert [plain(one, "sk") for one in answer["Items"]] == expected
+    assert "NextToken" not in answer
 
 
 def test_a_select_without_key_scans(client: Any, table: str) -> None:
     found = execute(client, "SELECT * FROM T! WHERE team = 'y'", table, ConsistentRead=True)["Items"]
     assert sorted(plain(one, "pk", "sk") for one in found) == [("p", "2"), ("q", "1")]
+    found = execute(client, "SELECT * FROM T! WHERE age >= 31 OR sk = 4", table, ConsistentRead=True)["Items"]
+    assert sorted(plain(one, "pk", "sk") for one in found) == [("p", "3"), ("p", "4"), ("q", "1")]
     assert len(execute(client, "SELECT * FROM T!", table, ConsistentRead=True)["Items"]) == len(ROWS)
 
 
@@ -109,6 +117,7 @@ def test_a_select_without_key_scans(client: Any, table: str) -> None:
     [
         pytest.param("pk, age", item(pk="p", age=30), id="attributes"),
         pytest.param("doc.a.b", item(b="deep"), id="the last step names a path"),
+        pytest.param("sk, doc.l[0], absent", item(sk=1) | {"l[0]": value(10)}, id="element of a list"),
         pytest.param("doc", item(doc={"a": {"b": "deep"}, "l": [10, 20]}), id="map"),
         pytest.param("absent", {}, id="what is not there"),
     ],
@@ -141,25 +150,25 @@ def test_a_select_is_paged(client: Any, table: str) -> None:
 def test_a_select_costs_what_its_read_costs(client: Any, table: str, strong: bool, units: float) -> None:
     statement = "SELECT * FROM T! WHERE pk = 'p' AND sk = 1"
     answer = execute(client, statement, table, ConsistentRead=strong, ReturnConsumedCapacity="TOTAL")
-    assert answer["ConsumedCapacity"]["CapacityUnits"] == units
-    assert answer["ConsumedCapacity"]["TableName"] == table
+    assert answer["ConsumedCapacity"] == {"TableName": table, "CapacityUnits": units}
 
 
 # --- INSERT, UPDATE, DELETE -------------------------------------------------------------------------------------------
 
 
 def test_insert_writes_every_kind_of_literal(client: Any, scratch: str) -> None:
-    execute(
+    answer = execute(
         client,
         "INSERT INTO T! VALUE {'pk': 'literals', 's': 'it''s', 'n': -1.5e2, 't': true, 'f': false, 'z': null, "
-        "'l': [1, 'a', [true]], 'm': {'a': {'b': 1}}, 'ss': <<'a', 'b'>>, 'ns': <<1, 2>>}",
+        "'l': [1, 'a', [true], <<'x'>>], 'm': {'a': {'b': 1}}, 'ss': <<'a', 'b'>>, 'ns': <<1, 2>>}",
         scratch,
     )
+    assert answer["Items"] == []
     found = stored(client, scratch, "literals")
     for kind in ("ss", "ns"):
         found[kind][kind.upper()].sort()
     assert found == item(
-        pk="literals", s="it's", n=-150, t=True, f=False, z=None, l=[1, "a", [True]], m={"a": {"b": 1}},
+        pk="literals", s="it's", n=-150, t=True, f=False, z=None, l=[1, "a", [True], {"x"}], m={"a": {"b": 1}},
         ss={"a", "b"}, ns={1, 2},
     )  # fmt: skip
 
@@ -208,8 +217,8 @@ def test_update_changes(client: Any, scratch: str, clause: str, changed: dict[st
 
 
 def test_update_of_what_is_not_there_fails(client: Any, scratch: str) -> None:
-    statement = f"""UPDATE "{scratch}" SET v = 1 WHERE pk = 'absent'"""
-    assert refusal(client.execute_statement, Statement=statement) == CONDITION_FAILED
+    for statement in ("UPDATE T! SET v = 1 WHERE pk = 'absent'", "FROM T! WHERE pk = 'absent' SET v = 1"):
+        assert refusal(client.execute_statement, Statement=statement.replace("T!", f'"{scratch}"')) == CONDITION_FAILED
     assert stored(client, scratch, "absent") is None
 
 
@@ -222,17 +231,20 @@ def test_update_whose_condition_does_not_hold_fails(client: Any, scratch: str) -
 
 
 @pytest.mark.parametrize(
-    ("returning", "expected"),
+    ("clause", "returning", "expected"),
     [
-        pytest.param("ALL OLD *", [item(pk="r", n=1, s="old")], id="all old"),
-        pytest.param("ALL NEW *", [item(pk="r", n=2, s="old")], id="all new"),
-        pytest.param("MODIFIED OLD *", [item(n=1)], id="modified old"),
-        pytest.param("MODIFIED NEW *", [item(n=2)], id="modified new"),
+        pytest.param("SET n = 2", "ALL OLD *", [item(pk="r", n=1, s="old")], id="all old"),
+        pytest.param("SET n = 2", "ALL NEW *", [item(pk="r", n=2, s="old")], id="all new"),
+        pytest.param("SET n = 2", "MODIFIED OLD *", [item(n=1)], id="modified old"),
+        pytest.param("SET n = 2", "MODIFIED NEW *", [item(n=2)], id="modified new"),
+        pytest.param("REMOVE n", "MODIFIED OLD *", [item(n=1)], id="modified old of a removed attribute"),
+        pytest.param("REMOVE n", "MODIFIED NEW *", [], id="modified new of a removed attribute"),
+        pytest.param("SET added = 1", "MODIFIED OLD *", [], id="modified old of an added attribute"),
     ],
 )
-def test_update_returns(client: Any, scratch: str, returning: str, expected: list[Any]) -> None:
+def test_update_returns(client: Any, scratch: str, clause: str, returning: str, expected: list[Any]) -> None:
     client.put_item(TableName=scratch, Item=item(pk="r", n=1, s="old"))
-    assert execute(client, f"UPDATE T! SET n = 2 WHERE pk = 'r' RETURNING {returning}", scratch)["Items"] == expected
+    assert execute(client, f"UPDATE T! {clause} WHERE pk = 'r' RETURNING {returning}", scratch)["Items"] == expected
 
 
 def test_delete_removes_and_returns(client: Any, scratch: str) -> None:
@@ -242,8 +254,9 @@ def test_delete_removes_and_returns(client: Any, scratch: str) -> None:
     assert stored(client, scratch, "gone") is None
 
 
-def test_delete_of_what_is_not_there_succeeds(client: Any, scratch: str) -> None:
-    assert execute(client, "DELETE FROM T! WHERE pk = 'absent'", scratch)["Items"] == []
+@pytest.mark.parametrize("rest", ["", " AND v = 1", " RETURNING ALL OLD *"], ids=["plain", "condition", "RETURNING"])
+def test_delete_of_what_is_not_there_succeeds(client: Any, scratch: str, rest: str) -> None:
+    assert execute(client, f"DELETE FROM T! WHERE pk = 'absent'{rest}", scratch)["Items"] == []
 
 
 def test_delete_whose_condition_does_not_hold_fails(client: Any, scratch: str) -> None:
@@ -386,8 +399,13 @@ def test_a_statement_is_refused(
 
 
 def test_a_table_that_does_not_exist_is_not_found(client: Any) -> None:
-    statement = f"""SELECT * FROM "{ABSENT}" WHERE pk = 'p'"""
-    assert refusal(client.execute_statement, Statement=statement)[0] == "ResourceNotFoundException"
+    for statement in (
+        "SELECT * FROM T! WHERE pk = 'p'",
+        "INSERT INTO T! VALUE {'pk': 'p'}",
+        "UPDATE T! SET v = 1 WHERE pk = 'p'",
+        "DELETE FROM T! WHERE pk = 'p'",
+    ):
+        assert refusal(client.execute_statement, Statement=statement.replace("T!", f'"{ABSENT}"')) == NOT_FOUND
 
 
 MULTIPLE = (
@@ -460,6 +478,9 @@ def test_a_batch_of_writes_does_each_by_itself(client: Any, scratch: str) -> Non
         ),
         pytest.param(f"""SELECT * FROM "{ABSENT}" WHERE pk = 'p'""", "ResourceNotFound", None, id="no table"),
         pytest.param("SELECT * FROM T! WHERE pk = 'p'", "ValidationError", NEEDS_KEY, id="half a key"),
+        pytest.param(
+            "SELECT * FROM T! WHERE pk = 'p' AND sk = 1 AND age = 30", "ValidationError", NEEDS_KEY, id="filter"
+        ),
         pytest.param("SELECT * FROM T!.\"by_team\" WHERE team = 'x'", "ValidationError", NEEDS_KEY, id="index"),
         pytest.param(
             "SELECT * FROM T! WHERE pk = ? AND sk = 1",
@@ -480,16 +501,24 @@ def test_a_statement_that_fails_leaves_the_others_alone(
 
 
 def test_a_batch_sums_what_its_statements_cost(client: Any, table: str) -> None:
-    statements = ["SELECT * FROM T! WHERE pk = 'p' AND sk = 1", "SELECT * FROM T! WHERE pk = 'p' AND sk = 2"]
-    answer = batch(client, table, *statements, ReturnConsumedCapacity="TOTAL")
-    assert sum(one["CapacityUnits"] for one in answer["ConsumedCapacity"]) == 2.0
+    select = f"""SELECT sk FROM "{table}" WHERE pk = 'p' AND sk = ?"""
+    statements = [
+        {"Statement": select, "Parameters": [value(2)], "ConsistentRead": True},
+        {"Statement": select, "Parameters": [value(99)]},
+        {"Statement": select, "Parameters": [value(1)], "ConsistentRead": True},
+    ]
+    answer = client.batch_execute_statement(Statements=statements, ReturnConsumedCapacity="TOTAL")
+    assert [one.get("Item") for one in answer["Responses"]] == [item(sk=2), None, item(sk=1)]
+    assert answer["ConsumedCapacity"] == [{"TableName": table, "CapacityUnits": 2.5}]
 
 
 @pytest.mark.parametrize("count", [pytest.param(0, id="no statement"), pytest.param(26, id="more than 25 statements")])
 def test_a_batch_out_of_bounds_is_refused(client: Any, table: str, count: int) -> None:
     statement = f"""SELECT * FROM "{table}" WHERE pk = 'p' AND sk = 1"""
     statements = [{"Statement": statement}] * count
-    assert refusal(client.batch_execute_statement, Statements=statements)[0] == VALIDATION
+    code, message = refusal(client.batch_execute_statement, Statements=statements)
+    assert code == VALIDATION
+    assert not count or "Member must have length less than or equal to 25" in message
 
 
 def test_reads_and_writes_do_not_mix_in_a_batch(client: Any, scratch: str) -> None:
@@ -497,5 +526,8 @@ def test_reads_and_writes_do_not_mix_in_a_batch(client: Any, scratch: str) -> No
         {"Statement": f"""SELECT * FROM "{scratch}" WHERE pk = 'p'"""},
         {"Statement": f"""INSERT INTO "{scratch}" VALUE {{'pk': 'mixed'}}"""},
     ]
-    assert refusal(client.batch_execute_statement, Statements=statements)[0] == VALIDATION
+    assert refusal(client.batch_execute_statement, Statements=statements) == (
+        VALIDATION,
+        "Read and write requests together in the same batch is not supported.",
+    )
     assert stored(client, scratch, "mixed") is None

@@ -31,6 +31,18 @@ pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 PROVISIONED = {"ProvisionedThroughput": {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}}
 
 
+@pytest.fixture(scope="module")
+def unchanged(tables: Tables) -> str:
+    """A table with the global index `by_team`, for updates that are refused."""
+    return tables.make("pk:S", globals_=[Index("by_team", "team:S")])
+
+
+@pytest.fixture(scope="module")
+def provisioned(tables: Tables) -> str:
+    """A table with provisioned throughput, for updates that are refused."""
+    return tables.make("pk:S", **PROVISIONED)
+
+
 def add(client: Any, table: str, index: Index) -> Any:
     """Ask for one more global index."""
     return client.update_table(
@@ -131,17 +143,12 @@ def test_an_index_of_the_same_name_can_come_again(tables: Tables) -> None:
     client = tables.client
     table = tables.make("pk:S", item(pk="a", team="t", score=1), globals_=[Index("byx", "team:S")])
     drop(client, table, "byx")
-    settled(lambda: statuses(wait_active(client, table)), {})
+    # Without its last index, the description has no list of indexes.
+    settled(lambda: "GlobalSecondaryIndexes" in wait_active(client, table), False)
     add(client, table, Index("byx", "score:N"))
     wait_active(client, table)
     request = {"KeyConditionExpression": "score = :s", "ExpressionAttributeValues": values(s=1)}
     settled(lambda: client.query(TableName=table, IndexName="byx", **request)["Count"], 1)
-
-
-def test_after_the_last_index_is_gone_nothing_is_shown_of_indexes(tables: Tables) -> None:
-    client, table = tables.client, tables.make("pk:S", globals_=[Index("by_team", "team:S")])
-    drop(client, table, "by_team")
-    settled(lambda: "GlobalSecondaryIndexes" in wait_active(client, table), False)
 
 
 INDEX_REFUSALS = [
@@ -177,9 +184,10 @@ INDEX_REFUSALS = [
 
 
 @pytest.mark.parametrize(("members", "expected"), INDEX_REFUSALS)
-def test_an_update_of_a_table_is_refused(tables: Tables, members: dict[str, Any], expected: tuple[str, str]) -> None:
-    table = tables.make("pk:S")
-    code, message = refusal(tables.client.update_table, TableName=table, **members)
+def test_an_update_of_a_table_is_refused(
+    client: Any, unchanged: str, members: dict[str, Any], expected: tuple[str, str]
+) -> None:
+    code, message = refusal(client.update_table, TableName=unchanged, **members)
     assert (code, message.partition(":")[0]) == (expected[0], expected[1].partition(":")[0])
 
 
@@ -192,12 +200,10 @@ def test_an_update_of_a_table_is_refused(tables: Tables, members: dict[str, Any]
         pytest.param(Index("more", "team:S", "SOME").request(), id="an unknown projection"),
     ],
 )
-def test_an_index_that_cannot_be_added_is_refused(tables: Tables, create: dict[str, Any]) -> None:
-    client, table = tables.client, tables.make("pk:S", globals_=[Index("by_team", "team:S")])
-    updates = [{"Create": create}]
-    request = {"TableName": table, "GlobalSecondaryIndexUpdates": updates}
+def test_an_index_that_cannot_be_added_is_refused(client: Any, unchanged: str, create: dict[str, Any]) -> None:
+    request = {"TableName": unchanged, "GlobalSecondaryIndexUpdates": [{"Create": create}]}
     assert refusal(client.update_table, AttributeDefinitions=definitions("team:S"), **request)[0] == VALIDATION
-    assert statuses(client.describe_table(TableName=table)["Table"]) == {"by_team": "ACTIVE"}
+    assert statuses(client.describe_table(TableName=unchanged)["Table"]) == {"by_team": "ACTIVE"}
 
 
 def test_while_an_index_is_built_there_is_no_other_change(tables: Tables) -> None:
@@ -226,9 +232,8 @@ def test_provisioned_throughput_is_changed(tables: Tables) -> None:
     assert "LastIncreaseDateTime" in found
 
 
-def test_the_same_throughput_again_is_refused(tables: Tables) -> None:
-    table = tables.make("pk:S", **PROVISIONED)
-    assert refusal(tables.client.update_table, TableName=table, **PROVISIONED) == (
+def test_the_same_throughput_again_is_refused(client: Any, provisioned: str) -> None:
+    assert refusal(client.update_table, TableName=provisioned, **PROVISIONED) == (
         VALIDATION,
         "The provisioned throughput for the table will not change. The requested value equals the current value. "
         "Current ReadCapacityUnits provisioned for the table: 5. Requested ReadCapacityUnits: 5. "
@@ -261,9 +266,8 @@ def test_billing_is_changed_there_and_back(tables: Tables) -> None:
         pytest.param({"TableClass": "SOME"}, id="unknown class"),
     ],
 )
-def test_settings_that_cannot_be_are_refused(tables: Tables, members: dict[str, Any]) -> None:
-    table = tables.make("pk:S", **PROVISIONED)
-    assert refusal(tables.client.update_table, TableName=table, **members)[0] == VALIDATION
+def test_settings_that_cannot_be_are_refused(client: Any, provisioned: str, members: dict[str, Any]) -> None:
+    assert refusal(client.update_table, TableName=provisioned, **members)[0] == VALIDATION
 
 
 def test_paid_by_request_again_is_accepted(tables: Tables) -> None:
