@@ -235,14 +235,16 @@ def _delete(client: Any, name: str) -> bool:
 def wait_active(client: Any, name: str) -> dict[str, Any]:
     """Until the table and all its indexes are ACTIVE; its description."""
 
+    table: dict[str, Any] = {}
+
     def look() -> bool:
+        nonlocal table
         table = client.describe_table(TableName=name)["Table"]
         indexes = table.get("GlobalSecondaryIndexes", [])
         return table["TableStatus"] == "ACTIVE" and all(index["IndexStatus"] == "ACTIVE" for index in indexes)
 
     settled(look, True, timeout_s=ACTIVE_TIMEOUT_S)
-    description: dict[str, Any] = client.describe_table(TableName=name)["Table"]
-    return description
+    return table
 
 
 def put_all(client: Any, table: str, items: Iterable[Mapping[str, Any]]) -> None:
@@ -257,10 +259,11 @@ def put_all(client: Any, table: str, items: Iterable[Mapping[str, Any]]) -> None
 
 
 def refusal(call: Callable[..., Any], /, **request: Any) -> tuple[str, str]:
-    """(error code, message) of a call that must be refused."""
+    """(error code, message) of a call that must be refused with HTTP status 400."""
     with pytest.raises(ClientError) as caught:
         call(**request)
     error = caught.value.response["Error"]
+    assert caught.value.response["ResponseMetadata"]["HTTPStatusCode"] == 400, error
     return error["Code"], error["Message"]
 
 

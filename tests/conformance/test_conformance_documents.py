@@ -36,6 +36,7 @@ EVERYTHING: dict[str, Any] = {
     "zero": {"N": "0"},
     "small": {"N": "-0.0000000001"},
     "digits": {"N": "12345678901234567890123456789012345678"},
+    "negative digits": {"N": "-12345678901234567890123456789012345678"},
     "bytes": {"B": bytes(range(256))},
     "empty bytes": {"B": b""},
     "true": {"BOOL": True},
@@ -44,7 +45,7 @@ EVERYTHING: dict[str, Any] = {
     "empty list": {"L": []},
     "empty map": {"M": {}},
     "list": {"L": [{"S": "a"}, {"N": "1"}, {"L": [{"M": {"x": {"NULL": True}}}]}]},
-    "map": {"M": {"é": {"SS": ["one"]}, "a.b": {"N": "1"}}},
+    "map": {"M": {"é": {"SS": ["one"]}, "a.b": {"N": "1"}, "m": {"M": {"empty": {"S": ""}}}}},
     "one string": {"SS": ["a"]},
     "one number": {"NS": ["-1.5"]},
     "one binary": {"BS": [b"\x00\xff"]},
@@ -68,6 +69,8 @@ def test_every_type_comes_back_as_it_was_put_by_every_read(client: Any, table: s
     assert found["Items"] == [whole]
     assert whole in client.scan(TableName=table, ConsistentRead=True)["Items"]
     assert client.delete_item(TableName=table, Key=key, ReturnValues="ALL_OLD")["Attributes"] == whole
+    assert "Item" not in client.get_item(TableName=table, Key=key, ConsistentRead=True)
+    assert "Attributes" not in client.delete_item(TableName=table, Key=key, ReturnValues="ALL_OLD")
 
 
 @pytest.mark.parametrize(
@@ -119,6 +122,7 @@ def test_an_item_that_grows_over_400_kb_is_refused(client: Any, table: str) -> N
         UpdateExpression="SET w = :w",
         ExpressionAttributeValues=values(w="y" * 200_000),
     ) == (VALIDATION, "Item size to update has exceeded the maximum allowed size")
+    assert client.get_item(TableName=table, Key=item(pk="grows"), ConsistentRead=True)["Item"].keys() == {"pk", "v"}
 
 
 # --- keys -------------------------------------------------------------------------------------------------------------
@@ -139,7 +143,9 @@ def test_partition_keys_of_every_type(tables: Tables, kind: str, keys: list[Any]
         client.put_item(TableName=table, Item=item(pk=key, v=number))
     for number, key in enumerate(keys):
         found = client.get_item(TableName=table, Key=item(pk=key), ConsistentRead=True)["Item"]
-        assert found["v"] == {"N": str(number)}
+        returned = found["pk"][kind]
+        assert found == {"pk": {kind: returned}} | item(v=number)
+        assert (Decimal(returned) if kind == "N" else returned) == key
     assert client.scan(TableName=table, ConsistentRead=True)["Count"] == len(keys)
 
 

@@ -5,6 +5,8 @@ Sources: developer guide (expressions, reserved words, quotas), recorded answers
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from decimal import Decimal
 from typing import Any
 
 import pytest
@@ -169,6 +171,10 @@ BEFORE = item(n=5, s="text", l=[1, 2, 3], m={"a": 1, "b": {"c": 2}}, words={"a",
 UPDATES = [
     pytest.param("SET n = n + :v", {"v": 2}, {"n": {"N": "7"}}, id="sum"),
     pytest.param("SET n = :v - n", {"v": 2}, {"n": {"N": "-3"}}, id="difference"),
+    pytest.param("SET n = n - :v", {"v": 7}, {"n": {"N": "-2"}}, id="decrement"),
+    pytest.param("SET n = n + :v", {"v": Decimal("1E-27")}, {"n": {"N": "5." + "0" * 26 + "1"}}, id="exact sum"),
+    pytest.param("SET n = :v", {"v": "new"}, item(n="new"), id="a value of another type"),
+    pytest.param("SET n = if_not_exists(n, :v) + :v", {"v": 3}, item(n=8), id="counter"),
     pytest.param("SET x = if_not_exists(n, :v)", {"v": 9}, {"x": {"N": "5"}}, id="if_not_exists of one that is there"),
     pytest.param("SET x = if_not_exists(y, :v)", {"v": 9}, {"x": {"N": "9"}}, id="if_not_exists of one that is not"),
     pytest.param("SET l = list_append(l, :v)", {"v": [4]}, item(l=[1, 2, 3, 4]), id="append"),
@@ -180,8 +186,7 @@ UPDATES = [
     pytest.param("REMOVE s, m.a, l[0]", {}, {"s": None} | item(l=[2, 3], m={"b": {"c": 2}}), id="remove"),
     pytest.param("REMOVE l[0], l[2]", {}, item(l=[2]), id="removed elements count before"),
     pytest.param("REMOVE absent", {}, {}, id="remove what is not there"),
-    pytest.param("ADD n :v", {"v": -6}, {"n": {"N": "-1"}}, id="add to a number"),
-    pytest.param("ADD x :v", {"v": 3}, {"x": {"N": "3"}}, id="add to nothing"),
+    pytest.param("ADD n :v, x :v", {"v": -6}, item(n=-1, x=-6), id="add to a number and to nothing"),
     pytest.param("ADD words :v", {"v": {"c"}}, item(words={"a", "b", "c"}), id="add to a set"),
     pytest.param("DELETE words :v", {"v": {"a", "z"}}, item(words={"b"}), id="delete from a set"),
     pytest.param("DELETE words :v", {"v": {"a", "b"}}, {"words": None}, id="a set that is empty goes"),
@@ -227,6 +232,13 @@ UPDATE_FAULTS = [
         {},
         'Invalid UpdateExpression: Syntax error; token: "INVALID", near: "INVALID SYNTAX"',
         id="no clause",
+    ),
+    pytest.param(
+        "SET a = :v",
+        {},
+        "Invalid UpdateExpression: An expression attribute value used in expression is not defined; "
+        "attribute value: :v",
+        id="undefined value",
     ),
     pytest.param(
         "SET a = :v SET b = :v",
@@ -295,18 +307,25 @@ def test_an_update_of_an_item_that_does_not_exist_is_refused(
 # --- conditions -------------------------------------------------------------------------------------------------------
 
 
-def test_a_condition_that_fails_changes_nothing_and_can_show_the_item(client: Any, table: str) -> None:
-    key, before = item(pk="guarded"), item(pk="guarded", v=1)
-    client.put_item(TableName=table, Item=before)
-    guard = condition("v = :v", v=2)
-    requests = [
+def writes(client: Any, key: dict[str, Any]) -> list[tuple[Callable[..., Any], dict[str, Any]]]:
+    """A put, a delete and an update of one item. The update uses the placeholder `:v`."""
+    return [
         (client.put_item, {"Item": key}),
         (client.delete_item, {"Key": key}),
         (client.update_item, {"Key": key, "UpdateExpression": "SET w = :v"}),
     ]
-    for call, request in requests:
-        assert refusal(call, TableName=table, **request, **guard) == CONDITION_FAILED
-    assert client.get_item(TableName=table, Key=key, ConsistentRead=True)["Item"] == before
+
+
+def test_a_condition_decides_every_kind_of_write(client: Any, table: str) -> None:
+    key, before = item(pk="guarded"), item(pk="guarded", v=1)
+    outcomes = [key, None, before | item(w=1)]
+    for (call, request), after in zip(writes(client, key), outcomes, strict=True):
+        client.put_item(TableName=table, Item=before)
+        for guard in (condition("v = :v", v=2), condition("attribute_not_exists(pk) AND v = :v", v=1)):
+            assert refusal(call, TableName=table, **request, **guard) == CONDITION_FAILED
+        assert client.get_item(TableName=table, Key=key, ConsistentRead=True)["Item"] == before
+        call(TableName=table, **request, **condition("attribute_exists(pk) AND v = :v", v=Decimal("1.0")))
+        assert client.get_item(TableName=table, Key=key, ConsistentRead=True).get("Item") == after
 
 
 @pytest.mark.parametrize("asked", [True, False], ids=["asked for", "not asked for"])
@@ -314,6 +333,7 @@ def test_the_item_of_a_failed_condition_is_returned_when_asked_for(client: Any, 
     before = item(pk="shown", v=1)
     client.put_item(TableName=table, Item=before)
     members = {"ReturnValuesOnConditionCheckFailure": "ALL_OLD"} if asked else {}
-    with pytest.raises(client.exceptions.ConditionalCheckFailedException) as caught:
-        client.delete_item(TableName=table, Key=item(pk="shown"), ConditionExpression="attribute_exists(w)", **members)
-    assert caught.value.response.get("Item") == (before if asked else None)
+    for call, request in writes(client, item(pk="shown")):
+        with pytest.raises(client.exceptions.ConditionalCheckFailedException) as caught:
+            call(TableName=table, **request, **condition("v = :v", v=2), **members)
+        assert caught.value.response.get("Item") == (before if asked else None)

@@ -9,7 +9,7 @@ import json
 from typing import Any
 
 import pytest
-from conformance_support import NOT_FOUND, VALIDATION, Tables, item, post, refusal, values
+from conformance_support import NOT_FOUND, ONE_ERROR, VALIDATION, Tables, item, post, refusal, table_request, values
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
@@ -84,6 +84,40 @@ def test_constraints_come_before_the_look_for_the_table(client: Any, operation: 
     assert refusal(call, TableName="conformance-absent", **members) == NOT_FOUND
     code, message = refusal(call, TableName="conformance-absent", ReturnConsumedCapacity="SOME", **members)
     assert (code, CAPACITY in message) == (VALIDATION, True)
+
+
+NAME_FAULT = "at 'tableName' failed to satisfy constraint: "
+GET = {"Key": item(pk="a")}
+CREATE = table_request("pk:S")
+TABLE_NAME_FAULTS = [
+    pytest.param(
+        "GetItem",
+        GET | {"TableName": ""},
+        f"{ONE_ERROR}Value '' {NAME_FAULT}Member must have length greater than or equal to 1",
+        id="empty",
+    ),
+    pytest.param("GetItem", GET, f"{ONE_ERROR}Value null {NAME_FAULT}Member must not be null", id="missing"),
+    pytest.param("GetItem", GET | {"TableName": "a b"}, f"{ONE_ERROR}Value 'a b' {NAME_FAULT}{PATTERN}", id="space"),
+    pytest.param(
+        "GetItem",
+        GET | {"TableName": "a b", "ReturnConsumedCapacity": "SOME"},
+        f"2 validation errors detected: Value 'SOME' at 'returnConsumedCapacity' failed to satisfy constraint: "
+        f"{CAPACITY}; Value 'a b' {NAME_FAULT}{PATTERN}",
+        id="listed after another violation",
+    ),
+    pytest.param(
+        "CreateTable",
+        CREATE | {"TableName": "x" * 256},
+        f"{ONE_ERROR}Value '{'x' * 256}' {NAME_FAULT}Member must have length less than or equal to 255",
+        id="256 characters",
+    ),
+]
+
+
+@pytest.mark.parametrize(("operation", "members", "message"), TABLE_NAME_FAULTS)
+def test_an_invalid_table_name_is_refused(endpoint: str, operation: str, members: dict[str, Any], message: str) -> None:
+    status, answer = post(endpoint, operation, json.dumps(members).encode())
+    assert (status, answer["__type"].rpartition("#")[2], answer["message"]) == (400, VALIDATION, message)
 
 
 # --- raw requests -----------------------------------------------------------------------------------------------------
