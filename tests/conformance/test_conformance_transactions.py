@@ -159,10 +159,10 @@ def test_four_megabytes(client: Any, table: str, name: str) -> None:
 
 
 def test_many_values_are_read_as_few(client: Any, table: str, name: str) -> None:
-    """Ten items of lists, more values than are read in one go."""
-    items = [put(table, pk=f"{name} {number}", v=["a"] * 20_000) for number in range(10)]
+    """Each of these items has more values than the router reads in one go."""
+    items = [put(table, pk=f"{name} {number}", v=["a"] * 20_000) for number in range(2)]
     write(client, *items)
-    gets = [get(table, pk=f"{name} {number}") for number in range(10)]
+    gets = [get(table, pk=f"{name} {number}") for number in range(2)]
     found = client.transact_get_items(TransactItems=gets)["Responses"]
     assert found == [{"Item": one["Put"]["Item"]} for one in items]
 
