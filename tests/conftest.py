@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from hypothesis import HealthCheck, settings
+from property_tests import register_profiles
 
 from runtime import compiled, root_key
 
@@ -28,13 +28,7 @@ if os.environ.get(compiled.VARIABLE) == "1":
     compiled.activate()
     assert compiled.form() == compiled.COMPILED, compiled.describe()
 
-# How fast examples are made or run says something about the machine and its load, nothing about what is tested.
-# The same examples in every run, so that a commit passes or fails for what it is; the profile `explore` draws others.
-settings.register_profile(
-    "trizone", parent=settings.default, derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
-)
-settings.load_profile("trizone")
-settings.register_profile("explore", derandomize=False)
+register_profiles()
 
 LOG_LINES_SHOWN = 12
 # Saving the capacity history adds a table and log entries at arbitrary moments, which tests that count them would see.
@@ -79,12 +73,17 @@ def pytest_configure() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_collection_finish() -> None:
-    """Spare the garbage collector what stays: it took a fifth of the unit tier's time to go through it all."""
-    gc.collect()
-    gc.freeze()
-    # Simulations run a tenth faster with fewer collections.
-    gc.set_threshold(50_000, 20, 50)
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector away from the modules and tests, which stay alive until the end of the run."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        # Simulations run a tenth faster with fewer collections.
+        gc.set_threshold(50_000, 20, 50)
+        gc.enable()
 
 
 @pytest.fixture(scope="module")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from cli.inspection.agreement import compare
 from cli.inspection.entries import actions_of
@@ -107,7 +108,7 @@ def test_no_row_is_read_twice_around_altered_ciphertext(altered: int) -> None:
 ends = st.binary(max_size=3)
 
 
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=examples(50))
 @given(keys, st.tuples(ends, ends))
 def test_everything_before_and_behind_a_bad_block_is_read(present: list[bytes], bad: tuple[bytes, bytes]) -> None:
     found, gaps, readable = read(present, [bad])
@@ -115,7 +116,7 @@ def test_everything_before_and_behind_a_bad_block_is_read(present: list[bytes], 
     assert len(gaps) == (len(readable) < len(present))
 
 
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=examples(50))
 @given(keys, st.lists(st.tuples(ends, ends), max_size=3), st.sampled_from([b"", b"p" * 100]))
 def test_what_is_not_read_is_told(present: list[bytes], bad: list[tuple[bytes, bytes]], head: bytes) -> None:
     present = [head + key for key in present]

@@ -28,10 +28,10 @@ from model import (
     canonical_item,
     order_of,
 )
+from property_tests import examples
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast, pytest.mark.timeout(300)]
 
-EXAMPLES = 60
 STEPS_MAX = 30
 INDEX_TIMEOUT_S = 10.0
 
@@ -506,7 +506,7 @@ def test_the_service_answers_like_the_model(tables: Tables, kinds: dict[str, str
     pair = Pair(tables.client, table, ModelTable("pk", "sk", kinds, (LOCAL, GLOBAL)))
 
     @settings(
-        max_examples=EXAMPLES,
+        max_examples=examples(60),
         deadline=None,
         print_blob=True,
         phases=(Phase.explicit, Phase.reuse, Phase.generate, Phase.shrink),

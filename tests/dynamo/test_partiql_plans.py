@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from dynamo.errors import DynamoError
 from dynamo.expressions import Bindings, matches, parse_condition
@@ -521,7 +522,7 @@ def _simulated(read: Read) -> list[Item]:
     return items
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(_wheres)
 def test_the_reads_together_select_what_the_where_says(where: str) -> None:
     statement = parse_statement(f"SELECT * FROM tab WHERE {where}")

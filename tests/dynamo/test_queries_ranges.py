@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from dynamo.errors import DynamoError
 from dynamo.indexes import IndexDefinition, IndexKind
@@ -41,7 +42,7 @@ _VALUES: dict[KeyType, st.SearchStrategy[AttributeValue]] = {
 }
 TYPES: list[KeyType] = ["S", "N", "B"]
 # For each combination of parameters. Drawing the items takes far longer than checking them.
-FEW_EXAMPLES = settings(max_examples=30)
+FEW_EXAMPLES = settings(max_examples=examples(30))
 
 
 @cache

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
@@ -216,7 +217,7 @@ _ITEMS = st.none() | st.fixed_dictionaries(
 
 
 @given(versions=st.lists(_ITEMS, max_size=12))
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200))
 def test_effects_one_after_the_other_add_up_to_what_the_last_item_says(versions: list[Item | None]) -> None:
     indexes = [LOCAL, GLOBAL, KEYS_ONLY, WHOLE, SIZES]
     rows: dict[tuple[int, bytes], bytes] = {}

@@ -11,6 +11,7 @@ import orjson
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from dynamo.errors import DynamoError
 from dynamo.limits import PAGE_BYTES_MAX
@@ -334,7 +335,7 @@ def item_at(key: bytes, length: int) -> Item:
     return {"k": {"S": key.hex()}, "v": {"S": "x" * length}}
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     rows=ROWS,
     asked=st.fixed_dictionaries(
@@ -371,7 +372,7 @@ def test_a_random_page_is_what_a_sorted_list_gives(
         store.close()
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40))
 @given(rows=ROWS, limit=st.integers(1, 5), backward=st.booleans(), units=st.integers(1, 40))
 def test_pages_one_after_the_other_hold_every_row_once(
     rows: dict[bytes, int], limit: int, backward: bool, units: int

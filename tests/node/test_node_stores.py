@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from node.storage.errors import StoreError
 from node.storage.memory import MemoryStore, StateSums
@@ -160,7 +161,7 @@ OPERATIONS = st.lists(
 )
 
 
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(40), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(OPERATIONS)
 def test_both_stores_hold_the_same_after_the_same_operations(
     tmp_path_factory: pytest.TempPathFactory, operations: list[tuple[str, bytes, bytes]]

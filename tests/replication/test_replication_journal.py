@@ -8,6 +8,7 @@ import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from property_tests import examples
 
 from node.storage.memory import MemoryStore
 from replication.journal import GroupJournal
@@ -378,4 +379,4 @@ class JournalMachine(RuleBasedStateMachine):
 
 
 TestJournalMachine = JournalMachine.TestCase
-TestJournalMachine.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
+TestJournalMachine.settings = settings(max_examples=examples(60), stateful_step_count=25)

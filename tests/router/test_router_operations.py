@@ -9,6 +9,7 @@ import orjson
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 from recorded_call import REGION, RecordedCall
 
 from dynamo.errors import DynamoError
@@ -907,7 +908,7 @@ REQUESTS = st.fixed_dictionaries(
 
 
 @given(st.sampled_from(sorted(OPERATIONS.runs)), REQUESTS | JSON)
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 def test_any_json_ends_in_one_answer_of_the_client_s_doing_or_in_one_operation(name: str, body: object) -> None:
     bench = Bench()
     try:

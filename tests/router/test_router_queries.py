@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from router.routing.pending import Failure
 from wire import catalog_pb2, data_pb2
@@ -387,7 +388,7 @@ def test_a_scan_gives_every_item_once_whatever_the_limit(bench: Any, limit: int 
         assert all(page["Count"] == limit for page in found[:-1])
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(total=st.integers(1, 12), limit=st.integers(1, 9), count=st.integers(0, 30))
 def test_segments_share_a_table_without_gap_or_overlap(bench: Any, total: int, limit: int, count: int) -> None:
     bench.clear()

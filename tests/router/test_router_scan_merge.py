@@ -7,6 +7,7 @@ import random
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from router.limits import SCAN_PARTITIONS_AT_ONCE_MAX
 from router.operations.range_pages import Page
@@ -69,7 +70,7 @@ def pages_walk(partitions: list[Entries], limit: int, bytes_max: int) -> data_pb
     return read([entry for entries in partitions for entry in entries], limit, bytes_max)
 
 
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 @given(
     sizes=st.lists(st.lists(st.integers(1, 40), max_size=12), min_size=1, max_size=20),
     limit=st.integers(0, 30),

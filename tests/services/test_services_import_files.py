@@ -16,6 +16,7 @@ import pytest
 from amazon.ion import simpleion
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from archive.folder_store import FolderStore
 from archive.stores import ObjectInfo
@@ -175,7 +176,7 @@ def test_an_array_goes_on_behind_a_broken_record_and_must_end(indent: int | None
 TEXTS = st.text("a é😀\"',;\r\n\u2028\\{}/*", min_size=1, max_size=12)
 
 
-@settings(deadline=None, max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.lists(st.tuples(TEXTS, st.sampled_from([1, 170, 3000])), max_size=6), st.sampled_from(",;\t"))
 def test_any_texts_come_back(values: list[tuple[str, int]], delimiter: str) -> None:
     rows = [("k", text * times) for text, times in values]

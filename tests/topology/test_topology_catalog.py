@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from topology.catalog import CatalogState, bootstrap_catalog
 from topology.settings import ClusterSettings, load_settings
@@ -436,7 +437,7 @@ COMMANDS = st.one_of(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150))
 @given(st.lists(COMMANDS, max_size=25), st.integers(0, 25))
 def test_a_replica_restored_midway_ends_in_the_same_state(commands: list[pb.CatalogCommand], cut: int) -> None:
     whole, first = CatalogState(), CatalogState()

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from property_tests import examples
 
 from topology.placement import (
     Placement,
@@ -100,7 +101,7 @@ def test_weights_share_out_an_az() -> None:
     assert loads(place(range(100), nodes)) == {"a": 100, "b": 100, "c1": 75, "c2": 25}
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60))
 @given(st.integers(0, 2**32), st.lists(st.integers(1, 4), min_size=3, max_size=5), st.integers(1, 40))
 def test_any_sequence_of_joins_and_leaves_keeps_three_zones(seed: int, sizes: list[int], partitions: int) -> None:
     chance = random.Random(seed)
