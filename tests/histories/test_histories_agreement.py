@@ -7,6 +7,7 @@ import math
 import random
 
 import pytest
+from property_tests import examples
 from single_copy_histories import COUNTER, LIST, REGISTER, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
 from histories.linearizability import Verdict, examine
@@ -72,7 +73,7 @@ def damaged(draw: random.Random, calls: list[Call]) -> list[Call]:
 @pytest.mark.parametrize("values", [None, 3], ids=["unique values", "values written again"])
 def test_all_methods_agree_with_every_order_tried(mix: tuple[Action, ...], values: int | None) -> None:
     verdicts = set()
-    for seed in range(150):
+    for seed in range(examples(150)):
         print(f"seed {seed}")
         draw = random.Random(seed)
         shape = Shape(
@@ -105,7 +106,7 @@ LONG = {
 }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.parametrize("shape", LONG.values(), ids=LONG.keys())
 def test_what_one_copy_gave_is_accepted_and_with_a_lie_it_is_not(shape: Shape, seed: int) -> None:
     print(f"seed {seed}")

@@ -7,6 +7,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from property_tests import examples
 
 from node.machine.deferred_rows import DEFERRED_BYTES_MAX, DEFERRED_ROWS_MAX
 from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION
@@ -97,7 +98,7 @@ def transaction(draw: random.Random) -> list[dict[str, Any]]:
     return [{"vote": vote}, {"end": {"id": name, "time": 7}}]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(examples(10)))
 def test_readers_get_the_same_whatever_is_cut_trimmed_restarted_or_copied(seed: int) -> None:
     draw, replica, deferred_count = random.Random(seed), Replica(), 0
     for _ in range(150):

@@ -6,6 +6,7 @@ import base64
 import random
 
 import pytest
+from property_tests import examples
 
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.queries.ranges import prefix_end
@@ -80,7 +81,7 @@ def log_record(version, text):
 
 
 @pytest.mark.parametrize("kind", ["S", "B", "N"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(examples(3)))
 def test_reads_equal_those_of_a_plain_store_while_rows_are_rewritten(kind, seed):
     rng, node, model = random.Random(seed), Node(seed), MemoryStore()
     collections = [collection(kind, value, table) for value in PARTITION_KEYS[kind] for table in (PLAIN, TABLE)]

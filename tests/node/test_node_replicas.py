@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 from moving_support import GROUP, SHORT_LOG, Asker, MovingCluster
+from property_tests import examples
 
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -299,7 +300,7 @@ def test_a_mark_of_a_lost_disk_outlives_the_replica(cluster: MovingCluster) -> N
 TARGETS = (("n1", "n2", "n3"), ("n1", "n2", "n4"))
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(examples(12)))
 def test_no_acknowledged_write_is_lost_whatever_dies_during_moves(seed: int) -> None:
     print(f"seed {seed}")
     cluster, chance = MovingCluster(seed), random.Random(seed)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from property_tests import examples
 
 from dynamo.keys import KeyAttribute, KeySchema
 from node.encryption.keys import StoreKeys
@@ -117,7 +118,7 @@ def next_entry(draw, partition, keys, end, child):
     return entry
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(examples(8)))
 def test_partitions_that_share_their_rows_equal_those_that_do_not(seed):
     draw, node, apart = random.Random(seed), Node(shares=True), Node(shares=False)
     owners, items = dict.fromkeys(KEYS, 1), {}

@@ -6,6 +6,7 @@ import random
 from dataclasses import replace
 
 import pytest
+from property_tests import examples
 
 from replication.elections import QUICK_PRE_VOTES_MAX
 from replication.heartbeats import ROUNDS_PER_ELECTION_TIMEOUT
@@ -17,7 +18,7 @@ from wire import data_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
-LOSSES = 120
+LOSSES = examples(120)
 STEP_S = 0.01
 
 
@@ -145,7 +146,7 @@ def test_who_granted_a_pre_vote_lets_the_other_try_first(lone: Lone) -> None:
     assert len(lone.take_sent(Kind.PRE_VOTE_REQUEST)) == 2, "but not longer than that"
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", range(1, examples(6) + 1))
 def test_a_leader_is_found_where_votes_take_longer_than_an_election_time_out(seed: int) -> None:
     cluster = QuietCluster(seed=seed)
     for machine in cluster.machines.values():

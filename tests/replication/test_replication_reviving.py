@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Mapping, Set
 
 import pytest
+from property_tests import examples
 
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -279,7 +280,8 @@ def disturb(cluster, randomness):
             cluster.machines[one].slow_syncs_until = cluster.world.now + seconds
 
 
-@pytest.mark.parametrize("seed", range(9))
+# At least one seed with a lost disk and one without.
+@pytest.mark.parametrize("seed", range(max(2, examples(9))))
 def test_recovery_completes_after_faults_at_any_of_its_steps(seed):
     randomness = random.Random(seed)
     cluster = QuietCluster(seed=seed)

@@ -6,6 +6,7 @@ import math
 import random
 
 import pytest
+from property_tests import examples
 
 from replication.transport.shaping import KEEPALIVE_S, NO_EFFECTS, LinkEffects, Shaper
 
@@ -124,7 +125,7 @@ def random_effects(rng: random.Random) -> LinkEffects:
     )
 
 
-@pytest.mark.parametrize("seed", range(200))
+@pytest.mark.parametrize("seed", range(examples(200)))
 def test_order_is_kept_under_every_sequence_of_rules(seed: int) -> None:
     """Invariant 3, and nothing may stay behind once all is healed."""
     rng = random.Random(seed)

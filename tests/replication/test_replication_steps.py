@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from property_tests import examples
 
 from replication.membership import ChangeKind, MembershipChange
 from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, LogEntry, Message
@@ -16,7 +17,7 @@ from simulation.lone import SETTINGS, Lone
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast, pytest.mark.interpreted]
 
-SEEDS = 150
+SEEDS = examples(150)
 STEPS = 120
 
 

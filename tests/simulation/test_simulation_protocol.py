@@ -6,13 +6,14 @@ from collections.abc import Callable
 
 import pytest
 import transaction_defects as broken
+from property_tests import examples
 
 from simulation.protocol import BusyRun, Run
 from simulation.world import Violation
 
 pytestmark = pytest.mark.simulation
 
-SEEDS = 150
+SEEDS = examples(150)
 # A defect that so many orders of events do not notice is one that is not found.
 SEEDS_MAX = 1500
 DEFECTS = [

@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 from changing_catalog import ChangingCatalog
+from property_tests import examples
 
 from topology import balance, nodes
 from wire import catalog_pb2 as pb
@@ -122,7 +123,7 @@ def test_nothing_moves_in_a_partition_without_a_majority() -> None:
     assert cluster.plan(silent={"n2", "n3"}) == 0
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(examples(20)))
 def test_any_sequence_of_changes_ends_with_three_zones_on_serving_nodes(seed: int) -> None:
     rng = random.Random(seed)
     cluster = ChangingCatalog(partitions=rng.choice((1, 6, 13)))

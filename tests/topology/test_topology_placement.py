@@ -48,7 +48,7 @@ def loads(placement: Placement) -> Counter[str]:
 @pytest.mark.parametrize("per_az", [1, 2, 3, 5, 8])
 def test_a_joining_node_moves_at_most_its_share(per_az: int, partitions: int) -> None:
     """Adding a node moves no more than 1.2/N of the replicas, N counted with the new node."""
-    for seed in range(12):
+    for seed in range(examples(12)):
         nodes = names(seed, per_az)
         before = place(range(1, partitions + 1), nodes)
         joined = [*nodes, PlacementNode(f"s{seed}-new", "az-b")]
@@ -63,7 +63,7 @@ def test_a_joining_node_moves_at_most_its_share(per_az: int, partitions: int) ->
 @pytest.mark.parametrize("partitions", [6, 48, 200])
 @pytest.mark.parametrize("per_az", [2, 3, 5, 8])
 def test_a_leaving_node_moves_only_what_it_held(per_az: int, partitions: int) -> None:
-    for seed in range(12):
+    for seed in range(examples(12)):
         nodes = names(seed, per_az)
         before = place(range(partitions), nodes)
         left = nodes[1:]
@@ -74,7 +74,7 @@ def test_a_leaving_node_moves_only_what_it_held(per_az: int, partitions: int) ->
 
 
 def test_a_new_az_takes_its_share_from_all_and_nothing_else_moves() -> None:
-    for seed in range(12):
+    for seed in range(examples(12)):
         nodes = names(seed, 4)
         before = place(range(120), nodes)
         joined = [*nodes, PlacementNode("new", "az-d")]
@@ -87,7 +87,7 @@ def test_a_new_az_takes_its_share_from_all_and_nothing_else_moves() -> None:
 @pytest.mark.parametrize("per_az", [1, 2, 5])
 @pytest.mark.parametrize("partitions", [1, 7, 100])
 def test_a_fresh_placement_is_balanced(zones: str, per_az: int, partitions: int) -> None:
-    for seed in range(8):
+    for seed in range(examples(8)):
         nodes = names(seed, per_az, zones)
         placement = place(range(partitions), nodes)
         assert_three_zones(placement, nodes)
@@ -144,7 +144,7 @@ def test_impossible_input_is_refused(nodes: list[PlacementNode], error: type[Exc
 @pytest.mark.parametrize("partitions", [1, 5, 6, 7, 24, 100, 257])
 @pytest.mark.parametrize("per_az", [1, 2, 4, 7])
 def test_leaders_are_spread_over_nodes_and_zones(per_az: int, partitions: int) -> None:
-    for seed in range(8):
+    for seed in range(examples(8)):
         nodes = names(seed, per_az)
         az_of = {node.id: node.az for node in nodes}
         placement = place(range(1, partitions + 1), nodes)

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from jumping_clock import run_jumping
+from property_tests import examples
 
 from wire.http2 import frames
 from wire.http2.connection import CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, Connection
@@ -100,7 +101,7 @@ def on_loop(scenario: Callable[[], None]) -> None:
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(examples(12)))
 def test_messages_come_whole_and_in_order(seed: int) -> None:
     randomness = random.Random(seed)
     sizes = [0, 1, 4, 5, 200, 16_384, 70_000, FRAME_BYTES_MAX - 5, FRAME_BYTES_MAX, WINDOW_BYTES + 1]
@@ -245,7 +246,7 @@ def spoil(randomness: random.Random, said: bytes) -> bytes:
     return bytes(spoilt)
 
 
-@pytest.mark.parametrize("first_seed", range(0, 400, 50))
+@pytest.mark.parametrize("first_seed", range(0, examples(400), 50))
 def test_whatever_comes_the_server_stays_whole(first_seed: int) -> None:
     """Seeded: each spoils what a true client says; an error that is none of the protocol's would be raised here."""
 
