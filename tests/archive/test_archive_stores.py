@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from property_tests import examples
 from s3_server import ACCESS_KEY_ID, Answer, LocalS3, refusal
 
 from archive.folder_store import PARTIAL_PREFIX, FolderStore
@@ -49,9 +50,20 @@ def store_on(s3: LocalS3, url: str = "s3://bucket/some/prefix/", **settings: str
     return open_store(url, S3Settings(**s3.settings | settings), Path())
 
 
+@pytest.fixture(scope="module")
+def shared_s3() -> Iterator[tuple[LocalS3, ObjectStore]]:
+    """A server and a store on it. Creating the store's client costs more than most tests do."""
+    with LocalS3("bucket") as server:
+        yield server, store_on(server)
+
+
 @pytest.fixture(params=["folder", "s3"])
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> ObjectStore:
-    return store_on(request.getfixturevalue("s3")) if request.param == "s3" else FolderStore(tmp_path / "new" / "store")
+    if request.param == "folder":
+        return FolderStore(tmp_path / "new" / "store")
+    server, shared = request.getfixturevalue("shared_s3")
+    server.buckets["bucket"].clear()
+    return shared
 
 
 def names(store: ObjectStore, prefix: str = "") -> list[str]:
@@ -118,8 +130,10 @@ class TestContract:
             data = store.get("shared")
             assert data == data[:1] * 50_000
 
+        # S3 has no folders to race for, and its requests cost far more.
+        rounds = 40 if isinstance(store, FolderStore) else examples(40)
         with ThreadPoolExecutor(4) as pool:
-            list(pool.map(work, range(40)))
+            list(pool.map(work, range(rounds)))
         assert names(store) == ["shared"]
 
 

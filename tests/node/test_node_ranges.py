@@ -103,19 +103,26 @@ def last_of(page: Page | data_pb2.Result) -> int | None:
     return int(decode_item(page.last_key)["k"]["S"]) if page.last_key else None
 
 
+def open_store(kind: str, folder: Path) -> Store:
+    return RocksStore(folder, memtable_bytes=1 << 20, block_cache_bytes=1 << 20) if kind == "rocks" else MemoryStore()
+
+
 @pytest.fixture(params=["rocks", "memory"])
 def shelf(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shelf]:
-    store: Store = (
-        RocksStore(tmp_path, memtable_bytes=1 << 20, block_cache_bytes=1 << 20)
-        if request.param == "rocks"
-        else MemoryStore()
-    )
+    store = open_store(request.param, tmp_path)
     yield Shelf(store)
     store.close()
 
 
-@pytest.fixture
-def ten(shelf: Shelf) -> Shelf:
+@pytest.fixture(scope="module", params=["rocks", "memory"])
+def ten(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shelf]:
+    """Shared by the tests that only read."""
+    store = open_store(request.param, tmp_path_factory.mktemp("ten"))
+    yield with_ten_rows(Shelf(store))
+    store.close()
+
+
+def with_ten_rows(shelf: Shelf) -> Shelf:
     """Ten rows of one size, with neighbours in other tables."""
     for number in range(10):
         shelf.put(key_of(number), numbered(number))
@@ -275,7 +282,8 @@ def test_an_entry_without_its_item_is_a_fault_not_an_answer(shelf: Shelf) -> Non
 
 
 # ---------------------------------------------------------------------------------------------- between slices
-def test_a_page_goes_on_in_a_state_that_was_installed_meanwhile(ten: Shelf) -> None:
+def test_a_page_goes_on_in_a_state_that_was_installed_meanwhile(shelf: Shelf) -> None:
+    ten = with_ten_rows(shelf)
     """An item that was changed is read once, old or new; the index entry and its item are never of two states."""
     for number in range(10):
         ten.point(key_of(number), key_of(number), 10)
