@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from property_tests import examples
 
 from archive.chain import FOREVER, MERGED_RUNS, Base, Chain
 from archive.folder_store import FolderStore
@@ -37,7 +38,7 @@ def table_at(log: list[Version], time: int) -> dict[bytes, bytes]:
     return {key: record for key, record in {key: one for key, at, one in log if at <= time}.items() if record}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(examples(4)))
 def test_a_replay_is_the_log_up_to_its_time(store: FolderStore, seed: int) -> None:
     rng, keys = random.Random(seed), [b"k%02d" % number for number in range(12)]
     log = [(rng.choice(keys), 1 + place // 3, rng.choice([b"", b"v%d" % place])) for place in range(180)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from indexing_support import backlog, begin, check, feed_all, item, put, rows, update
+from structlog.testing import capture_logs
 
 from dynamo.records import encode_record
 from node.indexing import backfill, leader, pace
@@ -205,7 +206,7 @@ def test_a_step_that_fails_stops_nobody_and_is_tried_again(
         tried.append(cluster.world.now)
         raise ValueError("no index can be made of this")
 
-    with monkeypatch.context() as patch:
+    with monkeypatch.context() as patch, capture_logs() as logs:
         patch.setattr(leader, "next_step", fail)
         begin(cluster, [ADDED], backfill=True)
         (served,) = asker.ask(put(item("more", v="v")))
@@ -214,6 +215,7 @@ def test_a_step_that_fails_stops_nobody_and_is_tried_again(
     assert len(cluster.machines) == 3
     assert all(machine.process is not None for machine in cluster.machines.values())
     assert 6 <= len(tried) <= 12, "with growing pauses, on the leaders of two partitions"
+    assert sum(line["event"] == "backfill_step_failed" for line in logs) == len(tried)
     assert not is_full(cluster, ADDED.index_id)
     fill(cluster, ADDED.index_id)
     feed_all(cluster)

@@ -97,11 +97,13 @@ def test_large_items_wait_in_the_store_until_the_router_takes_them(
     fill(cluster, asker, 3)
     memory = cluster.leader(1).host.memory
     memory.peak_bytes = 0
-    numbers = asker.ask(*(get(f"k{number % 3}", kind) for number in range(300)))
+    numbers = asker.ask(*(get(f"k{number % 3}", kind) for number in range(100)))
     cluster.run(2.0)
-    assert [asker.statuses[number] for number in numbers] == [OK] * 300
+    assert [asker.statuses[number] for number in numbers] == [OK] * 100
     assert all(len(asker.result(number).item) > 390_000 for number in numbers)
-    assert memory.peak_bytes <= sessions.WAITING_BYTES_MAX + 2 * sessions.FRAME_ITEM_BYTES_MAX
+    allowed_bytes = sessions.WAITING_BYTES_MAX + 2 * sessions.FRAME_ITEM_BYTES_MAX
+    assert len(numbers) * 390_000 > 3 * allowed_bytes
+    assert memory.peak_bytes <= allowed_bytes
     assert memory.used_bytes == 0
 
 

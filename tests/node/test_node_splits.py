@@ -50,6 +50,17 @@ def child_leader(cluster, within_s=30.0):
     return leader()
 
 
+def write_until_logs_are_truncated(cluster, *node_ids):
+    """Afterwards, these nodes can send their current entries only as a snapshot."""
+    journals = [cluster.host(node_id).group(GROUP).journal for node_id in node_ids]
+    last_index = max(journal.last_index for journal in journals)
+    for number in range(200):
+        assert cluster.write(f"a{number}", "filler")
+        if all(journal.first_index > last_index + 1 for journal in journals):
+            return
+    pytest.fail("the logs were not truncated")
+
+
 def ask(cluster, host, partition, kind, key, value=""):
     asker = Asker(host)
     number = asker.ask(kind, key, value, partition)
@@ -114,8 +125,7 @@ def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_th
     cluster.isolate("n3")
     start_split(cluster)
     child_leader(cluster)
-    for number in range(200):
-        assert cluster.write(f"a{number}", "filler")
+    write_until_logs_are_truncated(cluster, "n1", "n2")
     cluster.crash("n1", power_loss=False)
     cluster.heal("n3")
     assert read_child(cluster) == b"high"
@@ -132,9 +142,7 @@ def test_a_node_whose_log_has_the_split_keeps_the_rows_although_it_gets_a_snapsh
     cluster.crash("n2")
     cluster.heal("n3")
     cluster.hand_to("n1")
-    for number in range(200):
-        assert cluster.write(f"a{number}", "filler")
-    assert cluster.host("n1").group(GROUP).journal.first_index > last_index + 1
+    write_until_logs_are_truncated(cluster, "n1")
     cluster.start("n2")
     cluster.until(lambda: cluster.host("n2").replicas[GROUP].state.generation > 1, "n2 has installed a snapshot")
     assert shares_rows(cluster, "n2")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from property_tests import examples
 
 from node.machine.lineage import Lineage
 from node.machine.transactions import WINDOW_MS, TransactionRecords
@@ -125,7 +126,7 @@ def test_a_token_is_good_for_ten_minutes_and_then_free() -> None:
     assert sum(keyspace.token_key(0, b"")[:1] == key[len(PREFIX) :][:1] for key, _ in partition.stored()) < 10
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(examples(20)))
 def test_a_restart_at_any_moment_changes_nothing(seed: int) -> None:
     draw = random.Random(seed)
     one, other = Partition(), Partition()

@@ -78,9 +78,10 @@ def test_a_large_write_without_room_is_refused_at_once() -> None:
 def test_large_reads_wait_until_others_are_answered() -> None:
     door = Door(64 * MIB)
     asked = [door.ask("BatchGetItem", BATCH) for _ in range(32)]
+    response = b"x" * (16 * MIB)
     while not all(one.answers for one in asked):
         assert 1 <= len(door.begun) <= 3
-        door.begun.pop(0).succeed(b"x" * 16 * MIB)
+        door.begun.pop(0).succeed(response)
         door.run_timers()
     assert all(len(one.answers) == 1 for one in asked)
     assert door.memory.peak_bytes <= 64 * MIB

@@ -378,12 +378,10 @@ def test_placeholders_of_more_than_2_mb_are_refused(
     assert bench.call(name, request(name, **members)).error == ("ValidationException", prefix + text)
 
 
-@pytest.mark.parametrize(
-    "body", [b"", b"{", b"[]", b"1", b"null", b'"x"', b"\xff", b'{"TableName":"\\ud800"}', b"[" * 5000]
-)
 @pytest.mark.parametrize("name", sorted(OPERATIONS.runs))
-def test_a_body_that_is_no_json_object_is_a_serialization_exception(bench: Bench, name: str, body: bytes) -> None:
-    assert bench.call(name, body).error[0] == "SerializationException"
+def test_a_body_that_is_no_json_object_is_a_serialization_exception(bench: Bench, name: str) -> None:
+    for body in (b"", b"{", b"[]", b"1", b"null", b'"x"', b"\xff", b'{"TableName":"\\ud800"}', b"[" * 5000):
+        assert bench.call(name, body).error[0] == "SerializationException", body[:30]
 
 
 @pytest.mark.parametrize(

@@ -278,7 +278,8 @@ def test_a_mistake_is_named_with_its_line(text: str, expected: list[str]) -> Non
         pytest.param(
             "a: &x [*x]", ["cluster.yaml:1: not valid YAML: nested too deeply or too large"], id="an alias to itself"
         ),
-        pytest.param("{" * 3000, ["cluster.yaml:1: not valid YAML: nested too deeply"], id="thousands of braces"),
+        # One brace per line, because the scanner takes quadratic time for those on the same line.
+        pytest.param("{\n" * 3000, ["cluster.yaml:1: not valid YAML: nested too deeply"], id="thousands of braces"),
         pytest.param(
             "a: &a [1,1,1,1,1,1,1,1,1,1]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\n"
             "c: &c [*b,*b,*b,*b,*b,*b,*b,*b,*b,*b]\nd: &d [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]\n"
