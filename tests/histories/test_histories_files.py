@@ -164,6 +164,7 @@ def test_the_command_refuses_what_it_cannot_read(tmp_path: Path) -> None:
         assert result.exception.exit_code == 2
 
 
+@pytest.mark.slow
 def test_100_000_calls_are_written_and_read_without_haste(tmp_path: Path) -> None:
     calls = calls_of()
     began = time.perf_counter()

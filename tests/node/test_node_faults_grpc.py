@@ -181,6 +181,7 @@ def test_latency_and_loss_keep_the_order(at: str) -> None:
     run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("at", "direction"), [("sender", OUT), ("receiver", IN)])
 def test_a_cut_is_silence_then_both_ends_learn_of_it_and_nobody_connects_until_it_heals(
     at: str, direction: int
@@ -259,6 +260,7 @@ async def router_stream(address: str, name: str) -> AsyncIterator[Any]:
             call.cancel()
 
 
+@pytest.mark.slow
 def test_a_router_is_cut_off_without_another_router_noticing() -> None:
     async def scenario() -> None:
         async with pair() as nodes, router_stream(nodes.address, "r1") as r1, router_stream(nodes.address, "r2") as r2:

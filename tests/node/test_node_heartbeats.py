@@ -149,6 +149,7 @@ def test_a_follower_in_quiescence_is_loyal_to_its_leader(cluster: QuietCluster) 
     assert group.term == term
 
 
+@pytest.mark.slow
 def test_a_write_right_after_load_and_a_moment_of_rest_costs_no_leadership() -> None:
     """What the other nodes last said of shared heartbeats is from before the load: it is no news of today."""
     cluster = QuietCluster()

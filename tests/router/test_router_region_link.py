@@ -97,7 +97,10 @@ def with_routers(test: Callable[[Router, Router, Router], Awaitable[None]]) -> C
         async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as stack:
             await test(Router("east", stack), Router("west", stack), Router("west", stack))
 
-    return lambda: asyncio.run(run())
+    def run_on_loop() -> None:
+        asyncio.run(run())
+
+    return run_on_loop
 
 
 async def start(*routers: Router, token: str = TOKEN) -> None:
@@ -205,6 +208,7 @@ async def test_a_hung_router_is_passed_over_until_it_is_back(east: Router, west:
         pass
 
 
+@pytest.mark.slow
 @with_routers
 async def test_a_slow_region_fills_its_own_room_only(east: Router, west: Router, spare: Router) -> None:
     await start(east, west, spare)
