@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
 
@@ -49,12 +50,37 @@ def plugin_names() -> frozenset[str]:
 
 
 @cache
+def quoted_words() -> frozenset[str]:
+    """Every word that stands alone between double quotes in the program text."""
+    return frozenset(re.findall(r'"(\w+)(?=")', sources()))
+
+
+@cache
+def classes() -> dict[str, list[str]]:
+    """For each class name, the text that follows it in each of its definitions."""
+    found = defaultdict(list)
+    for name, rest in re.findall(r"^class (\w+)(.*?)(?=^\S|\Z)", sources(), re.M | re.S):
+        found[name].append(rest)
+    return dict(found)
+
+
+@cache
+def paths_by_name() -> dict[str, list[Path]]:
+    """The files and folders of all packages."""
+    found = defaultdict(list)
+    for package in PACKAGES:
+        for path in (ROOT / package).rglob("*"):
+            found[path.name].append(path)
+    return dict(found)
+
+
+@cache
 def class_bodies(name: str) -> str:
     """The text of every class called `name`, its bases' included."""
     found = []
-    for match in re.finditer(rf"^class {name}\b(.*?)(?=^\S|\Z)", sources(), re.M | re.S):
-        found.append(match.group(0))
-        bases = re.match(r"\(([\w., ]*)\)", match.group(1))
+    for rest in classes().get(name, ()):
+        found.append(f"class {name}{rest}")
+        bases = re.match(r"\(([\w., ]*)\)", rest)
         for base in re.findall(r"\w+", bases.group(1)) if bases else ():
             found.append(class_bodies(base) if base != name else "")
     return "\n".join(found)
@@ -64,7 +90,7 @@ def exists(document: Path, name: str) -> bool:
     """Is there such a file, seen from the root, the document's folder, or as the name of a module of its package?"""
     if ELSEWHERE.search(name) or (ROOT / name).exists() or (document.parent / name).exists():
         return True
-    return any(path.match(name) for package in PACKAGES for path in (ROOT / package).rglob(Path(name).name))
+    return any(path.match(name) for path in paths_by_name().get(Path(name).name, ()))
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
@@ -86,7 +112,7 @@ def test_what_a_document_names_exists(document: Path) -> None:
         # `trizone_rocksdb_` stands for all that begin so.
         if bare.endswith("_") and f'"{bare}' in sources():
             continue
-        if f'"{bare}"' not in sources() and f'"{bare.removeprefix("trizone_router_")}"' not in sources():
+        if bare not in quoted_words() and bare.removeprefix("trizone_router_") not in quoted_words():
             missing.append(metric)
     assert missing == []
 

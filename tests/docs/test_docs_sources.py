@@ -13,6 +13,7 @@ pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
 TEXTS = (".md", ".proto", ".py", ".sh", ".toml", ".yaml", ".yml", "Makefile", "Dockerfile")
+DOCS_FOLDERS = (ROOT / "docs", *(ROOT / "docs").glob("*/"))
 # Pages that tests write for themselves, and what every package has.
 MADE_UP = re.compile(r"^(a|page|OVERVIEW)\.md$")
 PAGE = re.compile(r"(?<![\w/.:-])(?:[\w.-]+/)*[\w-]+\.md\b")
@@ -36,16 +37,24 @@ def texts() -> Iterator[tuple[str, str]]:
 
 def page_exists(source: str, name: str) -> bool:
     """Seen from the root, from the folder of the file that names it, or from a folder of docs/?"""
-    places = (ROOT, (ROOT / source).parent, ROOT / "docs", *(ROOT / "docs").glob("*/"))
+    places = (ROOT, (ROOT / source).parent, *DOCS_FOLDERS)
     return bool(MADE_UP.match(name)) or any((place / name).exists() for place in places)
+
+
+def lines_with(word: str, text: str) -> str:
+    """The lines that contain `word` in any case. Searching only these is much faster than searching the whole text."""
+    if word not in text.lower():
+        return ""
+    return "\n".join(line for line in text.splitlines() if word in line.lower())
 
 
 def missing_in(source: str, text: str, invariants: set[str]) -> Iterator[str]:
     """What the text of one file points to and a reader of the repository does not have."""
     yield from (match.group() for match in ELSEWHERE.finditer(text))
-    yield from (match.group() for match in INVARIANT.finditer(text) if match.group(1) not in invariants)
-    yield from (name for name in PAGE.findall(text) if not page_exists(source, name))
-    for number in RECORD.findall(text):
+    cited = INVARIANT.finditer(lines_with("invariant", text))
+    yield from (match.group() for match in cited if match.group(1) not in invariants)
+    yield from (name for name in PAGE.findall(lines_with(".md", text)) if not page_exists(source, name))
+    for number in RECORD.findall(lines_with("decision", text)):
         if not list((ROOT / "docs" / "decisions").glob(f"{number}_*.md")):
             yield f"decision {number}"
 

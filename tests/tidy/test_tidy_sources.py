@@ -7,6 +7,7 @@ shrink: an entry that is no longer needed fails, and so does one whose size grew
 from __future__ import annotations
 
 import ast
+import gc
 import re
 import subprocess
 from collections.abc import Iterator
@@ -78,6 +79,17 @@ class Module:
         """All of its tree."""
         return tuple(ast.walk(self.tree))
 
+    @cached_property
+    def imports(self) -> list[ast.Import | ast.ImportFrom]:
+        """Its import statements, at any depth."""
+        return [node for node in self.nodes if type(node) in (ast.Import, ast.ImportFrom)]
+
+    @cached_property
+    def references(self) -> list[tuple[int, str]]:
+        """The line and the full name of each name and attribute that it uses."""
+        names = full_names(self)
+        return [(node.lineno, dotted(node, names)) for node in self.nodes if type(node) in (ast.Name, ast.Attribute)]
+
 
 @cache
 def sources() -> tuple[str, ...]:
@@ -113,9 +125,11 @@ def modules(*folders: str) -> Iterator[Module]:
 
 @pytest.fixture(scope="module", autouse=True)
 def _trees_end_with_the_module() -> Iterator[None]:
-    """Or the garbage collector would go through a million nodes in every test that comes after."""
+    """Keeps the garbage collector from going through a million nodes, in these tests and in all that come after."""
+    gc.disable()
     yield
     module_of.cache_clear()
+    gc.enable()
 
 
 def functions(tree: ast.AST, prefix: str = "") -> Iterator[tuple[str, ast.FunctionDef | ast.AsyncFunctionDef]]:
@@ -133,7 +147,7 @@ def functions(tree: ast.AST, prefix: str = "") -> Iterator[tuple[str, ast.Functi
 def full_names(module: Module) -> dict[str, str]:
     """What a name at the top of an expression stands for: `from time import time as now` -> now: time.time."""
     names = {}
-    for node in module.nodes:
+    for node in module.imports:
         if isinstance(node, ast.Import):
             for alias in node.names:
                 names[alias.asname or alias.name.split(".")[0]] = (
@@ -172,25 +186,18 @@ def test_there_are_sources_to_check() -> None:
 def test_no_banned_call_outside_its_folder() -> None:
     found = []
     for module in modules(*PRODUCT):
-        names = full_names(module)
         # Not only calls: `clock = time.monotonic` reads the clock as well.
-        for node in module.nodes:
-            if isinstance(node, ast.Name | ast.Attribute):
-                name = dotted(node, names)
-                if name and (module.path, name) not in EXEMPT_CALLS and (reason := is_banned(name, module.path)):
-                    found.append(f"{module.path}:{node.lineno}: {name}: {reason}")
+        for line, name in module.references:
+            if name and (module.path, name) not in EXEMPT_CALLS and (reason := is_banned(name, module.path)):
+                found.append(f"{module.path}:{line}: {name}: {reason}")
     assert not found, "\n".join(found)
 
 
 def test_nothing_imports_pickle() -> None:
     found = []
     for module in modules(*PACKAGES):
-        for node in module.nodes:
-            imported = []
-            if isinstance(node, ast.Import):
-                imported = [alias.name for alias in node.names]
-            elif isinstance(node, ast.ImportFrom):
-                imported = [node.module or ""]
+        for node in module.imports:
+            imported = [alias.name for alias in node.names] if isinstance(node, ast.Import) else [node.module or ""]
             found += [
                 f"{module.path}:{node.lineno}: {name}" for name in imported if name.split(".")[0] in BANNED_IMPORTS
             ]
@@ -200,8 +207,7 @@ def test_nothing_imports_pickle() -> None:
 def test_client_libraries_are_used_only_through_wire() -> None:
     found = []
     for module in modules(*(package for package in PACKAGES if package != "client")):
-        names = full_names(module)
-        used = {dotted(node, names) for node in module.nodes if isinstance(node, ast.Name | ast.Attribute)}
+        used = {name for _, name in module.references}
         for library, allowed in CLIENT_LIBRARIES.items():
             if module.path not in allowed and any(f"{name}.".startswith(f"{library}.") for name in used):
                 found.append(f"{module.path}: {library}")
