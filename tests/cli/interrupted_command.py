@@ -11,8 +11,6 @@ from collections.abc import Callable
 from types import FrameType
 
 from cli import main
-from local.admin import Operator
-from topology.settings import NodeSettings
 
 
 def interrupt() -> None:
@@ -63,6 +61,10 @@ def lock_given_up() -> None:
 
 
 def long_call() -> None:
+    # These imports take most of a second, and the other places do not need them.
+    from local.admin import Operator
+    from topology.settings import NodeSettings
+
     with socket.create_server(("127.0.0.1", 0)) as silent:
         node = NodeSettings(id="n1", az="a", port=silent.getsockname()[1], metrics_port=1)
         interrupt_at("_run_channel_spin_thread", "call")

@@ -47,7 +47,16 @@ def interrupted_at(command: list[str], module: str) -> tuple[int, str, list[str]
     return process.returncode, out, [line for line in err.splitlines() if not line.startswith("import time:")]
 
 
-@pytest.mark.parametrize("module", ["cli.interrupts", "typer", "grpc", "pydantic", "local.status"])
+@pytest.mark.parametrize(
+    "module",
+    [
+        "cli.interrupts",
+        "typer",
+        "grpc",
+        pytest.param("pydantic", marks=pytest.mark.slow),
+        pytest.param("local.status", marks=pytest.mark.slow),
+    ],
+)
 def test_while_importing(command: list[str], module: str) -> None:
     assert interrupted_at([*command, "status"], module) == (130, "", [])
 
@@ -73,7 +82,9 @@ def silent_cluster(tmp_path: Path) -> Iterator[tuple[Path, socket.socket]]:
         yield folder.path, server
 
 
-@pytest.mark.parametrize("arguments", [["status"], ["health", "r1"]], ids=" ".join)
+@pytest.mark.parametrize(
+    "arguments", [["status"], pytest.param(["health", "r1"], marks=pytest.mark.slow)], ids=" ".join
+)
 def test_while_it_waits_for_an_answer(
     command: list[str], silent_cluster: tuple[Path, socket.socket], arguments: list[str]
 ) -> None:
@@ -94,6 +105,7 @@ def interrupted_in(place: str, *arguments: str) -> tuple[int, str, str]:
     return ended.returncode, ended.stdout, ended.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["status", "transactions"])
 def test_while_grpc_begins_a_call(silent_cluster: tuple[Path, socket.socket], name: str) -> None:
     assert interrupted_in("call_begun", name, "--data", str(silent_cluster[0])) == (130, "", "")

@@ -11,12 +11,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from local.harness.settings import free_http_port
 from local.harness.waiting import wait_until
+from server import router_main
 from server.node_file import NodeFile
 from wire import data_pb2, services
 from wire.catalog_pb2 import Catalog, Node
@@ -48,8 +50,30 @@ def write_settings(folder: Path, ports: list[int], *, operation_ms: int = 3000) 
     return config
 
 
-def command(config: Path, router_id: str = "r1") -> list[str]:
-    return [sys.executable, "-m", "router", "--config", str(config), "--id", router_id]
+def command(config: Path) -> list[str]:
+    return [sys.executable, "-m", "router", "--config", str(config), "--id", "r1"]
+
+
+@contextmanager
+def started_router(folder: Path, operation_ms: int) -> Iterator[tuple[subprocess.Popen[bytes], list[int]]]:
+    ports = free_ports(folder)
+    config = write_settings(folder, ports, operation_ms=operation_ms)
+    with (folder / "log").open("wb") as log:
+        process = subprocess.Popen(command(config), cwd=ROOT, stderr=log)
+    try:
+        deadline = time.monotonic() + START_S
+        while True:
+            try:
+                socket.create_connection(("127.0.0.1", ports[0]), timeout=1).close()
+                break
+            except OSError:
+                assert process.poll() is None, (folder / "log").read_text()
+                assert time.monotonic() < deadline, "the router did not begin to listen"
+                time.sleep(0.05)
+        yield process, ports
+    finally:
+        process.kill()
+        process.wait()
 
 
 @pytest.fixture
@@ -59,24 +83,15 @@ def operation_ms() -> int:
 
 @pytest.fixture
 def running(tmp_path: Path, operation_ms: int) -> Iterator[tuple[subprocess.Popen[bytes], list[int]]]:
-    ports = free_ports(tmp_path)
-    config = write_settings(tmp_path, ports, operation_ms=operation_ms)
-    with (tmp_path / "log").open("wb") as log:
-        process = subprocess.Popen(command(config), cwd=ROOT, stderr=log)
-    try:
-        deadline = time.monotonic() + START_S
-        while True:
-            try:
-                socket.create_connection(("127.0.0.1", ports[0]), timeout=1).close()
-                break
-            except OSError:
-                assert process.poll() is None, (tmp_path / "log").read_text()
-                assert time.monotonic() < deadline, "the router did not begin to listen"
-                time.sleep(0.05)
-        yield process, ports
-    finally:
-        process.kill()
-        process.wait()
+    with started_router(tmp_path, operation_ms) as router:
+        yield router
+
+
+@pytest.fixture(scope="module")
+def console_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+    """The admin port of a router that is shared by the tests that neither stop it nor count its requests."""
+    with started_router(tmp_path_factory.mktemp("console"), operation_ms=1200) as (_, ports):
+        yield ports[7]
 
 
 def test_without_nodes_it_is_unhealthy_denies_nothing_and_stops_cleanly(
@@ -115,8 +130,8 @@ def ask(port: int, path: str, *, method: str = "GET", body: str = "", **headers:
         connection.close()
 
 
-def test_the_console_answers_its_own_page_only(running: tuple[subprocess.Popen[bytes], list[int]]) -> None:
-    port = running[1][7]
+def test_the_console_answers_its_own_page_only(console_port: int) -> None:
+    port = console_port
     status, page = ask(port, "/")
     token = re.search(r'name="console-token" content="([^"]{32})"', page)
     assert status == 200
@@ -151,14 +166,13 @@ def test_the_console_answers_its_own_page_only(running: tuple[subprocess.Popen[b
     assert ask(port, "/../process.py")[0] == 404
 
 
-def test_a_refusal_of_the_console_reaches_a_client_that_is_still_sending(
-    running: tuple[subprocess.Popen[bytes], list[int]],
-) -> None:
+def test_a_refusal_of_the_console_reaches_a_client_that_is_still_sending(console_port: int) -> None:
     # More than the buffers of both sockets hold.
-    assert ask(running[1][7], "/api/backups", method="POST", body="x" * 20_000_000)[0] == 403
+    assert ask(console_port, "/api/backups", method="POST", body="x" * 20_000_000)[0] == 403
 
 
 # Time to see the request and to send the signal, and less than the router drains.
+@pytest.mark.slow
 @pytest.mark.parametrize("operation_ms", [4000])
 def test_a_request_under_way_is_answered_before_it_stops(running: tuple[subprocess.Popen[bytes], list[int]]) -> None:
     process, ports = running
@@ -174,6 +188,7 @@ def test_a_request_under_way_is_answered_before_it_stops(running: tuple[subproce
     connection.close()
 
 
+@pytest.mark.slow
 def test_it_learns_the_nodes_from_a_seed_and_remembers_them(tmp_path: Path) -> None:
     ports = free_ports(tmp_path)
     config, seed = write_settings(tmp_path, ports), f"127.0.0.1:{ports[4]}"
@@ -202,6 +217,7 @@ def test_it_learns_the_nodes_from_a_seed_and_remembers_them(tmp_path: Path) -> N
     assert file.load().nodes == layout.nodes
 
 
+@pytest.mark.slow
 def test_a_worker_reads_the_settings_file_of_its_router(tmp_path: Path) -> None:
     config = write_settings(tmp_path, free_ports(tmp_path)).rename(tmp_path / "routers.yaml")
     worker = [sys.executable, "-m", "services", str(tmp_path), "r1", f"--config={config}"]
@@ -218,13 +234,10 @@ def test_a_worker_reads_the_settings_file_of_its_router(tmp_path: Path) -> None:
         ("empty cluster id", "is empty"),
         ("bad settings", "cluster.yaml:1"),
         ("no settings", "No such file"),
-        ("port taken", "router_failed"),
     ],
 )
-def test_why_it_cannot_run(tmp_path: Path, mistake: str, text: str) -> None:
-    ports = free_ports(tmp_path)
-    config = write_settings(tmp_path, ports)
-    holder = None
+def test_why_it_cannot_run(tmp_path: Path, capsys: pytest.CaptureFixture[str], mistake: str, text: str) -> None:
+    config = write_settings(tmp_path, free_ports(tmp_path))
     if mistake == "no cluster id":
         (tmp_path / "cluster-id").unlink()
     elif mistake == "empty cluster id":
@@ -233,14 +246,17 @@ def test_why_it_cannot_run(tmp_path: Path, mistake: str, text: str) -> None:
         config.write_text("nodez: []\n")
     elif mistake == "no settings":
         config.unlink()
-    elif mistake == "port taken":
-        holder = socket.create_server(("127.0.0.1", ports[0]))
-    try:
-        router_id = "r9" if mistake == "unknown router" else "r1"
-        done = subprocess.run(command(config, router_id), cwd=ROOT, capture_output=True, timeout=START_S, check=False)
-    finally:
-        if holder is not None:
-            holder.close()
+    router_id = "r9" if mistake == "unknown router" else "r1"
+    assert router_main.main(["--config", str(config), "--id", router_id]) == 1
+    assert text in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_it_fails_without_a_traceback_if_its_port_is_taken(tmp_path: Path) -> None:
+    ports = free_ports(tmp_path)
+    config = write_settings(tmp_path, ports)
+    with socket.create_server(("127.0.0.1", ports[0])):
+        done = subprocess.run(command(config), cwd=ROOT, capture_output=True, timeout=START_S, check=False)
     assert done.returncode == 1
-    assert text in done.stderr.decode()
+    assert "router_failed" in done.stderr.decode()
     assert "Traceback" not in done.stderr.decode()
