@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import orjson
 import pytest
+from property_tests import examples
 
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
@@ -152,7 +153,8 @@ def test_switching_throttling_on_keeps_the_estimate_for_the_earlier_seconds_of_t
     assert report(recorded)["finding"]["state"] == "would_throttle"
 
 
-@pytest.mark.parametrize("seed", range(12))
+# At least one seed for each of the four capacities.
+@pytest.mark.parametrize("seed", range(max(4, examples(12))))
 def test_the_replay_agrees_with_a_model_that_decides_each_request(seed: int) -> None:
     rng = random.Random(seed)
     capacity = [provisioned(40), provisioned(120), ON_DEMAND, Capacity(True, maximum=150)][seed % 4]

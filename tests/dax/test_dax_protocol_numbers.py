@@ -8,6 +8,7 @@ from decimal import Context, Decimal
 import cbor2
 import pytest
 from amazondax import LexDecimal
+from property_tests import examples
 
 from dax.protocol.cbor import Decoder
 from dax.protocol.errors import ProtocolError
@@ -83,7 +84,7 @@ def test_byte_order_is_number_order(seed: int) -> None:
     assert sorted(numbers, key=encode_lexicographic) == sorted(numbers, key=Decimal)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(examples(3)))
 def test_all_encodings_of_a_number_give_the_same_value_and_key(seed: int) -> None:
     for number in random_numbers(seed):
         key = {"pk": {"N": number}, "sk": {"N": number}}

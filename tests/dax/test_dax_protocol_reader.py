@@ -11,6 +11,7 @@ import orjson
 import pytest
 from dax_raw import DEFINE_ATTRIBUTE_LIST_ID, DEFINE_KEY_SCHEMA, GET_ITEM, items, put_item, request
 from dax_wire import HELLO, SCHEMAS, Wire, frames_of
+from property_tests import examples
 
 from dax.protocol import limits, session
 from dax.protocol.error_replies import error_reply, unknown_method_reply
@@ -331,7 +332,7 @@ def outcomes(pieces: list[bytes], step_items: int) -> list[tuple[str, object]]:
     return seen
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(examples(4)))
 def test_fuzzed_streams_mean_the_same_however_they_are_split(seed: int) -> None:
     rng = random.Random(seed)
     frames = samples()[0]

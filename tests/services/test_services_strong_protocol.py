@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter
 
 import pytest
+from property_tests import examples
 from strong_world import World
 
 from router.routing.pending import Failure
@@ -98,12 +99,14 @@ async def disturbed_run(world: World) -> dict[bytes, str]:
     return clients.outcomes
 
 
-@pytest.mark.parametrize("seed", range(6))
+# At least one run with a witness and one without.
+@pytest.mark.parametrize("seed", range(max(2, examples(6))))
 def test_every_item_is_linearizable_and_every_answer_true(seed: int) -> None:
     world = World(seed, has_witness=seed % 3 == 0)
     assert Counter(world.run(disturbed_run(world)).values())["OK"] > 20
 
 
+@pytest.mark.slow
 def test_a_seed_repeats_its_run() -> None:
     first, second = World(1), World(1)
     assert first.run(disturbed_run(first)) == second.run(disturbed_run(second))
