@@ -31,7 +31,9 @@ def run_and_list_imports(line: str, environment: dict[str, str]) -> tuple[str, s
         pytest.param("--help", {}, "Print the version.", CLUSTER_CLIENT | {"pydantic"}, id="help"),
         pytest.param("stats", {}, "Did you mean 'status'", CLUSTER_CLIENT, id="typo"),
         pytest.param("", COMPLETION, "status\n", CLUSTER_CLIENT, id="completion"),
-        pytest.param("up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults"}, id="up"),
+        pytest.param(
+            "up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults"}, id="up", marks=pytest.mark.slow
+        ),
         pytest.param("status --help", {}, "Example: trizone status", {"cli.inspection", "cli.faults"}, id="status"),
     ],
 )

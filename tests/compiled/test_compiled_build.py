@@ -52,6 +52,7 @@ def test_without_a_compiler_the_error_says_what_is_missing(tree):
     assert not (tree / "extensions").exists()
 
 
+@pytest.mark.slow
 @needs_compiler
 def test_extensions_are_published_only_if_they_can_be_imported(tree):
     ended = compile_in(tree, CC=breaking_compiler(tree))

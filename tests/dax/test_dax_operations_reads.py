@@ -142,6 +142,7 @@ async def test_a_batch_reads_only_its_misses_and_fills_the_cache_key_by_key(benc
     assert hits == {"Responses": {TABLE: [{"v": {"N": "1"}}, {"v": {"N": "2"}}]}, "UnprocessedKeys": {}}
 
 
+@pytest.mark.slow
 @on_bench(item_ttl_ms=0)
 async def test_a_batch_ends_at_16_mb_for_misses_and_for_hits(bench):
     names = [str(number) for number in range(43)]

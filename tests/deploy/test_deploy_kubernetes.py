@@ -61,6 +61,7 @@ def test_the_schemas_refuse_what_is_misspelt() -> None:
         kubernetes_validate.validate(wrong, VERSIONS[0], strict=True)
 
 
+@pytest.mark.slow
 def test_routers_write_objects_to_a_shared_volume_or_not_at_all(tmp_path: Path) -> None:
     import kubernetes_validate
 

@@ -101,6 +101,7 @@ def prepare(folder: Path, *options: str) -> ClusterFolder:
     return ClusterFolder(folder / "data")
 
 
+@pytest.mark.slow
 def test_the_init_service_issues_certificates_for_the_balancer_and_for_scaled_nodes(tmp_path: Path) -> None:
     options = OVERLAY["init"]["command"][5:]
     settings = prepare(tmp_path, *(one.replace("${TRIZONE_HOSTS:-}", "db.example.com") for one in options)).settings()
@@ -111,6 +112,7 @@ def test_the_init_service_issues_certificates_for_the_balancer_and_for_scaled_no
     assert certificates_of(settings, "monitor").key_file.stat().st_mode & 0o777 == 0o640
 
 
+@pytest.mark.slow
 def test_a_pod_gets_secure_settings_without_creating_secrets(tmp_path: Path) -> None:
     security = prepare(tmp_path).settings().security
     assert (security.encryption, security.certificates) == ("all", str(tmp_path / "secrets" / "certificates"))

@@ -31,6 +31,7 @@ def test_our_modules_come_first(path: list[str], asked: list[str], expected: lis
     assert ordered(path, "/ours", asked, "/site") == expected
 
 
+@pytest.mark.slow
 def test_a_module_of_the_project_around_is_not_run_as_ours(tmp_path: Path) -> None:
     for name in ("router.py", "runtime.py", "yaml.py", "cli/__init__.py", "topology/__init__.py"):
         taken = tmp_path / name

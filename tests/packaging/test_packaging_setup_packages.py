@@ -39,6 +39,7 @@ def test_the_steps_of_pip_in_few_words() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_what_pip_refuses_is_said_and_is_the_exit_status(tmp_path: Path) -> None:
     command = [sys.executable, "-P", SCRIPT, "--no-index", "no-such-package"]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=100)

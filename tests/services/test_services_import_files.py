@@ -196,7 +196,10 @@ def test_ion_keeps_every_type_and_digit() -> None:
         assert read("ION", data) == ([item], [])
 
 
-@pytest.mark.parametrize(("kind", "begun"), [("CSV", "x,1,"), ("CSV", '"'), (JSON, '{"Item":"'), ("ION", "{a:'''")])
+@pytest.mark.parametrize(
+    ("kind", "begun"),
+    [("CSV", "x,1,"), ("CSV", '"'), pytest.param(JSON, '{"Item":"', marks=pytest.mark.slow), ("ION", "{a:'''")],
+)
 def test_an_endless_line_is_not_held(kind: str, begun: str) -> None:
     first, last = LINES[kind]
     pieces = zstd.compress(f"{first}\n{begun}".encode()), zstd.compress(b"x" * (1 << 20)) * 24
@@ -217,9 +220,9 @@ def batches(store: FolderStore, start: Position, compression: str = "", *, is_st
 @pytest.mark.parametrize(
     ("kind", "begun", "filler"),
     [
-        ("CSV", b"id\na\n", b"x"),
-        (JSON, b'{"id":{"S":"a"}}\n{"Item":"', b"x"),
-        ("ION", b'{Item:{id:"a"}}', b" "),
+        pytest.param("CSV", b"id\na\n", b"x", marks=pytest.mark.slow),
+        pytest.param(JSON, b'{"id":{"S":"a"}}\n{"Item":"', b"x", marks=pytest.mark.slow),
+        pytest.param("ION", b'{Item:{id:"a"}}', b" ", marks=pytest.mark.slow),
         ("ION", binary('{Item:{id:"a"}}') + b"\x8e\x7f\x7f\x7f\x7f\xff", b"x"),
     ],
     ids=["csv", "json", "ion spaces", "binary ion"],

@@ -72,7 +72,7 @@ def call_once(folder, target="f.py:handler", event="", **settings):
         ("input()", "EOFError"),
         ("object()", "cannot be written as JSON"),
         ("'x' * 7_000_000", "longer than"),
-        ("any(print('+1') for _ in iter(int, 1))", "timed out after 2 s"),
+        pytest.param("any(print('+1') for _ in iter(int, 1))", "timed out after 2 s", marks=pytest.mark.slow),
     ],
 )
 def test_a_call_fails_alone(tmp_path: Path, code: str, reason: str) -> None:
