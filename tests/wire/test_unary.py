@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
+import uvloop
 
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
@@ -23,7 +24,8 @@ GONE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
 def on_loop(test: Callable[..., Any]) -> Callable[..., None]:
-    return wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
+    """Use the servers' event loop. asyncio's leaves Nagle's algorithm on for PipeServer, which delays each call."""
+    return wraps(test)(lambda **fixtures: uvloop.run(test(**fixtures)))
 
 
 async def echo(request: bytes, context: Any) -> bytes:
