@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 
 from dynamo.records import encode_record
 from local.dynamo_client import RETRY_S_MAX, THROTTLED_S_MAX, DynamoClient
@@ -60,9 +61,9 @@ def test_the_next_request_through_any_router_obeys(
         assert [is_admitted(client, table) for client in clients] == [False, False]
         throttler.set("off", table=table)
         assert [is_admitted(client, table) for client in clients] == [True, True]
-    done = shared_cluster.command("throttle", table, "--left", "1", "--frozen", "--json")
+    done = run_on(shared_cluster, "throttle", table, "--left", "1", "--frozen", "--json")
     row = {"region": "us-east-1", "table": table, "on": True, "left": 1, "frozen": True, "index": None}
-    assert row in json.loads(done.stdout)["tables"]
+    assert row in json.loads(done.out)["tables"]
     assert [is_admitted(client, table) for client in clients] == [True, False]
     with pytest.raises(CommandError, match="index 'ix' not found"):
         throttler.set("on", table=table, left=1, index="ix")

@@ -14,6 +14,7 @@ from typing import Any
 
 import psutil
 import pytest
+from in_process_cli import Ended, run_trizone
 
 from local.processes import identify, wait_for_end
 
@@ -36,11 +37,16 @@ class Cluster:
     def up(self, *arguments: str) -> list[str]:
         return self.arguments("up", "--config", str(CONFIG), "--http-port", str(self.http_port), *arguments)
 
-    def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(self.arguments(*arguments), capture_output=True, text=True, check=False, timeout=120)
+    def run(self, *arguments: str) -> Ended:
+        """Within this process, which saves a second."""
+        return run_trizone(*arguments, "--data", self.data)
+
+    def start(self, name: str) -> subprocess.CompletedProcess[str]:
+        """As a process of its own, because the node must outlive the command."""
+        return subprocess.run(self.arguments("start", name), capture_output=True, text=True, check=False, timeout=120)
 
     def status(self) -> dict[str, Any]:
-        document: dict[str, Any] = json.loads(self.run("status", "--json").stdout)
+        document: dict[str, Any] = json.loads(self.run("status", "--json").out)
         return document
 
     def processes(self) -> list[psutil.Process]:
@@ -61,7 +67,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     left = made.processes()
     for process in left:
         process.kill()
-    assert stopped.returncode == 0, stopped.stderr
+    assert stopped.code == 0, stopped.err
     assert left == []
 
 
@@ -75,9 +81,9 @@ def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
     assert before["healthy"]
     assert len(cluster.processes()) == 4
 
-    assert cluster.run("kill", "n1").returncode == 0
+    assert cluster.run("kill", "n1").code == 0
     again = cluster.run("kill", "n1")
-    assert (again.returncode, "node n1 is not running" in again.stderr) == (1, True)
+    assert (again.code, "node n1 is not running" in again.err) == (1, True)
     killed = cluster.status()
     assert [node["up"] for node in killed["nodes"]] == [False, True, True]
     assert killed["nodes"][0]["reason"].startswith("not running")
@@ -91,13 +97,13 @@ def test_a_detached_cluster_from_up_to_down(cluster: Cluster) -> None:
     assert after["cluster_id"] == before["cluster_id"]
     assert [node["address"] for node in after["nodes"]] == [node["address"] for node in before["nodes"]]
 
-    assert cluster.run("stop", "n2").returncode == 0
-    assert cluster.run("start", "n2").returncode == 0
-    assert "is already running" in cluster.run("start", "n2").stdout
-    assert '"component":"node:n2"' in cluster.run("logs", "n2", "-n", "5").stdout
-    assert cluster.run("down").returncode == 0
+    assert cluster.run("stop", "n2").code == 0
+    assert cluster.start("n2").returncode == 0
+    assert "is already running" in cluster.run("start", "n2").out
+    assert '"component":"node:n2"' in cluster.run("logs", "n2", "-n", "5").out
+    assert cluster.run("down").code == 0
     assert cluster.processes() == []
-    assert "nothing is running" in cluster.run("down").stdout
+    assert "nothing is running" in cluster.run("down").out
 
 
 def read_until(up: subprocess.Popen[str], text: str) -> list[str]:
@@ -118,7 +124,7 @@ def test_the_foreground_reports_deaths_refuses_a_second_and_stops_all_on_ctrl_c(
         cluster.run("kill", "n3")
         read_until(up, "was terminated by SIGKILL")
         read_until(up, "`trizone start n3")
-        cluster.run("start", "n3")
+        cluster.start("n3")
         read_until(up, "node n3 is back")
         up.send_signal(signal.SIGINT)
         output, _ = up.communicate(timeout=60)
@@ -134,7 +140,7 @@ def test_a_foreground_whose_terminal_is_gone_goes_on_and_stops_its_cluster_in_or
         up.stdout.close()
         cluster.run("kill", "n3")
         # Its report of that goes nowhere; the cluster stays.
-        assert cluster.run("start", "n3").returncode == 0
+        assert cluster.start("n3").returncode == 0
         up.send_signal(signal.SIGTERM)
         assert up.wait(60) == 0
     for name, event in (
@@ -143,7 +149,7 @@ def test_a_foreground_whose_terminal_is_gone_goes_on_and_stops_its_cluster_in_or
         ("n2", "node_stopped"),
         ("n3", "node_stopped"),
     ):
-        assert f'"event":"{event}"' in cluster.run("logs", name, "-n", "5").stdout, name
+        assert f'"event":"{event}"' in cluster.run("logs", name, "-n", "5").out, name
     assert cluster.processes() == []
 
 

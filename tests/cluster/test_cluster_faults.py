@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+from in_process_cli import run_on
 
 from cli.faults import az_rules
 from local.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
@@ -62,7 +63,7 @@ def test_a_single_cut_link_costs_no_election(cluster: LocalCluster, clients: dic
     while time.monotonic() < end:
         writer.put_item(TableName=TABLE, Item={"pk": {"S": "during"}})
     assert terms(cluster) == before
-    status = cluster.command("status").stdout
+    status = run_on(cluster, "status").out
     assert "warning: fault injection is on in n1, n2, n3" in status
     assert "fault on n1: one-way: to node n2: silence" in status
 
@@ -148,30 +149,28 @@ def test_a_wrong_token_breaks_nothing(cluster: LocalCluster, clients: dict[str, 
 
 def test_a_node_that_is_told_to_kill_itself(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
     record = cluster.record("n2")
-    assert "restart it with: " in cluster.command("fault", "kill", "n2").stdout
+    assert "restart it with: " in run_on(cluster, "fault", "kill", "n2").out
     assert cluster.exit_status("n2", record) == -signal.SIGKILL
     cluster.supervisor.stop_one("n2")
     cluster.start_process("n2")
 
 
 def test_faults_by_command(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
-    done = cluster.command("fault", "delay", "n1", "n2", "--ms", "20", "--jitter-ms", "5", "--for", "30")
-    assert "n1: to node n2: 20 ms later and up to 5 ms more (expires in 30 s)" in done.stdout, done
-    assert "n2: to node n1: 20 ms later" in done.stdout
-    assert cluster.command("fault", "slow-disk", "n3", "--ms", "10").returncode == 0
-    faults = [
-        text for node in json.loads(cluster.command("status", "--json").stdout)["nodes"] for text in node["faults"]
-    ]
+    done = run_on(cluster, "fault", "delay", "n1", "n2", "--ms", "20", "--jitter-ms", "5", "--for", "30")
+    assert "n1: to node n2: 20 ms later and up to 5 ms more (expires in 30 s)" in done.out, done
+    assert "n2: to node n1: 20 ms later" in done.out
+    assert run_on(cluster, "fault", "slow-disk", "n3", "--ms", "10").code == 0
+    faults = [text for node in json.loads(run_on(cluster, "status", "--json").out)["nodes"] for text in node["faults"]]
     assert len(faults) == 3
-    assert "every sync takes 10 ms longer" in cluster.command("fault", "list").stdout
-    assert cluster.command("fault", "clear").stdout == "cleared faults on: n1, n2, n3\n"
-    assert cluster.command("fault", "list").stdout == "no active faults\n"
-    assert "n3: the process was stopped for 200 ms" in cluster.command("fault", "pause", "n3", "--for", "0.2").stdout
+    assert "every sync takes 10 ms longer" in run_on(cluster, "fault", "list").out
+    assert run_on(cluster, "fault", "clear").out == "cleared faults on: n1, n2, n3\n"
+    assert run_on(cluster, "fault", "list").out == "no active faults\n"
+    assert "n3: the process was stopped for 200 ms" in run_on(cluster, "fault", "pause", "n3", "--for", "0.2").out
     for arguments, said in {
         ("cut", "n1", "zz"): "node 'zz' not found",
         ("cut", "r1", "r2"): "there is no link between r1 and r2",
         ("az", "az-x"): "AZ 'az-x' not found",
     }.items():
-        refused = cluster.command("fault", *arguments)
-        assert (refused.returncode, said in refused.stderr) == (2, True), refused
-        assert "next: " in refused.stderr
+        refused = run_on(cluster, "fault", *arguments)
+        assert (refused.code, said in refused.err) == (2, True), refused
+        assert "next: " in refused.err

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 from prometheus_client.parser import text_string_to_metric_families
 
 from local.harness.cluster import LocalCluster
@@ -30,9 +31,9 @@ KEY = {"pk": {"S": "a"}}
 @pytest.mark.fast
 def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalCluster) -> None:
     shared_cluster.wait_spread()
-    shown = shared_cluster.command("status", "--json")
-    assert shown.returncode == 0, shown.stderr
-    status = json.loads(shown.stdout)
+    shown = run_on(shared_cluster, "status", "--json")
+    assert shown.code == 0, shown.err
+    status = json.loads(shown.out)
     assert status["healthy"] is True
     assert {node["id"]: (node["az"], node["up"]) for node in status["nodes"]} == {
         "n1": ("az-a", True),
@@ -57,11 +58,11 @@ def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalC
 
 @pytest.mark.fast
 def test_status_as_a_table_shows_the_same(shared_cluster: LocalCluster) -> None:
-    shown = shared_cluster.command("status")
-    assert shown.returncode == 0, shown.stderr
+    shown = run_on(shared_cluster, "status")
+    assert shown.code == 0, shown.err
     for text in ("partition", "leader", "term", "commit", "applied", "lag", "0 catalog", "3 of 3 nodes up"):
-        assert text in shown.stdout
-    assert shared_cluster.endpoint() in shown.stdout
+        assert text in shown.out
+    assert shared_cluster.endpoint() in shown.out
 
 
 @pytest.mark.fast
@@ -71,14 +72,14 @@ def test_transactions_are_shown_by_the_command_and_the_console(
     table = new_table()
     puts = [{"Put": {"TableName": table, "Item": {"pk": {"S": f"of-many-{number}"}}}} for number in range(20)]
     dynamodb.transact_write_items(TransactItems=puts)
-    shown = shared_cluster.command("transactions", "--json")
-    assert shown.returncode == 0, shown.stderr
-    known = json.loads(shown.stdout)
+    shown = run_on(shared_cluster, "transactions", "--json")
+    assert shown.code == 0, shown.err
+    known = json.loads(shown.out)
     assert (known["open"], known["silent"]) == ([], {})
     last = known["ended"][0]
     assert (last["ending"], last["partitions"]) == ("committed", [1, 2, 3, 4, 5, 6])
     assert last["tables"] == [table]
-    assert last["id"] in shared_cluster.command("transactions").stdout
+    assert last["id"] in run_on(shared_cluster, "transactions").out
     own = shared_cluster.settings.routers[0]
     page = f"http://{own.http_host}:{own.metrics_port}/"
     with urllib.request.urlopen(page, timeout=5) as answer:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from counting_writer import ITEMS, TABLE, Writer
+from in_process_cli import run_on
 
 from chaos.targets.base import LAG_ENTRIES_MAX
 from local.harness.clients import make_table
@@ -28,7 +29,7 @@ def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
     made = make_cluster(
         nodes=5,
         routers=2,
-        overrides={"partitions": {"count": 3}, "replication": {"append_window_entries": 64, "log_entries_kept": 200}},
+        overrides={"partitions": {"count": 3}, "replication": {"append_window_entries": 16, "log_entries_kept": 16}},
     )
     make_table(made.dynamodb(), TABLE)
     made.wait_whole()
@@ -67,8 +68,8 @@ def movable(cluster: LocalCluster, *, leads: bool) -> tuple[int, str, str]:
 
 def start_move(cluster: LocalCluster, partition: int, source: str, target: str) -> set[str]:
     wanted = (set(replicas_of(cluster, partition)) - {source}) | {target}
-    done = cluster.command("partition", "move", str(partition), "--to", ",".join(sorted(wanted)))
-    assert done.returncode == 0, done.stderr
+    done = run_on(cluster, "partition", "move", str(partition), "--to", ",".join(sorted(wanted)))
+    assert done.code == 0, done.err
     return wanted
 
 
@@ -99,7 +100,6 @@ def check_gone(cluster: LocalCluster, node: str, partition: int) -> None:
     cluster.start_process(node)
 
 
-@pytest.mark.fast
 def test_a_follower_moves_under_writes(cluster: LocalCluster, writer: Writer) -> None:
     partition, source, target = movable(cluster, leads=False)
     wait_moved(cluster, partition, start_move(cluster, partition, source, target))
@@ -141,9 +141,9 @@ def test_a_move_to_a_dead_node_is_taken_back(cluster: LocalCluster, writer: Writ
         timeout_s=MOVE_TIMEOUT_S,
         what="the group knows its learner",
     )
-    assert f"partition {partition} is being moved to" in cluster.command("status").stdout
-    back = cluster.command("partition", "move", str(partition), "--to", ",".join(sorted(before)))
-    assert back.returncode == 0, back.stderr
+    assert f"partition {partition} is being moved to" in run_on(cluster, "status").out
+    back = run_on(cluster, "partition", "move", str(partition), "--to", ",".join(sorted(before)))
+    assert back.code == 0, back.err
     wait_moved(cluster, partition, before)
     cluster.start_process(target)
     cluster.wait_whole(lag_entries_max=LAG_ENTRIES_MAX)
@@ -161,6 +161,6 @@ def test_a_move_to_a_dead_node_is_taken_back(cluster: LocalCluster, writer: Writ
     ],
 )
 def test_a_move_that_cannot_be_says_why(cluster: LocalCluster, arguments: tuple[str, ...], reason: str) -> None:
-    done = cluster.command("partition", "move", *arguments)
-    assert done.returncode == 1
-    assert reason in done.stderr
+    done = run_on(cluster, "partition", "move", *arguments)
+    assert done.code == 1
+    assert reason in done.err

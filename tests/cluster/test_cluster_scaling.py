@@ -47,6 +47,13 @@ def trizone(data: Path, *words: str, status: int = 0) -> str:
     return done.stdout + done.stderr
 
 
+def printed_by(data: Path, *words: str) -> str:
+    """Like `trizone`, but within this process, for a command that starts none."""
+    ended = run_trizone(*words, "--data", data)
+    assert ended.code == 0, f"{' '.join(words)}: {ended.out}{ended.err}"
+    return ended.out + ended.err
+
+
 def refusal(data: Path, *words: str) -> str:
     ended = run_trizone(*words, "--data", data)
     assert ended.code in (1, 2), ended.out
@@ -75,9 +82,9 @@ def test_a_cluster_grows_and_shrinks_without_a_failed_request(cluster: LocalClus
     with Writer(cluster.dynamodb()) as writer:
         assert "node n4 has joined" in trizone(data, "node", "add")
         assert nodes_of(data)["n4"]["replicas"] == 1
-        assert "moves done" in trizone(data, "node", "drain", "n1")
+        assert "moves done" in printed_by(data, "node", "drain", "n1")
         assert [nodes_of(data)[name]["replicas"] for name in ("n1", "n4")] == [0, 3]
-        assert "node n1 was removed" in trizone(data, "node", "remove", "n1")
+        assert "node n1 was removed" in printed_by(data, "node", "remove", "n1")
     assert writer.acknowledged
     assert writer.failures == []
     writer.check(cluster.dynamodb())

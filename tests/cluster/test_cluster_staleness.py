@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 
 from local.harness.cluster import LocalCluster
 
@@ -56,8 +57,8 @@ def put(client: Any, name: str) -> float:
 def test_plain_reads_are_stale_for_as_long_as_was_asked_and_strong_ones_never(
     shared_cluster: LocalCluster, client: Any
 ) -> None:
-    ended = shared_cluster.command("replica", "delay", "3000")
-    assert (ended.returncode, ended.stdout) == (
+    ended = run_on(shared_cluster, "replica", "delay", "3000")
+    assert (ended.code, ended.out) == (
         0,
         "eventually consistent reads lag behind writes by at least 3000 ms\n",
     )
@@ -74,13 +75,13 @@ def test_plain_reads_are_stale_for_as_long_as_was_asked_and_strong_ones_never(
             time.sleep(0.05)
         assert time.monotonic() - began_at >= 3.0
     finally:
-        ended = shared_cluster.command("replica", "delay", "--setting")
-        assert (ended.returncode, ended.stdout) == (0, "no delay\n")
+        ended = run_on(shared_cluster, "replica", "delay", "--setting")
+        assert (ended.code, ended.out) == (0, "no delay\n")
 
 
 def test_writes_that_wait_are_in_the_index_when_they_are_answered(shared_cluster: LocalCluster, client: Any) -> None:
-    ended = shared_cluster.command("index", "wait", "2500")
-    assert (ended.returncode, ended.stdout) == (0, "writes wait at most 2500 ms for global index updates\n")
+    ended = run_on(shared_cluster, "index", "wait", "2500")
+    assert (ended.code, ended.out) == (0, "writes wait at most 2500 ms for global index updates\n")
     try:
         for number in range(30):
             put(client, f"waited {number}")
@@ -92,21 +93,21 @@ def test_writes_that_wait_are_in_the_index_when_they_are_answered(shared_cluster
             )
             assert found["Count"] == 1
     finally:
-        ended = shared_cluster.command("index", "wait", "0")
-        assert (ended.returncode, ended.stdout) == (0, "writes do not wait\n")
+        ended = run_on(shared_cluster, "index", "wait", "0")
+        assert (ended.code, ended.out) == (0, "writes do not wait\n")
 
 
 def test_a_wait_that_no_client_would_sit_out_is_refused(shared_cluster: LocalCluster) -> None:
-    ended = shared_cluster.command("index", "wait", "3000")
-    assert ended.returncode == 2
-    assert "must be less than timeouts.operation_ms" in ended.stderr
-    assert shared_cluster.command("replica", "delay").returncode == 2
+    ended = run_on(shared_cluster, "index", "wait", "3000")
+    assert ended.code == 2
+    assert "must be less than timeouts.operation_ms" in ended.err
+    assert run_on(shared_cluster, "replica", "delay").code == 2
 
 
 def test_both_are_settings_too(make_cluster: Callable[..., LocalCluster]) -> None:
     cluster = make_cluster(overrides={"replication": {"replica_delay_ms": 30_000}, "timeouts": {"index_wait_ms": 2000}})
     client = with_table(cluster)
-    assert cluster.command("index", "delay", "500").returncode == 0
+    assert run_on(cluster, "index", "delay", "500").code == 0
     waited_s = []
     for number in range(3):
         began_at = put(client, f"late {number}")

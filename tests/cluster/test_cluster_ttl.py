@@ -13,6 +13,7 @@ from itertools import count
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 
 from local.harness.cluster import LocalCluster
 from local.harness.settings import HOST
@@ -65,10 +66,10 @@ def keys(client: Any, table: str, **options: Any) -> set[str]:
 
 
 def sweep(cluster: LocalCluster) -> int:
-    ended = cluster.command("ttl", "sweep")
-    assert ended.returncode == 0, ended.stderr
-    found = re.fullmatch(r"(\d+) expired items? deleted\n", ended.stdout)
-    assert found is not None, ended.stdout
+    ended = run_on(cluster, "ttl", "sweep")
+    assert ended.code == 0, ended.err
+    found = re.fullmatch(r"(\d+) expired items? deleted\n", ended.out)
+    assert found is not None, ended.out
     return int(found[1])
 
 
@@ -175,9 +176,9 @@ def test_a_sweep_that_misses_a_node_says_so(cluster: LocalCluster, client: Any) 
         put(client, table, str(key), number(int(time.time()) - HOUR_S))
     cluster.kill("n3")
     try:
-        ended = cluster.command("ttl", "sweep")
-        assert ended.returncode == 1
-        assert "no response from n3 (unavailable)" in ended.stderr
+        ended = run_on(cluster, "ttl", "sweep")
+        assert ended.code == 1
+        assert "no response from n3 (unavailable)" in ended.err
     finally:
         cluster.start_process("n3")
     cluster.wait_whole()

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
+from in_process_cli import run_on
 
 from dynamo.keys import KeyAttribute, KeySchema
 from local.harness.cluster import LocalCluster
@@ -55,7 +56,7 @@ def test_partitions_split_by_throttling_and_by_size_up_to_the_limit(make_cluster
     clients = [cluster.dynamodb(router=number) for number in range(2)]
     for name in ("hot", "large"):
         create(clients[0], name)
-    assert cluster.command("throttle", "on", "hot").returncode == 0
+    assert run_on(cluster, "throttle", "on", "hot").code == 0
     keys, busiest = cycle(keys_of_one_range(21)), [0.0]
 
     def write_hot_range() -> list[int]:
@@ -78,4 +79,4 @@ def test_partitions_split_by_throttling_and_by_size_up_to_the_limit(make_cluster
         lambda: not any(one.awaits_placement for one in cluster.layout().partitions), timeout_s=40, what="placed"
     )
     assert all(one.size_bytes for one in leaders(cluster))
-    assert "partitions.count_max is 4" in cluster.command("partition", "split", "1").stderr
+    assert "partitions.count_max is 4" in run_on(cluster, "partition", "split", "1").err

@@ -6,11 +6,16 @@ import threading
 from typing import Any
 
 TABLE = "things"
-ITEMS = 400
+ITEMS = 150
+# Without a pause, the writer takes a whole core from the change that the test waits for.
+PAUSE_S = 0.02
 
 
 class Writer:
-    """Puts ascending numbers under many keys, and remembers what was acknowledged."""
+    """Puts ascending numbers under many keys, and remembers what was acknowledged.
+
+    It writes every key once at full speed, and then pauses between writes.
+    """
 
     def __init__(self, client: Any) -> None:
         self.acknowledged: dict[str, int] = {}
@@ -29,7 +34,7 @@ class Writer:
 
     def _run(self) -> None:
         number = 0
-        while not self._stops.is_set():
+        while not self._stops.wait(PAUSE_S if number >= ITEMS else 0):
             number += 1
             key = str(number % ITEMS)
             try:

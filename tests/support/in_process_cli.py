@@ -14,11 +14,14 @@ from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from functools import cache
 from itertools import chain
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from typer.main import get_command
 
 from cli import main
+
+if TYPE_CHECKING:
+    from local.harness.cluster import LocalCluster
 
 EXAMPLE = "Example: "
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -51,6 +54,11 @@ def run_trizone(*arguments: object) -> Ended:
         stream.seek(0)
         said.append(_COLOUR.sub("", stream.read()))
     return Ended(code if isinstance(code, int) else 0, *said)
+
+
+def run_on(cluster: LocalCluster, *arguments: object) -> Ended:
+    """`trizone ARGUMENTS... --data ...`. For a command that starts processes, use `cluster.command` instead."""
+    return run_trizone(*arguments, "--data", cluster.data)
 
 
 @dataclass(frozen=True)

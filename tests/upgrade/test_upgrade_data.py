@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from in_process_cli import run_trizone
 from upgrade_contents import answers_of, client_of
 from upgrade_folders import HERE, addresses_of_our_own, trizone, unpack
 
@@ -24,6 +25,12 @@ RELEASED_FORMATS = (5, 11, 14)
 CASES = [pytest.param(RELEASED_FORMATS[0], marks=pytest.mark.fast), *RELEASED_FORMATS[1:]]
 
 
+def run_in_process(data: Path, *words: str) -> None:
+    """For a command that starts no process."""
+    ended = run_trizone(*words, "--data", data)
+    assert ended.code == 0, ended
+
+
 @pytest.mark.parametrize("storage_format", CASES)
 def test_a_folder_of_an_earlier_version_answers_as_it_did(storage_format: int, tmp_path: Path) -> None:
     data = tmp_path / "data"
@@ -35,12 +42,12 @@ def test_a_folder_of_an_earlier_version_answers_as_it_did(storage_format: int, t
             for question, answer in expected.items():
                 assert found[question] == answer, question
             if storage_format != RELEASED_FORMATS[0]:
-                trizone(data, "upgrade", "finish")
+                run_in_process(data, "upgrade", "finish")
                 for partition in ("1", "2"):
-                    trizone(data, "partition", "split", partition)
+                    run_in_process(data, "partition", "split", partition)
             # A node also recovers from a crash after this version has written to its old data.
-            trizone(data, "kill", "n1")
+            run_in_process(data, "kill", "n1")
             trizone(data, "start", "n1")
             assert json.loads(json.dumps(answers_of(client_of))) == found
         finally:
-            trizone(data, "down")
+            run_in_process(data, "down")
