@@ -35,10 +35,10 @@ name: short
 about: Kills the leader of a partition, then cuts another one off from everybody.
 seconds: 9
 workload:
-  registers: {}
-  counters: {}
-  sets: {}
-  bank: {}
+  registers: {clients: 4}
+  counters: {clients: 2}
+  sets: {clients: 2}
+  bank: {clients: 2}
   eventual: {each: 1}
   probes: {}
 faults:
@@ -126,7 +126,7 @@ def test_a_promise_that_is_not_kept_fails_the_run_and_keeps_the_logs(tmp_path: P
 )
 def test_an_interrupted_run_heals_and_leaves_nothing(tmp_path: Path, number: signal.Signals, is_early: bool) -> None:
     path = tmp_path / "short.yaml"
-    restoring = SCENARIO.replace("  sets: {}", "  transfers: {clients: 1}\n  backups: {every_ms: 2000}")
+    restoring = SCENARIO.replace("  sets: {clients: 2}", "  transfers: {clients: 1}\n  backups: {every_ms: 2000}")
     path.write_text(restoring.replace("seconds: 9", "seconds: 60") % UNREACHABLE_MS)
     command = [sys.executable, "-m", "chaos", "run", str(path), "--seed", "7", "--report", str(tmp_path / "report")]
     log = (tmp_path / "output").open("wb")
