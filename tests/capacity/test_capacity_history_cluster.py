@@ -116,7 +116,6 @@ def db(cluster):
     empty(cluster)
 
 
-@pytest.mark.fast
 def test_routers_add_up_and_the_hidden_table_stays_out_of_sight(cluster, db):
     create(db, "orders")
     write(db, "orders", "aab")

@@ -111,7 +111,6 @@ def refusal(operation: Callable[..., Any], *arguments: Any, **request: Any) -> s
     return "{Code}: {Message}".format(**caught.value.response["Error"])
 
 
-@pytest.mark.fast
 def test_concurrent_changes_are_all_kept_and_described(cluster: LocalCluster) -> None:
     here = Region(cluster, "us-east-1").create()
     scaling = here.scaling
@@ -195,6 +194,7 @@ def test_bad_requests_are_refused_and_change_nothing(cluster: LocalCluster) -> N
     assert here.targets() == before
 
 
+@pytest.mark.fast
 def test_permissions_are_enforced_and_recorded(cluster: LocalCluster) -> None:
     here = Region(cluster, "us-west-2").create()
     arn = here.register(READS, Tags={"locked": "yes"})

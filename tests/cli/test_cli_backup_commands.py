@@ -100,7 +100,6 @@ def test_mistakes_are_named(person: Person, words: list[str], said: str) -> None
     assert said in person.run(*words, code=2).err
 
 
-@pytest.mark.fast
 def test_a_table_comes_back_as_it_was(person: Person) -> None:
     assert "7-day" in person.run("recovery", "Orders", "on", "--days", 7).out
     before_s = time.time()

@@ -11,7 +11,7 @@ from pynamodb.exceptions import DoesNotExist, PutError
 from pynamodb.indexes import AllProjection, GlobalSecondaryIndex, KeysOnlyProjection, LocalSecondaryIndex
 from pynamodb.models import Model
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+pytestmark = pytest.mark.cluster
 
 FOLLOW_TIMEOUT_S = 20.0
 

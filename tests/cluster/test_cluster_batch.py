@@ -9,7 +9,7 @@ import pytest
 from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+pytestmark = pytest.mark.cluster
 
 
 def test_what_no_partition_can_serve_comes_back_unprocessed(make_cluster: Callable[..., LocalCluster]) -> None:

@@ -65,6 +65,7 @@ def stored_items(cluster):
     return {item["secret-name"]["S"]: item["v"]["S"] for item in items}
 
 
+@pytest.mark.fast
 def test_a_node_that_was_down_catches_up_without_writing_plaintext(cluster):
     assert files_with_plaintext(cluster, "n3") == []
 

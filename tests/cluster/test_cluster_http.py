@@ -279,6 +279,7 @@ class Fuzz:
         return name, encoded
 
 
+@pytest.mark.slow
 def test_names_keys_and_values_of_any_content_are_answered(shared_cluster: LocalCluster, table: str) -> None:
     seed = int(os.environ.get("TRIZONE_SEED") or 1)
     print(f"TRIZONE_SEED={seed}")

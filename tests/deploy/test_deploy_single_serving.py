@@ -83,7 +83,6 @@ def port(tmp_path: Path) -> Iterator[int]:
 
 
 @pytest.mark.cluster
-@pytest.mark.fast
 def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> None:
     old_file, link, endpoint = tmp_path / "shared-local-instance.db", tmp_path / "state/data", f"http://{HOST}:{port}"
     old_file.write_text("SQLite")
@@ -107,6 +106,7 @@ def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> 
 
 
 @pytest.mark.cluster
+@pytest.mark.fast
 def test_the_port_opens_after_the_seed_and_a_stop_deletes_the_data(tmp_path: Path, port: int) -> None:
     with started(tmp_path, port) as process:
         read_until(process, "router r1 is serving")

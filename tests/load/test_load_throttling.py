@@ -212,7 +212,7 @@ def test_initial_items_wait_for_capacity_while_there_is_progress() -> None:
 
 
 @pytest.mark.cluster
-@pytest.mark.parametrize("via", [pytest.param("http", marks=pytest.mark.fast), "sdk"])
+@pytest.mark.parametrize("via", ["http", "sdk"])
 def test_a_throttled_run_loses_nothing_and_keeps_its_table_for_trizone_keys(
     shared_cluster: LocalCluster, tmp_path: Path, via: str
 ) -> None:

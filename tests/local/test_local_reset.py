@@ -92,7 +92,6 @@ def enable_recovery(db: Any, table: str) -> None:
     db.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
 
 
-@pytest.mark.fast
 def test_the_next_test_can_reuse_names_and_tokens(cluster: LocalCluster, db: Any, resetter: Resetter) -> None:
     streams, workers = cluster.client("dynamodbstreams"), cluster.log_text("r1").count("worker_started")
     with dax_client(cluster, retries=True) as dax:

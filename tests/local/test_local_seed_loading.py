@@ -41,7 +41,6 @@ def regions(root: ClusterFolder, tmp_path_factory: pytest.TempPathFactory) -> It
         yield running
 
 
-@pytest.mark.fast
 def test_a_seed_is_usable_on_return_and_a_second_load_changes_nothing(
     root: ClusterFolder, regions: LocalRegions, tmp_path: Path
 ) -> None:
@@ -97,6 +96,7 @@ def test_a_failed_load_is_finished_by_the_next(root: ClusterFolder, regions: Loc
     assert unfinished_seed(root) == ()
 
 
+@pytest.mark.fast
 def test_a_single_cluster_is_seeded_in_the_remembered_region(shared_cluster: LocalCluster, tmp_path: Path) -> None:
     folder = ClusterFolder(tmp_path)
     shutil.copy(ClusterFolder(shared_cluster.data).settings_path, folder.settings_path)

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.cluster
 EAST, WEST = "us-east-1", "us-west-2"
 
 
+@pytest.mark.fast
 def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) -> None:
     seed = tmp_path / "orders.json"
     seed.write_text(json.dumps(ORDERS))

@@ -132,7 +132,6 @@ def next_second() -> int:
     return second
 
 
-@pytest.mark.fast
 def test_a_backup_is_of_the_moment_of_its_request_however_long_it_takes(user: User) -> None:
     make_table(user.db, "moment")
     rng = random.Random(1)
@@ -197,6 +196,7 @@ def test_indexes_are_whole_when_the_table_is_active(user: User) -> None:
     )
 
 
+@pytest.mark.fast
 def test_lists_have_pages_bounds_and_regions(user: User) -> None:
     make_table(user.db, "listed")
     first, second, last = user.backup("listed"), next_second(), user.backup("listed")

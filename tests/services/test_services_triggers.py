@@ -147,7 +147,6 @@ def user(cluster: LocalCluster, mock: Mock) -> Iterator[User]:
         user.functions.delete_event_source_mapping(UUID=mapping["UUID"])
 
 
-@pytest.mark.fast
 def test_the_life_of_a_mapping(user: User, mock: Mock) -> None:
     client = user.functions
     user.put(0)

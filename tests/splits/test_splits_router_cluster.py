@@ -18,7 +18,7 @@ from in_process_cli import run_trizone
 from local.harness.cluster import LocalCluster
 from local.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+pytestmark = pytest.mark.cluster
 
 TABLE = "splitting"
 KEYS_EACH = 12
