@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+import structlog
 from property_tests import register_profiles
 
 from runtime import compiled, root_key
@@ -29,6 +30,9 @@ if os.environ.get(compiled.VARIABLE) == "1":
     assert compiled.form() == compiled.COMPILED, compiled.describe()
 
 register_profiles()
+# By default, structlog draws each logged exception with rich, which takes a third of a second.
+_RENDERER = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
+structlog.configure(processors=[*structlog.get_config()["processors"][:-1], _RENDERER])
 
 LOG_LINES_SHOWN = 12
 # Saving the capacity history adds a table and log entries at arbitrary moments, which tests that count them would see.
