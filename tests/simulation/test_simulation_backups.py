@@ -16,7 +16,7 @@ from simulation.workloads.backups import Backups
 from simulation.world import Violation
 from wire import data_pb2, log_pb2
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("services/backups")]
 
 
 def test_a_transaction_counts_at_its_commit_time_and_a_cancelled_one_never() -> None:
@@ -37,12 +37,6 @@ def test_a_refused_write_is_none() -> None:
     assert not replay.writes[7]
 
 
-def test_restored_tables_are_what_the_logs_say() -> None:
-    report = run_seed(9, only="backups")
-    assert not report.violation
-    assert report.restores > 1
-
-
 def test_a_seed_gives_the_same_run_in_another_process() -> None:
     command = [sys.executable, "-m", "simulation", "--backups", "--seed", "3"]
     environment = {**os.environ, "PYTHONHASHSEED": "4242"}
@@ -61,9 +55,10 @@ def ended() -> Iterator[Run]:
         run.end()
 
 
-def test_a_table_of_another_moment_is_noticed(ended: Run) -> None:
+def test_restored_tables_match_the_logs_and_a_table_of_another_moment_is_noticed(ended: Run) -> None:
     (workload,) = ended.workloads
     assert isinstance(workload, Backups)
+    assert len(workload.restored) > 1
     *_, last = workload.restored
     workload.restored[last] = min(workload.restored.values())
     with pytest.raises(Violation, match=f"{last} has .* the logs at"):

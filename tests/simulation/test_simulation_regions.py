@@ -15,7 +15,11 @@ from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.simulation,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("services/global_tables", together=True),
+]
 
 
 @pytest.fixture(scope="module")

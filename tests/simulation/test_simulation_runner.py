@@ -1,4 +1,7 @@
-"""The runner of many seeds: all cores, outcomes in order, a violation by its seed, nothing left behind."""
+"""The runner of many seeds: all cores, outcomes in order, a violation by its seed, nothing left behind.
+
+Where the kind of run does not matter, these tests simulate DAX, whose runs are the shortest.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ from rich.console import Console
 
 from local.processes import usable_cores
 from simulation import __main__, pool
+from simulation.kinds import ROTATION
 from simulation.outcome import Outcome, Totals, parse_outcome
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines
@@ -34,7 +38,7 @@ DYING = (
     "import os, sys; from simulation import worker; seen = []; original = worker.run\n"
     "def run(seed, **_):\n"
     "    if seed == 3: os.kill(os.getpid(), 9)\n"
-    "    return original(seed)\n"
+    "    return original(seed, only='dax')\n"
     "worker.run = run; worker.main()"
 )
 
@@ -43,7 +47,7 @@ DYING = (
 UNDECIDING = (
     "from simulation import run; original = run.run_seed\n"
     "def run_seed(seed, **_):\n"
-    "    report = original(seed)\n"
+    "    report = original(seed, only='dax')\n"
     "    report.undecided += seed == 2\n"
     "    return report\n"
     "run.run_seed = run_seed; from simulation.worker import main; main()"
@@ -71,10 +75,10 @@ def test_an_outcome_survives_its_line() -> None:
 
 
 def test_outcomes_come_in_the_order_of_the_seeds_and_say_what_a_run_here_says() -> None:
-    with Pool(2) as workers:
+    with Pool(2, ["dax"]) as workers:
         outcomes = list(workers.run(iter(range(1, 4)), always))
     assert [outcome.seed for outcome in outcomes] == [1, 2, 3]
-    report = run_seed(3)
+    report = run_seed(3, only="dax")
     assert (outcomes[2].digest, outcomes[2].counts["events"]) == (report.digest, report.events)
 
 
@@ -121,7 +125,7 @@ def test_a_mixed_batch_names_the_kind_of_a_failed_seed(
 
 
 def test_a_mixed_batch_that_misses_a_kind_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
-    assert __main__.main(["--mixed", "--seeds", "1"]) == 1
+    assert __main__.main(["--mixed", "--first", str(ROTATION.index("dax")), "--seeds", "1"]) == 1
     output = capsys.readouterr().out
     assert "0 violations" in output
     assert "too few seeds: at least 13 are needed to cover every kind of run" in output
@@ -141,7 +145,7 @@ def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> Non
 
 
 def test_a_time_limit_ends_the_run_and_says_how_many_seeds_fitted(capsys: pytest.CaptureFixture[str]) -> None:
-    assert __main__.main(["--seeds", "100000", "--seconds", "2"]) == 0
+    assert __main__.main(["--dax", "--seeds", "100000", "--seconds", "2"]) == 0
     assert " of 100000 (time limit reached) (1 to " in capsys.readouterr().out
 
 

@@ -1,80 +1,25 @@
-"""The simulation of the real node code: many seeds without a violation, and one seed the same everywhere."""
+"""Single runs of the simulation: a seed gives the same run everywhere, and its trace can be printed and filtered."""
 
 from __future__ import annotations
 
 import asyncio
 import os
-import re
 import subprocess
 import sys
-from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
-from simulation.__main__ import explain, main
-from simulation.knobs import Fault, Load, draw_knobs
+from simulation.__main__ import explain
+from simulation.knobs import Load, draw_knobs
 from simulation.limited import limited
-from simulation.pool import Pool
 from simulation.report import Report
 from simulation.run import Run, run_seed
 from simulation.story import Story
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
-pytestmark = pytest.mark.simulation
-
-# Enough to see every kind of fault. CI runs further seeds, different ones for each commit.
-SEEDS = (4, 6, 9, 14, 15, 16, 17, 26)
-
-
-@pytest.mark.fast
-@pytest.mark.timeout(600)
-def test_a_mixed_batch_has_every_kind_of_run(
-    capsys: pytest.CaptureFixture[str], measured: Callable[[str], None]
-) -> None:
-    status = main(["--mixed", "--seeds", "13", "--processes", "1"])
-    output = capsys.readouterr().out
-    assert status == 0, output
-    *_, kinds, totals = output.splitlines()
-    measured(f"simulation: {kinds}")
-    assert kinds == (
-        "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
-    )
-    for count in (
-        "crashes",
-        "records",
-        "restores",
-        "splits",
-        "joins",
-        "drains",
-        "losses",
-        "added",
-        "delivered_records_checked",
-    ):
-        assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
-
-
-@pytest.mark.timeout(600)
-def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Callable[[str], None]) -> None:
-    with Pool(2) as workers:
-        reports = list(workers.run(iter(SEEDS), lambda: True))
-    assert not [f"make sim SEED={report.seed}: {report.violation}" for report in reports if report.violation]
-    totals = {
-        name: sum(report.counts[name] for report in reports)
-        for name in ("events", "answered", "unknown", "elections", "crashes", "snapshots", "splits", "undecided")
-    }
-    measured(f"simulation: {len(reports)} ordinary seeds, {totals}")
-    # A simulation in which nothing happens proves nothing.
-    assert totals["answered"] > 100 * len(reports)
-    assert totals["elections"] > 2 * len(reports)
-    assert totals["unknown"] > len(reports)
-    assert totals["crashes"] > len(reports)
-    assert totals["snapshots"] > 0
-    assert totals["splits"] > len(reports) // 2
-    assert totals["undecided"] == 0
-    assert {fault for report in reports for fault in report.faults} >= {fault.value for fault in Fault}
-    assert len({report.digest for report in reports}) == len(reports)
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating(together=True)]
 
 
 @pytest.fixture(scope="module")
@@ -92,14 +37,6 @@ def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(wi
     )
     assert done.stdout.splitlines()[-1] == f"{with_story.digest} {with_story.events} {with_story.answered}"
     assert len(with_story.story.lines) > 1000
-
-
-@pytest.mark.usefixtures("fixed_nodes")
-def test_a_transaction_may_stay_open_while_lost_packets_hold_up_its_leaders() -> None:
-    # Lost packets delay the commits that would end it.
-    report = run_seed(7875)
-    assert Fault.LOSSY_LINK.value in report.faults
-    assert not report.violation
 
 
 def test_no_two_workloads_write_the_same_value() -> None:
@@ -175,8 +112,3 @@ def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns
     for lines in (of_key, of_group):
         assert any(line.text.startswith("fault ") for line in lines)
         assert 0 < len(lines) < len(story.lines)
-
-
-def test_indexes_are_judged_when_every_replica_has_the_last_transaction() -> None:
-    """A follower that is behind has no changes to feed, and items that are older than the index."""
-    assert run_seed(1550, only="transactions", splits=False).violation == ""

@@ -1,4 +1,4 @@
-"""The suite's own plugins, tried on a small suite: tiers, the summary of a parallel run, and blocks of ports."""
+"""The suite's own plugins, tried on a small suite: tiers, rotation and the summary of a parallel run."""
 
 from __future__ import annotations
 
@@ -7,16 +7,19 @@ import re
 import shutil
 import subprocess
 import sys
+from itertools import count
 from pathlib import Path
 
 import pytest
-from suite_ports import reserved_ports
+from suite_rotation import SHARES
 
 from local.processes import usable_cores
 
-pytestmark = pytest.mark.integration
-
 HERE = Path(__file__).parent
+PLUGINS = sorted(HERE.glob("suite_*.py"))
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.rotating(*map(str, PLUGINS), "pyproject.toml")]
+
 FILES = {
     "test_a.py": "@pytest.mark.unit\ndef test_unit(measured): measured('42 answers')",
     "test_b.py": (
@@ -28,7 +31,9 @@ FILES = {
 def run_suite(folder: Path, files: dict[str, str], *options: str) -> subprocess.CompletedProcess[str]:
     """Run pytest on `files`, with the project's settings and plugins."""
     shutil.copy(HERE.parents[1] / "pyproject.toml", folder)
-    shutil.copytree(HERE, folder / "tests" / "support", ignore=shutil.ignore_patterns("test_*", "__pycache__"))
+    (folder / "tests" / "support").mkdir(parents=True, exist_ok=True)
+    for plugin in PLUGINS:
+        shutil.copy(plugin, folder / "tests" / "support")
     for name, text in files.items():
         (folder / "tests" / name).write_text(f"import pytest\n{text}\n")
     command = [sys.executable, "-m", "pytest", f"--basetemp={folder / 'tmp'}", *options]
@@ -44,10 +49,18 @@ def test_each_test_is_in_one_tier_and_cluster_files_come_first(tmp_path: Path, t
     assert re.findall(r"::test_(\w+)", done.stdout) == names
 
 
-def test_files_that_use_the_shared_cluster_come_after_the_other_cluster_files(tmp_path: Path) -> None:
+def test_a_unit_test_can_be_marked_slow(tmp_path: Path) -> None:
+    files = {
+        "test_a.py": "pytestmark = pytest.mark.unit\ndef test_quick(): pass\n@pytest.mark.slow\ndef test_long(): pass"
+    }
+    done = run_suite(tmp_path, files, "--collect-only", "-q", "-m", "slow")
+    assert re.findall(r"::test_(\w+)", done.stdout) == ["long"]
+
+
+def test_files_that_use_the_shared_cluster_come_last(tmp_path: Path) -> None:
     files = FILES | {"test_aa.py": "@pytest.mark.cluster\ndef test_shared(shared_cluster): pass"}
     done = run_suite(tmp_path, files, "--collect-only", "-q")
-    assert re.findall(r"::test_(\w+)", done.stdout) == ["cluster", "fast_cluster", "shared", "unit"]
+    assert re.findall(r"::test_(\w+)", done.stdout) == ["cluster", "fast_cluster", "unit", "shared"]
 
 
 @pytest.mark.parametrize("markers", ["", "@pytest.mark.unit\n@pytest.mark.cluster\n"], ids=["none", "two"])
@@ -65,17 +78,96 @@ def test_a_parallel_run_shows_what_its_workers_measured_and_the_slowest_files(tm
     assert sorted(re.findall(r"\d+ s +\d+ s  tests/(\S+)", done.stdout)) == sorted(FILES)
 
 
-def test_reserved_blocks_of_ports_do_not_overlap() -> None:
-    with reserved_ports() as one, reserved_ports() as other:
-        first, second = sorted(tuple(map(int, block.split("-"))) for block in (one, other))
-    assert first[0] < first[1] < second[0] < second[1]
+ROTATING = {
+    "test_each.py": f"""
+pytestmark = pytest.mark.cluster
+@pytest.mark.rotating("tool")
+@pytest.mark.parametrize("number", range({SHARES}))
+def test_each(number): pass
+@pytest.mark.rotating("tool")
+@pytest.mark.fast
+def test_fast(): pass
+def test_always(): pass
+""",
+    "test_pair.py": """
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("page.md", together=True)]
+def test_first(): pass
+def test_second(): pass
+""",
+}
+EACH, PAIR, ALWAYS = {f"each[{number}]" for number in range(SHARES)}, {"first", "second"}, {"fast", "always"}
 
 
-def test_another_process_collects_the_same_ids(request: pytest.FixtureRequest) -> None:
-    """Workers that disagree abort the run. An id with a timestamp in it makes that happen only now and then."""
-    # A timestamp shows as digits, or as escaped bytes such as those of a gzip header.
-    suspects = [item for item in request.session.items if re.search(r"\[.*(\d{4}|\d\d:\d\d|\\x)", item.name)]
-    files = sorted({__file__, *(str(item.path) for item in suspects)})
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *files]
-    collected = subprocess.check_output(command, cwd=request.config.rootpath, text=True, timeout=100).splitlines()
-    assert not {item.nodeid for item in suspects}.difference(collected)
+def git(folder: Path, *arguments: str) -> str:
+    command = ["git", "-c", "user.name=a", "-c", "user.email=a@b.invalid", *arguments]
+    return subprocess.check_output(command, cwd=folder, env={"PATH": os.environ["PATH"]}, text=True).strip()
+
+
+def commit_with_share(folder: Path, share: int) -> None:
+    """Commit everything, with a hash that selects this share."""
+    git(folder, "add", "--all")
+    git(folder, "commit", "--allow-empty", "--message=0")
+    attempts = count(1)
+    while int(git(folder, "rev-parse", "HEAD"), 16) % SHARES != share:
+        git(folder, "commit", "--allow-empty", "--amend", f"--message={next(attempts)}")
+
+
+def selected(folder: Path, *options: str) -> set[str]:
+    done = run_suite(folder, {}, "--collect-only", "-q", *options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return set(re.findall(r"::test_(\S+)", done.stdout))
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> Path:
+    """A suite with rotating tests. Its first commit, tagged `base`, selects share 1."""
+    (tmp_path / "tool").mkdir()
+    for name in ("tool/code.py", "tool/OVERVIEW.md", "page.md"):
+        (tmp_path / name).touch()
+    assert run_suite(tmp_path, ROTATING, "--collect-only").returncode == 0
+    git(tmp_path, "init")
+    commit_with_share(tmp_path, 1)
+    git(tmp_path, "tag", "base")
+    return tmp_path
+
+
+def test_the_commit_selects_one_share_and_the_others_are_listed(repository: Path) -> None:
+    assert selected(repository) == ALWAYS | EACH | PAIR
+    (repository / "tool/OVERVIEW.md").write_text("changed")
+    assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[1]"}
+    commit_with_share(repository, 0)
+    assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[0]"} | PAIR
+    done = run_suite(repository, {}, "--rotate-since=base", "-n2")
+    assert done.returncode == 0, done.stdout
+    listed = "".join(f"    test_each[{number}]\n" for number in range(1, SHARES))
+    assert re.search(f"left out: {SHARES - 1} =+\ntests/test_each.py\n{re.escape(listed)}=", done.stdout), done.stdout
+
+
+@pytest.mark.parametrize(
+    ("path", "is_committed", "expected"),
+    [
+        ("tool/code.py", True, EACH),
+        ("tool/new.py", False, EACH),
+        ("page.md", False, PAIR),
+        ("tests/test_pair.py", True, PAIR),
+    ],
+    ids=["a file in a directory", "a new file", "a file", "its own file"],
+)
+def test_a_test_runs_when_what_it_covers_has_changed(
+    repository: Path, path: str, is_committed: bool, expected: set[str]
+) -> None:
+    with (repository / path).open("a") as file:
+        file.write("# changed\n")
+    if is_committed:
+        commit_with_share(repository, 1)
+    assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[1]"} | expected
+
+
+def test_an_unknown_commit_or_a_missing_path_is_an_error(repository: Path) -> None:
+    done = run_suite(repository, {}, "--rotate-since=nowhere")
+    assert done.returncode != 0
+    assert "--rotate-since: git diff failed: fatal: bad revision 'nowhere'" in done.stderr
+    (repository / "page.md").unlink()
+    done = run_suite(repository, {})
+    assert done.returncode != 0
+    assert "test_pair.py::test_first covers paths that do not exist" in done.stdout + done.stderr

@@ -1,0 +1,101 @@
+"""Pytest plugin: with `--rotate-since COMMIT`, runs only some of the slow tests that are marked `rotating`.
+
+The marker's arguments are the files and directories that the test covers. The test runs if one of them, or its own
+file, differs from COMMIT. The rotating tests are also dealt into shares, and the hash of HEAD selects one share that
+runs in any case. With `together=True`, a file's tests are in the same share, because they use one expensive fixture.
+The summary lists the tests that were left out.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+SHARES = 8
+_LEFT_OUT = pytest.StashKey[list[str]]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--rotate-since",
+        metavar="COMMIT",
+        help="of the rotating tests, run only one share and those that cover a change since COMMIT",
+    )
+
+
+def _git(root: Path, *arguments: str) -> str:
+    done = subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise pytest.UsageError(f"--rotate-since: git {arguments[0]} failed: {done.stderr.strip()}")
+    return done.stdout
+
+
+def _changed_paths(root: Path, commit: str) -> set[Path]:
+    """The files that differ from `commit`, committed or not, and the directories above them. Overviews are ignored."""
+    names = _git(root, "diff", "-z", "--name-only", "--no-renames", commit, "--")
+    names += _git(root, "ls-files", "-z", "--others", "--exclude-standard")
+    files = [root / name for name in names.split("\0") if name and not name.endswith("OVERVIEW.md")]
+    return {path for file in files for path in (file, *file.parents)}
+
+
+def _share_of_head(root: Path) -> int:
+    return int(_git(root, "rev-parse", "HEAD"), 16) % SHARES
+
+
+def _covered_paths(item: pytest.Item) -> set[Path]:
+    root = item.config.rootpath
+    return {item.path, *(root / name for marker in item.iter_markers("rotating") for name in marker.args)}
+
+
+def _shares(rotating: list[pytest.Item]) -> dict[pytest.Item, int]:
+    """Deal the tests out in turn. Neighbours take about equally long, so this keeps the shares even."""
+    positions: dict[object, int] = {}
+    shares = {}
+    for item in rotating:
+        is_together = any(marker.kwargs.get("together") for marker in item.iter_markers("rotating"))
+        shares[item] = positions.setdefault(item.path if is_together else item, len(positions)) % SHARES
+    return shares
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    # A renamed directory would otherwise never count as changed.
+    if item.get_closest_marker("rotating") and (missing := [str(p) for p in _covered_paths(item) if not p.exists()]):
+        raise pytest.UsageError(f"{item.nodeid} covers paths that do not exist: {', '.join(sorted(missing))}")
+
+
+# After pytest has applied `-m`.
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if (commit := config.getoption("--rotate-since")) is None:
+        return
+    changed, selected = _changed_paths(config.rootpath, commit), _share_of_head(config.rootpath)
+    shares = _shares([item for item in items if {"rotating", "slow"} <= {m.name for m in item.iter_markers()}])
+    left_out = [
+        item for item, share in shares.items() if share != selected and changed.isdisjoint(_covered_paths(item))
+    ]
+    items[:] = [item for item in items if item not in left_out]
+    config.hook.pytest_deselected(items=left_out)
+    config.stash[_LEFT_OUT] = [item.nodeid for item in left_out]
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node) -> None:
+    # Only workers collect tests, and they all leave out the same ones.
+    if "left_out" in getattr(node, "workeroutput", {}):
+        node.config.stash[_LEFT_OUT] = node.workeroutput["left_out"]
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if _LEFT_OUT not in config.stash:
+        return
+    left_out = [node_id.partition("::") for node_id in config.stash[_LEFT_OUT]]
+    terminalreporter.section(f"rotating tests left out: {len(left_out)}")
+    for path, tests in groupby(left_out, key=lambda parts: parts[0]):
+        terminalreporter.write_line(path)
+        for _, _, name in tests:
+            terminalreporter.write_line(f"    {name}")
