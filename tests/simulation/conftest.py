@@ -1,8 +1,7 @@
-"""Lets these tests import their shared modules, run seeds as fast as simulation.worker does, and rotate."""
+"""Lets test modules of this folder import what they share, and run seeds as fast as simulation.worker does."""
 
 from __future__ import annotations
 
-import inspect
 import logging
 import sys
 from collections.abc import Iterator
@@ -14,15 +13,6 @@ import structlog
 from simulation import knobs
 
 sys.path.insert(0, str(Path(__file__).parent))
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """The slow tests here rotate, because CI also runs new seeds. A seeded defect covers the modules that it uses."""
-    item.add_marker(pytest.mark.rotating("simulation"))
-    for parameter in item.callspec.params.values() if hasattr(item, "callspec") else ():
-        if inspect.isfunction(defect := getattr(parameter, "defect", parameter)):
-            modules = map(inspect.getmodule, (parameter, defect, *inspect.getclosurevars(defect).globals.values()))
-            item.add_marker(pytest.mark.rotating(*(one.__file__ for one in modules if getattr(one, "__file__", ""))))
 
 
 @pytest.fixture(autouse=True)

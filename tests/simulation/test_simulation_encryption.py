@@ -23,7 +23,7 @@ from simulation.world import Violation, World
 from topology import encryption
 from wire import catalog_pb2 as pb
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("node/encryption")]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
 
 Patch = pytest.MonkeyPatch
 # These runs are the shortest.

@@ -21,7 +21,7 @@ from simulation.table import key_item
 from simulation.workloads.transfers import ACCOUNTS
 from simulation.world import Violation
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating(together=True)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
 
 SEED = 7
 

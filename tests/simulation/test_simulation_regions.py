@@ -15,11 +15,7 @@ from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed
 
-pytestmark = [
-    pytest.mark.simulation,
-    pytest.mark.timeout(400),
-    pytest.mark.rotating("services/global_tables", together=True),
-]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from simulation.story import Story
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
-pytestmark = [pytest.mark.simulation, pytest.mark.rotating(together=True)]
+pytestmark = pytest.mark.simulation
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-SHARES = 8
+SHARES = 12
 _LEFT_OUT = pytest.StashKey[list[str]]()
 
 

@@ -15,11 +15,9 @@ from suite_rotation import SHARES
 
 from local.processes import usable_cores
 
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
 HERE = Path(__file__).parent
-PLUGINS = sorted(HERE.glob("suite_*.py"))
-
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.rotating(*map(str, PLUGINS), "pyproject.toml")]
-
 FILES = {
     "test_a.py": "@pytest.mark.unit\ndef test_unit(measured): measured('42 answers')",
     "test_b.py": (
@@ -32,7 +30,7 @@ def run_suite(folder: Path, files: dict[str, str], *options: str) -> subprocess.
     """Run pytest on `files`, with the project's settings and plugins."""
     shutil.copy(HERE.parents[1] / "pyproject.toml", folder)
     (folder / "tests" / "support").mkdir(parents=True, exist_ok=True)
-    for plugin in PLUGINS:
+    for plugin in HERE.glob("suite_*.py"):
         shutil.copy(plugin, folder / "tests" / "support")
     for name, text in files.items():
         (folder / "tests" / name).write_text(f"import pytest\n{text}\n")

@@ -1,0 +1,73 @@
+"""Pytest plugin: lists the slow tests that rotate in CI, and the code that each covers (see suite_rotation).
+
+These are the tests of the test tools and of third-party programs. A test of the database under faults does not belong
+here: it runs for every commit.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Iterator
+from fnmatch import fnmatch
+
+import pytest
+
+# A pattern of test ids, relative to tests/, and what those tests cover. Every matching row applies.
+COVERED = {
+    # CI also simulates new seeds for every commit.
+    "simulation/*": ("simulation",),
+    "simulation/test_simulation_backups.py*": ("services/backups",),
+    "simulation/test_simulation_encryption.py*": ("node/encryption",),
+    "simulation/test_simulation_regions.py*": ("services/global_tables",),
+    "bench/*": ("tests/bench",),
+    "chaos/*": ("chaos", "cli/chaos", "histories"),
+    "load/*": ("load", "cli/load"),
+    "pytest_plugin/*": ("trizone_server/testing", "local/control", "local/temporary"),
+    "console/*": ("server/admin", "tests/console"),
+    "conformance/test_conformance_secure.py*": ("access", "router/access", "tests/conformance"),
+    "conformance/test_conformance_dax.py*": ("dax", "tests/conformance"),
+    # The README and the quickstart are followed for every commit.
+    "docs/test_docs_pages.py*[[]docs/*": tuple(f"tests/docs/page_{part}.py" for part in ("run", "steps", "terminal")),
+    "docs/test_docs_pages.py*/scaling.md*": ("cli/members", "cli/partitions.py"),
+    "docs/test_docs_pages.py*/streams.md*": ("cli/streams", "cli/triggers", "cli/backups", "cli/transfer"),
+    "docs/test_docs_pages.py*/operating.md*": ("cli/inspection", "cli/encryption.py", "cli/throttle.py"),
+    "docs/test_docs_pages.py*/breaking.md*": ("cli/chaos", "cli/faults.py", "cli/status.py"),
+    "docs/test_docs_pages.py*/access.md*": ("cli/policy", "cli/certs.py", "cli/keys.py"),
+    "docs/test_docs_pages.py*/testing.md*": ("cli/dax.py", "cli/run.py", "local/seed", "trizone_server/testing"),
+    # The second Python version checks the wheel for every commit. Here it is the compiled one.
+    "packaging/test_packaging_installed.py*": ("local/compiling", "runtime/compiled.py", "trizone_server"),
+    "clients/*": ("router/http", "tests/clients/conftest.py"),
+    "clients/test_client_dax_javascript.py*": ("dax", "tests/clients/javascript_dax"),
+    "clients/test_client_dynamodb_admin.py*": ("tests/clients/dynamodb_admin",),
+    "clients/test_client_grpcurl.py*": ("proto", "router/rpc", "docs/reference/grpc.md"),
+    "clients/test_client_javascript.py*": ("tests/clients/javascript",),
+    "clients/test_client_nginx.py*": ("client", "docs/reference/security.md"),
+    "clients/test_client_opentofu.py*": ("docs/guides/terraform.md",),
+    "clients/test_client_secure.py*": ("access", "client", "router/access"),
+    "services/test_services_seaweedfs.py*": ("archive",),
+    "access/test_access_simulator.py*": ("access", "tests/access/simulator"),
+    "support/test_support_plugins.py*": ("tests/support/suite_rotation.py", "tests/support/suite_tiers.py"),
+}
+# Files whose tests share an expensive fixture.
+TOGETHER = (
+    *("test_simulation_everything.py", "test_simulation_regions.py", "test_simulation_seeds.py"),
+    *("test_client_nginx.py", "test_packaging_installed.py", "test_services_seaweedfs.py"),
+)
+
+
+def _modules_of_defects(item: pytest.Item) -> Iterator[str]:
+    """The files that define the test's seeded defect and the names that it uses, such as the class that it patches."""
+    for parameter in item.callspec.params.values() if hasattr(item, "callspec") else ():
+        if inspect.isfunction(defect := getattr(parameter, "defect", parameter)):
+            modules = map(inspect.getmodule, (parameter, defect, *inspect.getclosurevars(defect).globals.values()))
+            yield from filter(None, (getattr(module, "__file__", "") for module in modules))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_itemcollected(item: pytest.Item) -> None:
+    name = item.nodeid.removeprefix("tests/")
+    if paths := [path for pattern, covered in COVERED.items() if fnmatch(name, pattern) for path in covered]:
+        pages = re.findall(r"docs/guides/\w+\.md", item.name)
+        together = item.path.name in TOGETHER
+        item.add_marker(pytest.mark.rotating(*paths, *pages, *_modules_of_defects(item), together=together))
