@@ -9,6 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from in_process_cli import run_on
 
 from cli.faults import az_rules
 from local.faults import FaultClient, machine_rule
@@ -55,19 +56,19 @@ def write(cluster: LocalCluster) -> None:
 
 def assert_well(cluster: LocalCluster) -> None:
     write(cluster)
-    status = cluster.command("status", "--json")
-    assert (status.returncode, json.loads(status.stdout)["healthy"]) == (0, True)
-    assert cluster.command("health", "r1").stdout == "r1 is healthy\n"
+    status = run_on(cluster, "status", "--json")
+    assert (status.code, json.loads(status.out)["healthy"]) == (0, True)
+    assert run_on(cluster, "health", "r1").out == "r1 is healthy\n"
 
 
 def assert_ill(cluster: LocalCluster, reason: str) -> None:
     """Clients cannot write, and everybody who is asked says so."""
-    status = cluster.command("status")
-    assert status.returncode == 1, status.stdout
-    assert "0 of 1 routers serving" in status.stdout
-    assert "clients cannot write" in status.stdout
-    health = cluster.command("health", "r1")
-    assert (health.returncode, f"r1 is unhealthy: {reason}" in health.stderr) == (1, True), health.stderr
+    status = run_on(cluster, "status")
+    assert status.code == 1, status.out
+    assert "0 of 1 routers serving" in status.out
+    assert "clients cannot write" in status.out
+    health = run_on(cluster, "health", "r1")
+    assert (health.code, f"r1 is unhealthy: {reason}" in health.err) == (1, True), health.err
     with pytest.raises((ClientError, BotoCoreError)):
         write(cluster)
 
