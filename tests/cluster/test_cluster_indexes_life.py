@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from in_process_cli import run_on
 
 from local.harness.cluster import LocalCluster
 from local.harness.settings import HOST
@@ -27,6 +28,11 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 
 BUILT_TIMEOUT_S = 60.0
 EXACT_TIMEOUT_S = 30.0
+BATCH_ITEMS = 25
+# Few enough that the writers change each item several times in a test.
+WRITTEN_ITEMS = 90
+# Without a pause, the writers take the processor from the backfills and restarts that the tests wait for.
+WRITE_PAUSE_S = 0.02
 _numbers = count(1)
 Item = dict[str, Any]
 
@@ -83,8 +89,10 @@ def item(number: int, version: int) -> Item:
 
 
 def fill(client: Any, table: str, numbers: range) -> None:
-    for number in numbers:
-        client.put_item(TableName=table, Item=item(number, 0))
+    for start in range(0, len(numbers), BATCH_ITEMS):
+        left = {table: [{"PutRequest": {"Item": item(number, 0)}} for number in numbers[start : start + BATCH_ITEMS]]}
+        while left:
+            left = client.batch_write_item(RequestItems=left)["UnprocessedItems"]
 
 
 def rows(client: Any, table: str, **options: Any) -> list[Item]:
@@ -169,7 +177,7 @@ class Writer(threading.Thread):
                     self.losses += 1
                 else:
                     self.written += 1
-                if self.stopping.is_set():
+                if self.stopping.wait(WRITE_PAUSE_S):
                     return
 
     def _write(self, number: int, version: int) -> None:
@@ -196,7 +204,7 @@ class Writer(threading.Thread):
 @contextmanager
 def written(cluster: LocalCluster, table: str, *, threads: int = 3) -> Iterator[list[Writer]]:
     """Writers at work; at the end none may have been refused."""
-    writers = [Writer(cluster, table, range(start, 300, threads)) for start in range(threads)]
+    writers = [Writer(cluster, table, range(start, WRITTEN_ITEMS, threads)) for start in range(threads)]
     for writer in writers:
         writer.start()
     try:
@@ -210,7 +218,7 @@ def written(cluster: LocalCluster, table: str, *, threads: int = 3) -> Iterator[
     assert [writer.refusals[:3] for writer in writers] == [[]] * threads
 
 
-def flows(writers: list[Writer], writes: int = 60) -> None:
+def flows(writers: list[Writer], writes: int = 30) -> None:
     """Until every writer had this many further writes acknowledged."""
     before = [writer.written for writer in writers]
     wait_until(
@@ -284,7 +292,7 @@ def test_a_table_made_again_has_an_empty_index(client: Any) -> None:
 
 def test_an_index_added_under_load_becomes_active_and_complete(cluster: LocalCluster, client: Any) -> None:
     table = new_table(client)
-    fill(client, table, range(250, 900))
+    fill(client, table, range(WRITTEN_ITEMS - 50, 700))
     with written(cluster, table) as writers:
         add_index(client, table)
         assert index_status(client, table) in ("CREATING", "ACTIVE")
@@ -344,7 +352,7 @@ def wait_joined(cluster: LocalCluster) -> None:
 
 def test_leaders_killed_during_backfill_and_feed_leave_an_exact_index(cluster: LocalCluster, client: Any) -> None:
     table = new_table(client)
-    fill(client, table, range(300, 2300))
+    fill(client, table, range(WRITTEN_ITEMS, WRITTEN_ITEMS + 2000))
     patient = cluster.dynamodb(retries=True)
     with written(cluster, table) as writers:
         add_index(client, table)
@@ -367,9 +375,9 @@ def test_leaders_killed_during_backfill_and_feed_leave_an_exact_index(cluster: L
 
 
 def backlog(cluster: LocalCluster) -> int:
-    ended = cluster.command("index", "lag", "--json")
-    assert ended.returncode == 0, ended.stderr
-    return sum(row["backlog_records"] for row in json.loads(ended.stdout))
+    ended = run_on(cluster, "index", "lag", "--json")
+    assert ended.code == 0, ended.err
+    return sum(row["backlog_records"] for row in json.loads(ended.out))
 
 
 def measured_lag_s(cluster: LocalCluster) -> float:
@@ -387,8 +395,8 @@ def test_a_delay_makes_the_index_stale_and_the_table_not(cluster: LocalCluster, 
     fill(client, table, range(20))
     wait_exact(client, table)
     wait_until(lambda: backlog(cluster) == 0, timeout_s=20, what="nothing is on its way to an index")
-    ended = cluster.command("index", "delay", "600000")
-    assert ended.returncode == 0, ended.stderr
+    ended = run_on(cluster, "index", "delay", "600000")
+    assert ended.code == 0, ended.err
     try:
         before = rows(client, table, IndexName="by-color")
         for number in range(20):
@@ -397,11 +405,11 @@ def test_a_delay_makes_the_index_stale_and_the_table_not(cluster: LocalCluster, 
         # What waits is known to the leaders; the index has not moved.
         wait_until(lambda: backlog(cluster) > 0, timeout_s=20, what="changes wait")
         assert rows(client, table, IndexName="by-color") == before
-        table_of_lag = cluster.command("index", "lag").stdout
+        table_of_lag = run_on(cluster, "index", "lag").out
         assert "pending global index changes" in table_of_lag
         wait_until(lambda: measured_lag_s(cluster) > 1, timeout_s=20, what="the metrics show a lag of more than 1 s")
     finally:
-        ended = cluster.command("index", "delay", "0")
-        assert (ended.returncode, ended.stdout) == (0, "no delay\n")
+        ended = run_on(cluster, "index", "delay", "0")
+        assert (ended.code, ended.out) == (0, "no delay\n")
     wait_exact(client, table)
     wait_until(lambda: backlog(cluster) == 0, timeout_s=20, what="nothing is on its way to an index")
