@@ -32,6 +32,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 until = partial(wait_until, timeout_s=90)
 Json = dict[str, Any]
 HOME, OTHER, THIRD = "us-east-1", "eu-west-1", "us-west-2"
+TWO_PARTITIONS = {"partitions": {"count": 2}}
 INACCESSIBLE = "INACCESSIBLE_ENCRYPTION_CREDENTIALS"
 DISABLED = "KMS key disabled error"
 ITEM = {"pk": {"S": "a"}}
@@ -133,7 +134,7 @@ class Table:
 
 @pytest.fixture(scope="module")
 def cluster(make_cluster: Callable[..., LocalCluster]) -> Iterator[LocalCluster]:
-    one = make_cluster()
+    one = make_cluster(overrides=TWO_PARTITIONS)
     yield one
     assert not [name for name in ("job_failed", "region_call_failed", "operation_failed") if name in one.log_text("r1")]
 
@@ -285,7 +286,7 @@ def test_each_replica_has_a_key_of_its_own_region(cluster: LocalCluster) -> None
 
 
 def test_all_members_of_a_strong_table_start_encryption(tmp_path: Path) -> None:
-    with running_regions(tmp_path, (HOME, OTHER, THIRD)) as regions:
+    with running_regions(tmp_path, (HOME, OTHER, THIRD), overrides=TWO_PARTITIONS) as regions:
         home, other = Table(regions[HOME], "strong"), Table(regions[OTHER], "strong", OTHER)
         home.create_table(**SHAPE, SSESpecification={"Enabled": True})
         witness = [{"Create": {"RegionName": THIRD}}]
@@ -299,7 +300,8 @@ def test_all_members_of_a_strong_table_start_encryption(tmp_path: Path) -> None:
 
 
 def test_a_table_is_archived_when_its_key_stays_disabled(make_cluster: Callable[..., LocalCluster]) -> None:
-    cluster = make_cluster(overrides={"regions": {"source_protection_ms": 0}, "kms": {"archive_after_ms": 100}})
+    sections = {"regions": {"source_protection_ms": 0}, "kms": {"archive_after_ms": 100}}
+    cluster = make_cluster(overrides=TWO_PARTITIONS | sections)
     table, other = Table(cluster, "archived"), Table(cluster, "archived", OTHER)
     arn = table.new_key()
     table.make(arn).update_continuous_backups(PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
@@ -354,7 +356,7 @@ def test_an_external_kms_in_a_cluster_that_encrypts_all(make_cluster: Callable[.
     from moto.kms.models import kms_backends
     from moto.server import ThreadedMotoServer
 
-    cluster, moto = make_cluster(), ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+    cluster, moto = make_cluster(overrides=TWO_PARTITIONS), ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     earlier = Table(cluster, "earlier").make()
     moto.start()
     try:
