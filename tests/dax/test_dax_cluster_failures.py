@@ -107,13 +107,13 @@ def javascript_load(cluster: LocalCluster, packages: Path, seed: str) -> Iterato
         counts |= json.loads(process.communicate(timeout=PATIENCE_S)[0].splitlines()[-1])
 
 
-def wait_for_progress(http: Any) -> None:
-    """Until every client has completed several more rounds of writing and reading."""
+def wait_for_progress(http: Any, rounds: int) -> None:
+    """Until every client has completed this many more rounds of writing and reading."""
 
     def version(key: str) -> int:
         return int(http.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True)["Item"]["v"]["N"])
 
-    wanted = {key: version(key) + 2 * SHAPES for key in PYTHON_KEYS + JAVASCRIPT_KEYS}
+    wanted = {key: version(key) + rounds for key in PYTHON_KEYS + JAVASCRIPT_KEYS}
     for key, least in wanted.items():
         wait_until(lambda key=key, least=least: version(key) >= least, timeout_s=PATIENCE_S, what=f"writes of {key}")
 
@@ -129,12 +129,13 @@ def test_killed_nodes_cost_retries_but_no_wrong_result(
     leader = cluster.dax_leader()
     replica, survivor = (name for name in cluster.cache_node_names if name != leader)
     with python_load(cluster) as python, javascript_load(cluster, packages, survivor) as javascript:
-        wait_for_progress(http)
+        wait_for_progress(http, 3 * SHAPES)
         for victim in (replica, leader):
             cluster.kill(victim)
-            wait_for_progress(http)
+            # Every shape once. These rounds are slow, because clients keep trying the dead node.
+            wait_for_progress(http, SHAPES + 1)
             cluster.start_process(victim)
-        wait_for_progress(http)
+        wait_for_progress(http, SHAPES + 1)
     assert (python["wrong"], javascript["wrong"]) == ([], [])
     assert min(python["reads"], javascript["reads"]) >= 100
     measured(f"two DAX nodes killed: Python {python}, JavaScript {javascript}")
