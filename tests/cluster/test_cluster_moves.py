@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from counting_writer import ITEMS, TABLE, Writer
@@ -12,6 +13,7 @@ from in_process_cli import run_on
 from chaos.targets.base import LAG_ENTRIES_MAX
 from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
+from local.harness.settings import HOST
 from local.harness.waiting import wait_until
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
@@ -28,7 +30,6 @@ def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
     # n4 and n5 stand in the zones of n1 and n2. A short log, so that a replica that comes is sent a snapshot.
     made = make_cluster(
         nodes=5,
-        routers=2,
         overrides={"partitions": {"count": 3}, "replication": {"append_window_entries": 16, "log_entries_kept": 16}},
     )
     make_table(made.dynamodb(), TABLE)
@@ -86,6 +87,11 @@ def wait_moved(cluster: LocalCluster, partition: int, wanted: set[str]) -> None:
     wait_until(is_there, timeout_s=MOVE_TIMEOUT_S, what=f"partition {partition} is on {sorted(wanted)}")
 
 
+def snapshot_bytes_received(cluster: LocalCluster, node: str) -> float:
+    with urlopen(f"http://{HOST}:{cluster.settings.node(node).metrics_port}/metrics") as page:
+        return float(page.read().decode().partition("\ntrizone_node_snapshot_received_bytes_total ")[2].split()[0])
+
+
 def check_gone(cluster: LocalCluster, node: str, partition: int) -> None:
     """Nothing of the partition is on the node's disk but the mark that it was there."""
     cluster.terminate(node)
@@ -102,7 +108,9 @@ def check_gone(cluster: LocalCluster, node: str, partition: int) -> None:
 
 def test_a_follower_moves_under_writes(cluster: LocalCluster, writer: Writer) -> None:
     partition, source, target = movable(cluster, leads=False)
+    received = snapshot_bytes_received(cluster, target)
     wait_moved(cluster, partition, start_move(cluster, partition, source, target))
+    assert snapshot_bytes_received(cluster, target) > received, "the new replica needed a snapshot"
     check_gone(cluster, source, partition)
     wait_moved(cluster, partition, set(replicas_of(cluster, partition)))
     assert source not in replicas_of(cluster, partition), "its next start does not bring the replica back"
