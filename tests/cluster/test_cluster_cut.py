@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 
 from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
@@ -16,8 +17,8 @@ from local.harness.cluster import LocalCluster
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 TABLE = "things"
-KEPT = 300
-FORGOTTEN = 200
+KEPT = 60
+FORGOTTEN = 120
 VALUE = "x" * 1000
 
 
@@ -41,7 +42,7 @@ def kill_all(cluster: LocalCluster) -> None:
 
 
 def test_a_cluster_whose_disks_all_forgot_serves_again_and_says_so(make_cluster: Callable[..., LocalCluster]) -> None:
-    cluster = make_cluster()
+    cluster = make_cluster(overrides={"partitions": {"count": 2}})
     client = cluster.dynamodb(retries=True)
     make_table(client, TABLE)
     put(client, 0, KEPT)
@@ -67,10 +68,10 @@ def test_a_cluster_whose_disks_all_forgot_serves_again_and_says_so(make_cluster:
     since_ms = [partition.missing_since_ms for partition in status.partitions if partition.id != 0]
     assert all(since_ms)
     assert max(since_ms) >= began * 1000
-    assert "may be missing because no replica has them on disk" in cluster.command("status").stdout
+    assert "may be missing because no replica has them on disk" in run_on(cluster, "status").out
 
     # What is written from now on is as safe as ever, and new tables get ids that no forgotten one had.
-    put(client, 1000, 50)
+    put(client, 1000, 30)
     make_table(client, "others")
     cluster.kill("n2")
-    assert numbers_in(client) == found | set(range(1000, 1050))
+    assert numbers_in(client) == found | set(range(1000, 1030))

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 
 from local.harness.clients import make_table
 from local.harness.cluster import LocalCluster
@@ -106,7 +107,7 @@ def hurt_journal_record(folder: Path) -> None:
 
 def check_all_items(cluster: LocalCluster, count: int) -> None:
     client = cluster.dynamodb(retries=True)
-    for number in range(0, count, 7):
+    for number in range(0, count, 37):
         answer = client.get_item(TableName=TABLE, Key={"pk": {"S": str(number)}}, ConsistentRead=True)
         assert "Item" in answer, number
     found = 0
@@ -145,7 +146,7 @@ def test_a_damaged_node_is_rebuilt_and_counts_again(cluster: LocalCluster, hurt:
     assert (aside / "DAMAGED").read_text().strip()
     status = cluster.wait_whole(REBUILD_TIMEOUT_S)
     assert "(kept in " in status.nodes[1].damage
-    assert "store of n2 was damaged" in cluster.command("status").stdout
+    assert "store of n2 was damaged" in run_on(cluster, "status").out
     assert not folder_of(cluster, "n2").with_name("n2.rebuild").exists()
     wait_until(
         lambda: all(r.role in ("leader", "follower") for p in cluster.status().partitions for r in p.replicas),

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 
 import pytest
+from in_process_cli import run_on
 
 from local.harness.clients import make_table
 from local.harness.waiting import wait_until
@@ -110,7 +111,7 @@ def test_altered_ciphertext_is_detected_and_the_node_is_rebuilt(cluster):
     cluster.start_process("n1")
     cluster.wait_whole(timeout_s=60)
     (damaged,) = cluster.data.glob("nodes/n1.damaged-*")
-    assert damaged.name in "".join(cluster.command("status").stdout.split())
+    assert damaged.name in "".join(run_on(cluster, "status").out.split())
     cluster.kill("n2")
     assert stored_items(cluster) == ITEMS
     cluster.start_process("n2")
@@ -136,7 +137,7 @@ def test_a_conversion_waits_for_a_store_that_was_set_aside_but_not_for_a_node_wi
 
     wait_until(lambda: all(map(has_purged, ("n1", "n2", "n3", spare))) or None, timeout_s=60, what="all have purged")
     (lost,) = cluster.data.glob("nodes/n1.lost-*")
-    assert lost.name in "".join(cluster.command("status").stdout.split())
+    assert lost.name in "".join(run_on(cluster, "status").out.split())
     assert status() == "UPDATING"
     for folder in (lost, *cluster.data.glob("nodes/n1.damaged-*")):
         shutil.rmtree(folder)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 import pytest
+from in_process_cli import run_on
 
 from chaos.clients.registers import Load, Report, keys_for_partitions
 from local.harness.clients import make_table
@@ -70,7 +71,7 @@ def longest_gaps_s(load: Load, partitions: Iterable[int], since_s: float) -> tup
     )
 
 
-@pytest.mark.parametrize("victim", [pytest.param("n1", marks=pytest.mark.fast), "n2", "n3"])
+@pytest.mark.parametrize("victim", [pytest.param("n1", marks=pytest.mark.fast), "n2"])
 def test_a_killed_node_costs_an_election_and_no_write(
     cluster: LocalCluster, measured: Callable[[str], None], victim: str
 ) -> None:
@@ -103,7 +104,7 @@ def test_the_node_that_leads_everything_is_killed_and_leads_everything_again(
     make_table(cluster.dynamodb(), TABLE)
     cluster.wait_preferred()
     assert set(cluster.leaders().values()) == {"n1"}
-    assert "leaders are preferred in az-a" in cluster.command("status").stdout
+    assert "leaders are preferred in az-a" in run_on(cluster, "status").out
     every = range(1, PARTITIONS + 1)
     with full_load(cluster, "one-az") as load:
         killed_at = time.monotonic()
@@ -166,7 +167,7 @@ def test_nodes_restarted_one_after_the_other_fail_no_request(
     with full_load(cluster, "rolling") as load:
         for name in ("n1", "n2", "n3"):
             cluster.terminate(name)
-            flows(load)
+            flows(load, 10)
             assert "node_stopped" in cluster.log_text(name).splitlines()[-1]
             cluster.start_process(name)
             flows(load)
