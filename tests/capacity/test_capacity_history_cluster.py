@@ -8,6 +8,7 @@ import secrets
 from functools import partial
 
 import pytest
+from in_process_cli import run_on
 from inside_cluster import inside
 from plaintext_search import search
 
@@ -198,5 +199,5 @@ def test_no_file_has_the_hot_keys_of_an_encrypted_table(make_cluster):
     )
     assert not search(cluster.data, labels)
     assert saved(cluster, "converted", "reads")[1].keys() == {before, after}
-    report = json.loads(cluster.command("encryption", "status", "--json").stdout)
+    report = json.loads(run_on(cluster, "encryption", "status", "--json").out)
     assert [table["state"] for table in report["tables"]] == ["encrypted"] * 2

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
+from in_process_cli import run_on
 
 from access.least_privilege import policy_for
 from access.signing import Credentials
@@ -238,5 +239,5 @@ def test_a_global_table_follows_its_busy_region_out_and_in(cluster: LocalCluster
     assert idle.activities(WRITES)[:2] == [f"Setting write capacity units to {units}." for units in (2, 4)]
     assert not [name for name in cluster.router_names if "scaling_failed" in cluster.log_text(name)]
 
-    assert cluster.command("reset", "--force").returncode == 0
+    assert run_on(cluster, "reset", "--force").code == 0
     assert (busy.targets(), idle.activities(WRITES)) == ([], [])
