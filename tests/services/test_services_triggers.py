@@ -23,7 +23,7 @@ from urllib.request import Request, urlopen
 import pytest
 import trizone
 from botocore.exceptions import ClientError
-from in_process_cli import run_trizone
+from in_process_cli import run_on, run_trizone
 from inside_cluster import inside
 from stream_reader import StreamReader
 
@@ -361,8 +361,8 @@ def test_add_reports_a_function_that_cannot_be_imported_and_a_repair_clears_the_
     file = tmp_path / "app" / "orders.py"
     file.write_text("import absent")
     words = ["trigger", "add", user.table, "app.orders.handler", "--root", str(tmp_path), "--env", "SECRET=s3cret"]
-    ended = user.cluster.command(*words)
-    assert (ended.returncode, "No module named 'absent'" in ended.stderr) == (2, True)
+    ended = run_on(user.cluster, *words)
+    assert (ended.code, "No module named 'absent'" in ended.err) == (2, True)
     assert user.functions.list_event_source_mappings()["EventSourceMappings"] == []
     user.run(*words, "--no-check")
     user.put(0)
@@ -419,8 +419,8 @@ def test_what_trizone_lacks_of_lambda_is_refused_by_name(user: User) -> None:
 
 def test_a_refused_trigger_leaves_no_function_that_clients_could_map(user: User, tmp_path: Path) -> None:
     (tmp_path / "refused.py").write_text("def handler(event, context): pass")
-    ended = user.cluster.command("trigger", "add", user.table, str(tmp_path / "refused.py"), *["--filter", "{}"] * 6)
-    assert ended.returncode == 2
+    ended = run_on(user.cluster, "trigger", "add", user.table, tmp_path / "refused.py", *["--filter", "{}"] * 6)
+    assert ended.code == 2
     assert code_of(user.map, FunctionName="refused") == INVALID
 
 
