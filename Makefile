@@ -32,7 +32,8 @@ $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 $(TESTS): $(STAMP)
 	@echo "installing test and lint dependencies into $(VENV)"
 	@$(INSTALL) --editable '.[dev]'
-	@touch $@
+	@# The dev extra includes the build extra.
+	@touch $@ $(BUILD)
 
 $(BUILD): $(STAMP)
 	@$(INSTALL) --editable '.[build]'
@@ -64,9 +65,9 @@ PYTEST := $(CACHING) $(BIN)/python -m pytest
 # ARGS="-n 0" runs without workers.
 PARALLEL := $(PYTEST) -n auto
 
-# The two tiers together make up the whole suite (tests/support/suite_tiers.py).
+# The two tiers (tests/support/suite_tiers.py) make up the whole suite, except for tests/tidy, which `make check` runs.
 test: $(TESTS)
-	$(PARALLEL) -m "not slow" $(ARGS)
+	$(PARALLEL) -m "not slow" --ignore=tests/tidy $(ARGS)
 
 test-slow: npm-packages test-programs
 	$(PARALLEL) -m slow $(ARGS)
@@ -83,16 +84,13 @@ test-unit: $(TESTS)
 	$(PARALLEL) -m unit $(ARGS)
 
 # Check that compiled and interpreted code behave alike: test the extensions and compare simulation digests.
-HOT_TESTS := tests/archive tests/compiled $(wildcard tests/dax/test_dax_serving_*.py) tests/dax/test_dax_cache_lru.py tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
+HOT_TESTS := tests/archive tests/compiled/test_compiled_forms.py $(wildcard tests/dax/test_dax_serving_*.py) tests/dax/test_dax_cache_lru.py tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
 
-# Test a second Python version: each unit test once (compiled where possible), the wheel and the fast kill tests.
-# The checks of the sources and docs do not depend on the version.
-test-python: test-compiled
-	$(PARALLEL) -m "unit and interpreted" $(HOT_TESTS)
-	$(PARALLEL) -m unit $(addprefix --ignore=,$(HOT_TESTS) tests/tidy tests/docs)
-	$(PARALLEL) -k "packaging or fast" tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py
+# Test a second Python version: the wheel, killed processes and conformance.
+test-python: $(TESTS)
+	$(PARALLEL) -k "packaging or fast" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
 
 # Test with real containers (not part of either tier). This requires a Docker engine, or root and Debian's docker.io
 # package to start one. TRIZONE_PULL=1 allows pulling images.

@@ -27,7 +27,7 @@ def test_every_hot_module_is_an_extension() -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.skipif(compiled.form_of_children() != compiled.COMPILED, reason="needs make compile")
+@runs_compiled
 def test_seeds_have_the_same_digests_in_both_forms() -> None:
     def last_words(wanted: str) -> list[str]:
         command = [sys.executable, "-m", "simulation", "--seeds", "4"]
