@@ -16,6 +16,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+from in_process_cli import run_on
 
 from chaos.clients.registers import FAILURES_ALLOWED, keys_for_partitions
 from local.harness.clients import make_table
@@ -27,7 +28,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 TABLE = "things"
 OPERATION_MS = 2000
-LOG_ENTRIES_KEPT = 64
+LOG_ENTRIES_KEPT = 16
 # A table waits for a node that has just died until the node counts as dead.
 ACTIVATION_S_MAX = 15
 SMALL_DISK_BYTES = 96 * 1024 * 1024
@@ -104,14 +105,24 @@ def test_a_node_far_behind_gets_a_snapshot_and_answers_when_the_others_are_dead(
     # The router learns of it by the first writes.
     put_soon(cluster, names[0])
     wait_until(lambda: all(cluster.leaders().values()), timeout_s=10, what="the others lead every partition")
-    # One write at a time is one log entry each: far more than the log keeps, in every partition.
-    for number in range(LOG_ENTRIES_KEPT):
-        put(cluster, names, f"round {number}")
+    rounds: list[str] = []
+
+    def write_past_the_logs() -> bool:
+        """Write some more, and tell whether both other nodes have dropped entries that n3 lacks, in every partition."""
+        for _ in range(4):
+            rounds.append(f"round {len(rounds)}")
+            put(cluster, names, rounds[-1])
+        others = [cluster.replicas(node) for node in ("n1", "n2")]
+        return all(
+            replicas[partition].first_index > last + LOG_ENTRIES_KEPT
+            for replicas in others
+            for partition, last in had.items()
+        )
+
+    wait_until(write_past_the_logs, timeout_s=90, what="no log reaches back to what n3 has")
     with cluster.http() as http:
         for name in gone:
             assert http.call("DeleteItem", key(name)).status == 200
-    kept = {partition: replica.first_index for partition, replica in cluster.replicas("n1").items() if partition}
-    assert all(kept[partition] > had[partition] for partition in kept), (kept, had)
     began = time.monotonic()
     cluster.start_process("n3")
     cluster.wait_whole()
@@ -125,7 +136,7 @@ def test_a_node_far_behind_gets_a_snapshot_and_answers_when_the_others_are_dead(
         for name in names:
             answer = http.call("GetItem", key(name))
             assert answer.status == 200, answer
-            assert answer.json.get("Item", {}).get("v") == {"S": f"round {LOG_ENTRIES_KEPT - 1}"}, (name, answer)
+            assert answer.json.get("Item", {}).get("v") == {"S": rounds[-1]}, (name, answer)
         for name in gone:
             assert http.call("GetItem", key(name)).json == {}
 
@@ -261,8 +272,8 @@ def test_a_node_whose_disk_is_lost_is_rebuilt_with_one_command(cluster: LocalClu
     assert done.returncode == 0, done.stderr
     assert "is being rebuilt" in done.stdout + done.stderr
     assert len(set(folder.parent.glob("n2.lost-*")) - asides) == (damage != "gone"), "what was left is evidence"
-    refused = cluster.command("start", "n2", "--rebuild")
-    assert (refused.returncode, "while it is running" in refused.stderr) == (1, True), refused
+    refused = run_on(cluster, "start", "n2", "--rebuild")
+    assert (refused.code, "while it is running" in refused.err) == (1, True), refused
     cluster.wait_whole()
     wait_until(
         lambda: all(replica.role != "rebuilding" for replica in cluster.replicas("n2").values()),
