@@ -129,25 +129,26 @@ def test_up_starts_the_others_if_a_founder_lost_its_data_or_an_added_node_is_dam
     assert "node n3 has run in this cluster before" in printed
     assert "node.json is damaged" in printed
     trizone(data, "start", "n3", "--rebuild")
-    trizone(data, "node", "remove", "n4")
+    printed_by(data, "node", "remove", "n4")
     cluster.wait_whole()
     assert cluster.dynamodb().scan(TableName=TABLE, ConsistentRead=True)["Count"] == 1
-    trizone(data, "down")
+    printed_by(data, "down")
     for partition in ("1", "2"):
-        assert "n4" not in trizone(data, "inspect", "compare", partition)
+        assert "n4" not in printed_by(data, "inspect", "compare", partition)
 
 
 def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> None:
     data, said = tmp_path / "data", tmp_path / "said"
     folder, first_port = ClusterFolder(data), free_http_port(data, 10)
-    text = settings_text(nodes=3, routers=1, overrides=SMALL, data_folders={}, first_port=first_port)
+    smallest = {"partitions": {"count": 1}}
+    text = settings_text(nodes=3, routers=1, overrides=smallest, data_folders={}, first_port=first_port)
     (tmp_path / "cluster.yaml").write_text(text)
     with said.open("wb") as file:
         up = subprocess.Popen([*TRIZONE, "up"], cwd=tmp_path, stdout=file, stderr=file)
     try:
         wait_until(lambda: "Ctrl-C" in said.read_text(), timeout_s=PATIENCE_S, what="the cluster serves")
         trizone(data, "router", "add", "--az", "az-b")
-        trizone(data, "router", "remove", "r1")
+        printed_by(data, "router", "remove", "r1")
         client = client_of(folder.settings().router("r2").endpoint, retries=True)
         make_table(client, TABLE)
         with Writer(client) as writer:
@@ -172,9 +173,9 @@ def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> 
             ["n4", "n5", "n6", "n7"], True
         )
         writer.check(client)
-        preferred = json.loads(trizone(data, "status", "--json"))["leaders_az"]
+        preferred = json.loads(printed_by(data, "status", "--json"))["leaders_az"]
         assert preferred == folder.founding_settings().leaders_az
-        trizone(data, "down")
+        printed_by(data, "down")
         assert processes_below(data) == []
         assert run_trizone("inspect", "nodes", "--data", data).code == 0
     finally:
@@ -198,7 +199,7 @@ def test_a_node_joins_from_another_address_and_removes_itself(cluster: LocalClus
             )
             assert cluster.settings.node("n4").address == f"127.0.0.2:{port}"
             assert "is not run from this directory" in refusal(cluster.data, "stop", "n4")
-            assert "node n4 was removed" in trizone(home, "node", "remove")
+            assert "node n4 was removed" in printed_by(home, "node", "remove")
             assert node.wait(PATIENCE_S) == 0
         finally:
             node.kill()
@@ -229,7 +230,9 @@ def test_transactions_functions_backups_and_global_tables_work_during_moves(tmp_
         east, west = regions.dynamodb("us-east-1", retries=True), regions.dynamodb("us-west-1", retries=True)
         make_table(east, TABLE, stream_view="NEW_AND_OLD_IMAGES")
         east.update_table(TableName=TABLE, ReplicaUpdates=[{"Create": {"RegionName": "us-west-1"}}])
-        west.get_waiter("table_exists").wait(TableName=TABLE, WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S})
+        west.get_waiter("table_exists").wait(
+            TableName=TABLE, WaiterConfig={"Delay": 0.25, "MaxAttempts": 4 * PATIENCE_S}
+        )
         client_of(cluster.endpoint(), service="lambda").create_event_source_mapping(
             EventSourceArn=east.describe_table(TableName=TABLE)["Table"]["LatestStreamArn"],
             FunctionName="record",
@@ -264,5 +267,7 @@ def test_transactions_functions_backups_and_global_tables_work_during_moves(tmp_
             what="the backup is available",
         )
         east.restore_table_from_backup(TargetTableName="restored", BackupArn=backup)
-        east.get_waiter("table_exists").wait(TableName="restored", WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE_S})
+        east.get_waiter("table_exists").wait(
+            TableName="restored", WaiterConfig={"Delay": 0.25, "MaxAttempts": 4 * PATIENCE_S}
+        )
         assert before <= keys_in(east, "restored") <= keys

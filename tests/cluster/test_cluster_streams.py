@@ -265,7 +265,8 @@ def test_a_full_history_refuses_writes_until_it_is_trimmed_and_the_disk_comes_ba
 
 
 def test_a_rebuilt_replica_has_the_records_from_before_its_snapshot(make_cluster: Callable[..., LocalCluster]) -> None:
-    cluster = make_cluster(overrides={"replication": {"log_entries_kept": 16, "append_window_entries": 16}})
+    short_log = {"log_entries_kept": 16, "append_window_entries": 16}
+    cluster = make_cluster(overrides={"partitions": {"count": 1}, "replication": short_log})
     table = Table(cluster)
     for number in range(200):
         table.put(number)

@@ -187,12 +187,19 @@ def test_a_sweep_that_misses_a_node_says_so(cluster: LocalCluster, client: Any) 
 
 
 def test_nodes_sweep_by_themselves_at_the_interval_of_the_settings(make_cluster: Callable[..., LocalCluster]) -> None:
-    client = make_cluster(overrides={"background": {"ttl_sweep_interval_ms": 200}}).dynamodb()
+    overrides = {"partitions": {"count": 2}, "background": {"ttl_sweep_interval_ms": 200}}
+    client = make_cluster(overrides=overrides).dynamodb()
     table = expiring_table(client)
     now_s = int(time.time())
     # More than one slice deletes at once.
-    for key in range(300):
-        put(client, table, str(key), number(now_s + (HOUR_S if key < 3 else -HOUR_S)))
+    items = [
+        {"pk": {"S": str(key)}, "sk": {"S": "s"}, "ttl": number(now_s + (HOUR_S if key < 3 else -HOUR_S))}
+        for key in range(300)
+    ]
+    for start in range(0, len(items), 25):
+        left = {table: [{"PutRequest": {"Item": item}} for item in items[start : start + 25]]}
+        while left:
+            left = client.batch_write_item(RequestItems=left)["UnprocessedItems"]
     wait_until(
         lambda: keys(client, table, ConsistentRead=True) == {"0", "1", "2"},
         timeout_s=20,
