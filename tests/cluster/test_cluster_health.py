@@ -26,7 +26,7 @@ TABLE = "things"
 
 @pytest.fixture(scope="module")
 def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
-    made = make_cluster(overrides={"fault_injection": {"enabled": True}})
+    made = make_cluster(overrides={"partitions": {"count": 2}, "fault_injection": {"enabled": True}})
     make_table(made.dynamodb(), TABLE)
     return made
 

@@ -51,7 +51,8 @@ TYPES = {"pk": "S", "sk": "S", "color": "S", "width": "N"}
 
 @pytest.fixture(scope="module")
 def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
-    return make_cluster()
+    # Each node leads one partition.
+    return make_cluster(overrides={"partitions": {"count": 3}})
 
 
 @pytest.fixture

@@ -66,7 +66,7 @@ def settles(client: Any, items: int) -> None:
 
 
 def test_counts_are_true_after_failovers_and_restarts(make_cluster: Callable[..., LocalCluster]) -> None:
-    cluster = make_cluster(routers=2)
+    cluster = make_cluster(routers=2, overrides={"partitions": {"count": 3}})
     one, other = cluster.dynamodb(retries=True), cluster.dynamodb(router=1, retries=True)
     make_table(one)
     put(one, range(100))
