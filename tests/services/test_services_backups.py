@@ -104,7 +104,8 @@ class User:
 def running(folder: Path, objects: Path, **archive: Any) -> Iterator[User]:
     folder.mkdir(exist_ok=True)
     (link := folder / "archive").symlink_to(objects)
-    cluster = LocalCluster(folder, overrides={"archive": {"url": str(link), "ship_interval_ms": 100, **archive}})
+    archive = {"url": str(link), "ship_interval_ms": 100, **archive}
+    cluster = LocalCluster(folder, overrides={"partitions": {"count": 3}, "archive": archive})
     try:
         cluster.start()
         cluster.wait_preferred()
@@ -271,7 +272,7 @@ def test_a_backup_that_loses_its_snapshots_half_way_is_of_one_later_moment(tmp_p
     (objects := tmp_path / "objects").mkdir()
     with running(tmp_path / "cluster", objects, copy_bytes_per_s=1 << 20) as user:
         make_table(user.db, "twice")
-        user.put("twice", **(before := {f"k{number}": "old" * 100_000 for number in range(60)}))
+        user.put("twice", **(before := {f"k{number}": "old" * 100_000 for number in range(32)}))
         arn, operator = user.backup("twice"), BackupOperator(ClusterFolder(user.cluster.data))
         until(lambda: operator.report()["backups"][0]["done"], what="a part is copied for good")
         user.put("twice", **(after := dict.fromkeys(before, "new")))

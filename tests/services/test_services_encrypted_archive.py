@@ -31,7 +31,7 @@ class User:
     def __init__(self, folder: Path) -> None:
         self.root_key = folder / "root.key"
         overrides = {"security": {"root_key_file": str(self.root_key)}, "archive": {"ship_interval_ms": 100}}
-        self.cluster = LocalCluster(folder, overrides=overrides)
+        self.cluster = LocalCluster(folder, overrides=overrides | {"partitions": {"count": 2}})
         self.archive = self.cluster.data / "archive"
         self.bad_events = {"job_failed", "_damaged", "region_call_failed"}
 

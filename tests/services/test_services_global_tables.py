@@ -11,6 +11,7 @@ from typing import Any
 import psutil
 import pytest
 from botocore.exceptions import ClientError
+from in_process_cli import run_on
 from stream_reader import StreamReader
 
 from local.harness.clients import make_table
@@ -71,7 +72,11 @@ Regions = tuple[Replica, Replica, Replica]
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    overrides = {"regions": {"leave_wait_ms": 1500}, "background": {"ttl_sweep_interval_ms": 500}}
+    overrides = {
+        "partitions": {"count": 2},
+        "regions": {"leave_wait_ms": 1500},
+        "background": {"ttl_sweep_interval_ms": 500},
+    }
     one = LocalCluster(tmp_path_factory.mktemp("global"), overrides=overrides)
     try:
         one.start()
@@ -292,7 +297,7 @@ def test_a_lost_region_is_removed_and_learns_so_when_it_is_back(cluster: LocalCl
     a, b, _ = regions
     a.make("item")
     join(a, b)
-    assert cluster.command("region", "pause", a.region, b.region).returncode == 0
+    assert run_on(cluster, "region", "pause", a.region, b.region).code == 0
     try:
         a.act("Delete", b)
         wait_settled(a)
@@ -300,7 +305,7 @@ def test_a_lost_region_is_removed_and_learns_so_when_it_is_back(cluster: LocalCl
         b.update_time_to_live(TimeToLiveSpecification=TTL)
         b.put("late")
     finally:
-        assert cluster.command("region", "resume", a.region, b.region).returncode == 0
+        assert run_on(cluster, "region", "resume", a.region, b.region).code == 0
     b.wait_gone()
     assert a.held() == {"item"}
 
@@ -380,7 +385,7 @@ def test_replicas_that_still_write_to_each_other_can_leave_a_lost_one(cluster: L
     a.make()
     join(a, lost, c)
     for one in (a, c):
-        assert cluster.command("region", "pause", one.region, lost.region).returncode == 0
+        assert run_on(cluster, "region", "pause", one.region, lost.region).code == 0
     try:
         for one in (a, c):
             one.update_table(DisassociationProtectionEnabled=False)
@@ -396,4 +401,4 @@ def test_replicas_that_still_write_to_each_other_can_leave_a_lost_one(cluster: L
         until(have_left, what="two ordinary tables")
     finally:
         for one in (a, c):
-            assert cluster.command("region", "resume", one.region, lost.region).returncode == 0
+            assert run_on(cluster, "region", "resume", one.region, lost.region).code == 0

@@ -18,6 +18,7 @@ from threading import Event
 from typing import Any
 
 import pytest
+from in_process_cli import run_on
 from plaintext_search import search
 from stream_reader import StreamReader
 
@@ -352,5 +353,5 @@ def test_encrypting_a_whole_existing_cluster(make_cluster: Callable[..., LocalCl
 
 
 def is_all_encrypted(cluster: LocalCluster) -> bool:
-    report = json.loads(cluster.command("encryption", "status", "--json").stdout)
+    report = json.loads(run_on(cluster, "encryption", "status", "--json").out)
     return [table["state"] for table in report["tables"]] == ["encrypted"]

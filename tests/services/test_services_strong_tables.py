@@ -58,7 +58,11 @@ def is_active(db: Any) -> bool:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    overrides = {"regions": {"horizon_interval_ms": 1000}, "timeouts": {"operation_ms": 10_000}}
+    overrides = {
+        "partitions": {"count": 3},
+        "regions": {"horizon_interval_ms": 1000},
+        "timeouts": {"operation_ms": 10_000},
+    }
     one = LocalCluster(tmp_path_factory.mktemp("strong"), routers=2, overrides=overrides)
     try:
         one.start()
