@@ -22,7 +22,8 @@ SCHEMA = KeySchema(KeyAttribute("pk", "S"))
 SETTINGS = {
     "durability": "os",
     "partitions": {"count": 1, "count_max": 4},
-    "splits": {"size_bytes": 200_000, "sustained_ms": 2000, "rest_ms": 0},
+    # The threshold is far below the limit, so a writer that pauses to look at the cluster still exceeds it.
+    "splits": {"size_bytes": 200_000, "key_range_percent": 40, "sustained_ms": 2000, "rest_ms": 0},
     "capacity": {"key_range_write_units": 10, "save_interval_ms": 200},
 }
 
