@@ -10,9 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from in_process_cli import run_trizone
 from upgrade_contents import answers_of, client_of
-from upgrade_folders import HERE, addresses_of_our_own, trizone, unpack
+from upgrade_folders import HERE, addresses_of_our_own, run_in_process, trizone, unpack
 
 pytestmark = [
     pytest.mark.cluster,
@@ -23,12 +22,6 @@ pytestmark = [
 RELEASED_FORMATS = (5, 11, 14)
 # The oldest format is upgraded the furthest, so `make test` opens it.
 CASES = [pytest.param(RELEASED_FORMATS[0], marks=pytest.mark.fast), *RELEASED_FORMATS[1:]]
-
-
-def run_in_process(data: Path, *words: str) -> None:
-    """For a command that starts no process."""
-    ended = run_trizone(*words, "--data", data)
-    assert ended.code == 0, ended
 
 
 @pytest.mark.parametrize("storage_format", CASES)

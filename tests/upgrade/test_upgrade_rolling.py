@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from upgrade_folders import HERE, trizone
+from upgrade_folders import HERE, run_in_process, trizone
 
 from local.folder import read_settings
 from local.harness.clients import client_of, make_table
@@ -23,6 +23,8 @@ ROOT = HERE.parents[1]
 # The released versions; the first has no levels. A source archive or a shallow clone has neither.
 FIRST, LATEST = "469a5f8", "df8d258"
 TABLE = "counters"
+# Without a pause, the load takes a whole core from the processes that are being restarted.
+PAUSE_S = 0.02
 # Each is refused in another place: by a node, by the table of schedules, by the link between regions.
 NEW_COMMANDS = (
     ("stream", "delay", "100"),
@@ -51,7 +53,7 @@ def earlier_trizone(program: Path, data: Path, *words: str) -> str:
     done = subprocess.run(
         [sys.executable, "-P", "-m", "tools.cli", *words, "--data", str(data)],
         cwd=program,
-        env={**os.environ, "PYTHONPATH": str(program)},
+        env={**os.environ, "PYTHONPATH": str(program), "PYTHONDONTWRITEBYTECODE": ""},
         capture_output=True,
         text=True,
         check=False,
@@ -72,7 +74,7 @@ class Load(threading.Thread):
 
     def run(self) -> None:
         number = 0
-        while not self._stops.is_set():
+        while not self._stops.wait(PAUSE_S if number >= 50 else 0):
             number += 1
             key = {"pk": {"S": str(number % 50)}}
             try:
@@ -96,7 +98,7 @@ def expect_refusals_of_first(client: Any, data: Path, items: list[Any]) -> None:
     make_table(client_of(client.meta.endpoint_url, region="us-west-1", retries=True), TABLE)
     for command in NEW_COMMANDS:
         with pytest.raises(AssertionError, match=r"trizone\s+upgrade\s+finish"):
-            trizone(data, *command)
+            run_in_process(data, *command)
 
 
 def expect_refusals_of_latest(client: Any, _data: Path, items: list[Any]) -> None:
@@ -117,7 +119,7 @@ def split_and_scan(client: Any, data: Path) -> None:
 
     before = keys()
     assert len(before) > 50
-    trizone(data, "partition", "split", "1")
+    run_in_process(data, "partition", "split", "1")
     assert keys() == before
 
 
@@ -125,7 +127,13 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
     data, config = tmp_path / "data", tmp_path / "cluster.yaml"
     # The file names the ports: those versions would choose them outside this worker's range.
     config.write_text(
-        settings_text(nodes=3, routers=1, overrides={}, data_folders={}, first_port=free_http_port(data, 8))
+        settings_text(
+            nodes=3,
+            routers=1,
+            overrides={"partitions": {"count": 3}},
+            data_folders={},
+            first_port=free_http_port(data, 8),
+        )
     )
     port = read_settings(config).routers[0].http_port
     earlier_trizone(earlier, data, "up", "--detach", "--config", str(config))
@@ -147,13 +155,13 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         items = [{"Put": {"TableName": TABLE, "Item": {"pk": {"S": name}}}} for name in ("one", "two", "three")]
         (expect_refusals_of_first if earlier.name == FIRST else expect_refusals_of_latest)(client, data, items)
         with pytest.raises(AssertionError, match=r"next: trizone upgrade finish"):
-            trizone(data, "node", "add")
+            run_in_process(data, "node", "add")
         with pytest.raises(
             AssertionError, match=r"until the cluster's upgrade is finished\s+next: trizone upgrade fin"
         ):
-            trizone(data, "partition", "split", "1")
-        assert "is at level" in trizone(data, "upgrade", "finish")
-        trizone(data, "stop", "n3")
+            run_in_process(data, "partition", "split", "1")
+        assert "is at level" in run_in_process(data, "upgrade", "finish")
+        run_in_process(data, "stop", "n3")
         with pytest.raises(AssertionError, match=f"storage format {storage_format(LEVEL)}"):
             earlier_trizone(earlier, data, "start", "n3")
         trizone(data, "start", "n3")
@@ -161,7 +169,7 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         if earlier.name == LATEST:
             split_and_scan(client, data)
             assert "node n4 has joined" in trizone(data, "node", "add")
-            assert json.loads(trizone(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
+            assert json.loads(run_in_process(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
         load.stop()
         assert load.failures == []
         assert len(load.written) == 50
@@ -171,4 +179,4 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
     finally:
         if load is not None:
             load.stop()
-        trizone(data, "down")
+        run_in_process(data, "down")

@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from in_process_cli import run_trizone
+
 HERE = Path(__file__).parent
 
 
@@ -42,3 +44,10 @@ def trizone(data: Path, *words: str, status: int = 0) -> str:
     )
     assert done.returncode == status, f"{' '.join(words)}: {done.stdout}{done.stderr}"
     return done.stdout
+
+
+def run_in_process(data: Path, *words: str) -> str:
+    """Like `trizone`, but cheaper. For a command that starts no process."""
+    ended = run_trizone(*words, "--data", data)
+    assert ended.code == 0, f"{' '.join(words)}: {ended.out}{ended.err}"
+    return ended.out
