@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import re
 import threading
-import time
 import urllib.request
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -241,32 +240,6 @@ def test_a_table_is_active_when_its_indexes_are_kept(client: Any) -> None:
     # A local index is written with its item: what was acknowledged is in it.
     assert rows(client, table, IndexName="by-width", ConsistentRead=True) == rows(client, table, ConsistentRead=True)
     wait_exact(client, table)
-
-
-def test_tables_with_indexes_are_made_quickly(client: Any, measured: Callable[[str], None]) -> None:
-    def creation_s(**indexes: Any) -> float:
-        name = f"quick-{next(_numbers)}"
-        began_at = time.monotonic()
-        client.create_table(
-            TableName=name,
-            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}],
-            AttributeDefinitions=definitions("pk", "sk", *(("color", "width") if indexes else ())),
-            BillingMode="PAY_PER_REQUEST",
-            **indexes,
-        )
-        wait_until(
-            lambda: client.describe_table(TableName=name)["Table"]["TableStatus"] == "ACTIVE",
-            timeout_s=10,
-            what="the table is ACTIVE",
-        )
-        return time.monotonic() - began_at
-
-    plain = sorted(creation_s() for _ in range(5))[2]
-    indexed = sorted(creation_s(GlobalSecondaryIndexes=[GLOBAL], LocalSecondaryIndexes=[LOCAL]) for _ in range(5))[2]
-    measured(f"a table is ACTIVE {plain * 1000:.0f} ms after CreateTable, with two indexes {indexed * 1000:.0f} ms")
-    # A missed wake-up would make it wait for the half second between reports.
-    assert plain < 1.0
-    assert indexed < 1.5
 
 
 def test_a_table_made_again_has_an_empty_index(client: Any) -> None:

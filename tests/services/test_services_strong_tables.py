@@ -130,13 +130,22 @@ def test_conditions_returned_values_and_indexes_hold_across_regions(dbs: list[An
         assert item_of(db, "once") is None
 
 
+def write_batch(db: Any, requests: list[dict[str, Any]]) -> None:
+    """On a busy machine, the request's deadline may leave some items unprocessed. Retry those, as clients do."""
+    pending = {TABLE: requests}
+    while pending:
+        unprocessed = db.batch_write_item(RequestItems=pending)["UnprocessedItems"]
+        assert len(unprocessed.get(TABLE, ())) < len(pending[TABLE]), "no item was processed"
+        pending = unprocessed
+
+
 def test_a_batch_may_be_larger_than_an_entry(dbs: list[Any]) -> None:
     items = [key(f"large{number}") | {"v": {"S": "x" * 390_000}} for number in range(6)]
     puts = [{"PutRequest": {"Item": item}} for item in items]
-    assert not dbs[1].batch_write_item(RequestItems={TABLE: puts})["UnprocessedItems"]
+    write_batch(dbs[1], puts)
     assert [item_of(dbs[2], item["pk"]["S"]) for item in items] == items
     deletes = [{"DeleteRequest": {"Key": {"pk": item["pk"]}}} for item in items]
-    assert not dbs[2].batch_write_item(RequestItems={TABLE: deletes})["UnprocessedItems"]
+    write_batch(dbs[2], deletes)
     assert item_of(dbs[0], "large0") is None
 
 
