@@ -115,10 +115,13 @@ class Table:
         } | ({"SSESpecification": self.sse} if self.sse else {})
 
     def wait_active(self, name: str = "", db: Any = None) -> Json:
+        client = db or self.db
+
         def active() -> Json | None:
-            if (name or self.name) not in (db or self.db).list_tables()["TableNames"]:
+            try:
+                table = client.describe_table(TableName=name or self.name)["Table"]
+            except client.exceptions.ResourceNotFoundException:
                 return None
-            table = (db or self.db).describe_table(TableName=name or self.name)["Table"]
             states = {table["TableStatus"], *(one["IndexStatus"] for one in table["GlobalSecondaryIndexes"])}
             is_encrypted = table.get("SSEDescription", {}).get("Status") == "ENABLED"
             return table if states == {"ACTIVE"} and is_encrypted == bool(self.sse) else None
