@@ -31,12 +31,11 @@ def run_and_list_imports(line: str, environment: dict[str, str]) -> tuple[str, s
         pytest.param("--help", {}, "Print the version.", CLUSTER_CLIENT | {"pydantic"}, id="help"),
         pytest.param("stats", {}, "Did you mean 'status'", CLUSTER_CLIENT, id="typo"),
         pytest.param("", COMPLETION, "status\n", CLUSTER_CLIENT, id="completion"),
-        pytest.param(
-            "up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults"}, id="up", marks=pytest.mark.slow
-        ),
+        pytest.param("up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults"}, id="up"),
         pytest.param("status --help", {}, "Example: trizone status", {"cli.inspection", "cli.faults"}, id="status"),
     ],
 )
+@pytest.mark.slow
 def test_unneeded_modules_are_not_imported(
     line: str, environment: dict[str, str], expected: str, unwanted: set[str]
 ) -> None:

@@ -82,9 +82,8 @@ def silent_cluster(tmp_path: Path) -> Iterator[tuple[Path, socket.socket]]:
         yield folder.path, server
 
 
-@pytest.mark.parametrize(
-    "arguments", [["status"], pytest.param(["health", "r1"], marks=pytest.mark.slow)], ids=" ".join
-)
+@pytest.mark.parametrize("arguments", [["status"], ["health", "r1"]], ids=" ".join)
+@pytest.mark.slow
 def test_while_it_waits_for_an_answer(
     command: list[str], silent_cluster: tuple[Path, socket.socket], arguments: list[str]
 ) -> None:
@@ -112,5 +111,6 @@ def test_while_grpc_begins_a_call(silent_cluster: tuple[Path, socket.socket], na
 
 
 @pytest.mark.parametrize("place", ["destructor", "finalizer", "lock_taken", "lock_given_up", "long_call"])
+@pytest.mark.slow
 def test_where_an_exception_would_be_lost_or_leave_a_lock_wrong(place: str) -> None:
     assert interrupted_in(place) == (130, "", "")

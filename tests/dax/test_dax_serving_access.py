@@ -137,6 +137,7 @@ def test_a_refused_signature_ends_the_previous_authorization(port: Port) -> None
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 def test_a_stranger_has_little_time_and_space(access_file: Path) -> None:
     large = raw.put_item("table", b"key", 2, bytes(UNAUTHENTICATED_BYTES_MAX))
     with (

@@ -162,6 +162,7 @@ def test_mutated_streams_never_disturb_the_server(port: Port) -> None:
     [("hello_s", b""), ("hello_s", raw.hello()[:-1]), ("request_s", raw.hello() + HIT[:-1])],
     ids=["silence", "half a hello", "half a request"],
 )
+@pytest.mark.slow
 def test_slow_input_times_out_but_an_idle_connection_does_not(limit: str, sent: bytes) -> None:
     with dax_port(timeouts=Timeouts(**{limit: 1.0})) as port, established(port) as idle, port.connect(sent) as slow:
         assert slow.read_to_end() == b""

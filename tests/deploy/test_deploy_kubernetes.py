@@ -46,6 +46,7 @@ def of_kind(kind: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.slow
 def test_the_published_schemas_take_everything(version: str) -> None:
     import kubernetes_validate
 

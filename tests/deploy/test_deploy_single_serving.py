@@ -129,6 +129,7 @@ def test_no_db_path_can_collide_with_the_link_of_the_image() -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
     with entry_point(tmp_path, "-dbPath", "typo") as process:
         output, _ = process.communicate(timeout=60)

@@ -35,9 +35,8 @@ def test_spelling(called_as: str, folder: Path, on_path: str | None, expected: s
     assert spelling(called_as, folder, on_path) == expected
 
 
-@pytest.mark.parametrize(
-    "arguments", [["status"], pytest.param(["logs", "n1"], marks=pytest.mark.slow)], ids=["status", "logs"]
-)
+@pytest.mark.parametrize("arguments", [["status"], ["logs", "n1"]], ids=["status", "logs"])
+@pytest.mark.slow
 def test_a_hint_can_be_typed_as_it_stands(tmp_path: Path, arguments: list[str]) -> None:
     script = tmp_path / "bin" / "trizone"
     script.parent.mkdir()

@@ -307,6 +307,7 @@ def closed_port() -> int:
     return port
 
 
+@pytest.mark.slow
 def test_probes_tell_a_silent_process_from_a_missing_one(silent_port: int, closed_port: int) -> None:
     def node(name: str, port: int) -> NodeSettings:
         return NodeSettings(id=name, az="a", port=port, metrics_port=1)

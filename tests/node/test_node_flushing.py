@@ -101,6 +101,7 @@ def test_small_flushes_of_the_log_wait_for_a_compaction_until_they_take_two_memt
         assert 10 <= max(flush_log_entries(store, 30)) <= 12
 
 
+@pytest.mark.slow
 def test_more_flushes_of_items_wait_for_a_compaction_once_the_store_is_large(tmp_path: Path) -> None:
     source, waiting = random.Random(1), []
     with closing(RocksStore(tmp_path, memtable_bytes=2 * MIB, slots=FlushSlots(MIB // 2))) as store:

@@ -22,6 +22,19 @@ EAST, WEST = "us-east-1", "us-west-2"
 
 
 @pytest.mark.fast
+def test_a_write_in_one_region_reaches_the_cluster_of_another() -> None:
+    with (
+        closing(SharedCluster(options(region=WEST, regions=(EAST, WEST), partitions=1))) as shared,
+        as_a_test(shared) as cluster,
+    ):
+        assert cluster.endpoint_for(WEST) != cluster.endpoint_for(EAST)
+        west = boto3.resource("dynamodb").create_table(**ORDERS)
+        add_replica(cluster, EAST)
+        increment(west)
+        cluster.settle()
+        assert count_of(boto3.resource("dynamodb", region_name=EAST).Table("orders")) == 1
+
+
 def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) -> None:
     seed = tmp_path / "orders.json"
     seed.write_text(json.dumps(ORDERS))

@@ -197,6 +197,7 @@ async def test_a_stopping_router_answers_what_it_has_begun(east: Router, west: R
 
 
 @with_routers
+@pytest.mark.slow
 async def test_a_hung_router_is_passed_over_until_it_is_back(east: Router, west: Router, spare: Router) -> None:
     for router in (east, spare):
         await router.start([east, west, spare])

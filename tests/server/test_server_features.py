@@ -38,6 +38,7 @@ def test_features_do_not_displace_core_operations_or_their_metrics() -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 def test_a_router_loads_neither_jobs_nor_commands() -> None:
     program = "import sys, server.router_main; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())

@@ -94,6 +94,7 @@ def console_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield ports[7]
 
 
+@pytest.mark.slow
 def test_without_nodes_it_is_unhealthy_denies_nothing_and_stops_cleanly(
     running: tuple[subprocess.Popen[bytes], list[int]],
 ) -> None:

@@ -182,6 +182,7 @@ def test_a_strong_read_settles_the_last_entry_without_its_proposer_and_outbids_n
 
 
 @pytest.mark.parametrize("has_witness", [False, True], ids=["by a copy", "by the journal that waited for it"])
+@pytest.mark.slow
 def test_a_replica_that_was_away_for_long_catches_up(has_witness: bool) -> None:
     async def scenario() -> None:
         for seat in world.replica_seats:

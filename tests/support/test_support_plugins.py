@@ -93,6 +93,7 @@ def test_first(): pass
 def test_second(): pass
 """,
 }
+OVERVIEW = Path("tool", "OVERVIEW.md")
 EACH, PAIR, ALWAYS = {f"each[{number}]" for number in range(SHARES)}, {"first", "second"}, {"fast", "always"}
 
 
@@ -120,7 +121,7 @@ def selected(folder: Path, *options: str) -> set[str]:
 def repository(tmp_path: Path) -> Path:
     """A suite with rotating tests. Its first commit, tagged `base`, selects share 1."""
     (tmp_path / "tool").mkdir()
-    for name in ("tool/code.py", "tool/OVERVIEW.md", "page.md"):
+    for name in ("tool/code.py", OVERVIEW, "page.md"):
         (tmp_path / name).touch()
     assert run_suite(tmp_path, ROTATING, "--collect-only").returncode == 0
     git(tmp_path, "init")
@@ -131,7 +132,7 @@ def repository(tmp_path: Path) -> Path:
 
 def test_the_commit_selects_one_share_and_the_others_are_listed(repository: Path) -> None:
     assert selected(repository) == ALWAYS | EACH | PAIR
-    (repository / "tool/OVERVIEW.md").write_text("changed")
+    (repository / OVERVIEW).write_text("changed")
     assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[1]"}
     commit_with_share(repository, 0)
     assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[0]"} | PAIR

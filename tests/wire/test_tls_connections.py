@@ -128,6 +128,7 @@ async def test_regions_may_trust_each_others_authority_but_a_node_cannot_pose_as
 
 
 @on_loop
+@pytest.mark.slow
 async def test_connections_end_when_a_certificate_expires(directory: Path, tmp_path: Path) -> None:
     node, operator = (issue(directory, tmp_path, role, expires_in_s=3) for role in ("node", "operator"))
     context, ended = operator.client_context("h2"), asyncio.Event()
