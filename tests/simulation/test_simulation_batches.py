@@ -1,13 +1,11 @@
-"""Fixed seeds find no violation, and together they reach every kind of run and fault."""
+"""Fixed seeds find no violation, and together they reach every kind of fault."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 import pytest
 
-from simulation.__main__ import main
 from simulation.knobs import Fault
 from simulation.pool import Pool
 from simulation.run import run_seed
@@ -27,31 +25,6 @@ def test_a_short_run_with_faults_has_no_violation() -> None:
     assert report.answered > 0
 
 
-def test_a_mixed_batch_has_every_kind_of_run(
-    capsys: pytest.CaptureFixture[str], measured: Callable[[str], None]
-) -> None:
-    status = main(["--mixed", "--seeds", "13", "--processes", "1"])
-    output = capsys.readouterr().out
-    assert status == 0, output
-    *_, kinds, totals = output.splitlines()
-    measured(f"simulation: {kinds}")
-    assert kinds == (
-        "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
-    )
-    for count in (
-        "crashes",
-        "records",
-        "restores",
-        "splits",
-        "joins",
-        "drains",
-        "losses",
-        "added",
-        "delivered_records_checked",
-    ):
-        assert re.search(rf" [1-9]\d* {count}\b", totals), f"no {count}: {totals}"
-
-
 def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Callable[[str], None]) -> None:
     with Pool(2) as workers:
         reports = list(workers.run(iter(SEEDS), lambda: True))
@@ -69,5 +42,7 @@ def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Ca
     assert totals["snapshots"] > 0
     assert totals["splits"] > len(reports) // 2
     assert totals["undecided"] == 0
+    for change in ("joins", "drains", "losses"):
+        assert any(report.counts[change] for report in reports), change
     assert {fault for report in reports for fault in report.faults} >= {fault.value for fault in Fault}
     assert len({report.digest for report in reports}) == len(reports)

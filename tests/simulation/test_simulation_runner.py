@@ -136,7 +136,11 @@ def test_a_time_limit_does_not_cut_the_first_round_of_a_mixed_batch_short(
 ) -> None:
     monkeypatch.setattr(pool, "PROGRAM", ("-c", "import sys; sys.stdin.readline()"))
     __main__.main(["--mixed", "--seconds", "0.000001"])
-    assert capsys.readouterr().out.splitlines()[-1].startswith("13 seeds (1 to 13)")
+    *_, kinds, totals = capsys.readouterr().out.splitlines()
+    assert totals.startswith("13 seeds (1 to 13)")
+    assert kinds == (
+        "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
+    )
 
 
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
