@@ -86,11 +86,11 @@ test-unit: $(TESTS)
 # Check that compiled and interpreted code behave alike: test the extensions and compare simulation digests.
 HOT_TESTS := tests/archive tests/compiled/test_compiled_forms.py $(wildcard tests/dax/test_dax_serving_*.py) tests/dax/test_dax_cache_lru.py tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile
-	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster" $(ARGS) $(HOT_TESTS)
+	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster and (simulation or not slow)" $(ARGS) $(HOT_TESTS)
 
 # Test a second Python version: the wheel, killed processes and conformance.
 test-python: $(TESTS)
-	$(PARALLEL) -k "packaging or fast" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
+	$(PARALLEL) -k "fast or (packaging and not example and not compile)" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
 
 # Test with real containers (not part of either tier). This requires a Docker engine, or root and Debian's docker.io
 # package to start one. TRIZONE_PULL=1 allows pulling images.

@@ -1,7 +1,7 @@
 """Pytest plugin: lists the slow tests that rotate in CI, and the code that each covers (see suite_rotation).
 
-These are the tests of the test tools and of third-party programs. A test of the database under faults does not belong
-here: it runs for every commit.
+These are tests of the test tools, of third-party programs, and of the commands and services around the database. Tests
+of replication, recovery, splits, backups, encryption and upgrades do not belong here: they run for every commit.
 """
 
 from __future__ import annotations
@@ -47,13 +47,24 @@ COVERED = {
     "clients/test_client_secure.py*": ("access", "client", "router/access"),
     "services/test_services_seaweedfs.py*": ("archive",),
     "access/test_access_simulator.py*": ("access", "tests/access/simulator"),
+    "deploy/*": ("deploy",),
+    "deploy/test_deploy_dashboards.py*": ("node/metrics.py", "router/metrics.py"),
     "support/test_support_plugins.py*": ("tests/support/suite_rotation.py", "tests/support/suite_tiers.py"),
+    # `make test` has a real-process test of each of these features. Only their further tests rotate.
+    "cli/*": ("cli",),
+    "cli/test_cli_cluster.py*": ("local",),
+    "cli/test_cli_local_regions.py*": ("local",),
+    "cli/test_cli_run.py*": ("local",),
+    "cli/test_cli_secure.py*": ("access", "local", "router/access"),
+    "local/*": ("local", "services/reset.py"),
+    "sdk/*": ("client", "router/rpc"),
+    "capacity/*": ("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+    "services/test_services_exports.py*": ("services/exports", "services/jobs"),
+    "services/test_services_imports.py*": ("services/imports", "services/jobs"),
+    "services/test_services_triggers.py*": ("services/triggers", "services/jobs"),
 }
-# Files whose tests share an expensive fixture.
-TOGETHER = (
-    *("test_simulation_everything.py", "test_simulation_regions.py", "test_simulation_seeds.py"),
-    *("test_client_nginx.py", "test_packaging_installed.py", "test_services_seaweedfs.py"),
-)
+# These tests are long and share no fixture, so they are dealt out one by one. All others rotate as whole files.
+SEPARATE = ("simulation/*defect*", "bench/*", "chaos/*", "console/*", "docs/*")
 
 
 def _modules_of_defects(item: pytest.Item) -> Iterator[str]:
@@ -69,5 +80,5 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     name = item.nodeid.removeprefix("tests/")
     if paths := [path for pattern, covered in COVERED.items() if fnmatch(name, pattern) for path in covered]:
         pages = re.findall(r"docs/guides/\w+\.md", item.name)
-        together = item.path.name in TOGETHER
+        together = not any(fnmatch(name, pattern) for pattern in SEPARATE)
         item.add_marker(pytest.mark.rotating(*paths, *pages, *_modules_of_defects(item), together=together))
