@@ -27,6 +27,7 @@ COVERED = {
     "console/*": ("server/admin", "tests/console"),
     "conformance/test_conformance_secure.py*": ("access", "router/access", "tests/conformance"),
     "conformance/test_conformance_dax.py*": ("dax", "tests/conformance"),
+    "conformance/test_conformance_fuzz.py*": ("dynamo", "router", "tests/conformance/fuzz_requests.py"),
     # The README and the quickstart are followed for every commit.
     "docs/test_docs_pages.py*[[]docs/*": tuple(f"tests/docs/page_{part}.py" for part in ("run", "steps", "terminal")),
     "docs/test_docs_pages.py*/scaling.md*": ("cli/members", "cli/partitions.py"),
