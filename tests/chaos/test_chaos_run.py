@@ -34,6 +34,7 @@ SCENARIO = """\
 name: short
 about: Kills the leader of a partition, then cuts another one off from everybody.
 seconds: 9
+settings: {partitions: {count: 3}}
 workload:
   registers: {clients: 4}
   counters: {clients: 2}

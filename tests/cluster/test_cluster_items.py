@@ -121,6 +121,7 @@ def test_an_update_without_an_expression_creates_a_bare_item(things: Things) -> 
     assert things.get()["Item"] == things.key
 
 
+@pytest.mark.slow
 def test_concurrent_updates_lose_nothing(shared_cluster: LocalCluster, things: Things) -> None:
     def add(number: int) -> None:
         client = shared_cluster.dynamodb(router=number % 2) if number < 2 else things.client

@@ -125,7 +125,6 @@ def test_the_node_that_leads_everything_is_killed_and_leads_everything_again(
     )
 
 
-@pytest.mark.fast
 def test_a_killed_router_loses_nothing(cluster: LocalCluster, measured: Callable[[str], None]) -> None:
     with full_load(cluster, "kill-r1") as load:
         cluster.kill("r1")

@@ -232,6 +232,7 @@ async def test_a_replayed_transaction_does_not_bring_its_old_item_back(bench):
     ids=["put", "update", "batch", "transaction"],
 )
 @on_bench()
+@pytest.mark.slow
 async def test_a_write_that_reaches_a_recreated_table_invalidates_its_entries(bench, operation, request_):
     async def recreate_and_read():
         await bench.recreate()

@@ -73,6 +73,7 @@ async def call(address, path, cluster_id):
         await channel.close()
 
 
+@pytest.mark.slow
 def test_values_larger_than_the_stream_window_cross_in_both_directions():
     values = {b"i%d" % n: bytes([n]) * 400_000 for n in range(40)}
 

@@ -30,6 +30,14 @@ def kind_of(item: pytest.Item) -> str:
     return kinds.pop()
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spare the fast tier the import of files that mention none of its markers."""
+    if config.option.markexpr != "not slow" or not collection_path.match("test_*.py"):
+        return None
+    text = collection_path.read_text(encoding="utf-8")
+    return None if any(f"mark.{name}" in text for name in (*FAST_BY_DEFAULT, "fast")) else True
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
     """Let each worker start at another directory. In a fresh clone, they then share the work of compiling the tests."""
