@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from contextlib import suppress
 
 import pytest
 
@@ -24,7 +25,10 @@ def key(group, text, number):
 
 
 def kinds_with_secret(folder):
-    return {path.suffix or path.name[:8] for path in folder.iterdir() if b"SECRET" in path.read_bytes()}
+    while True:
+        # RocksDB deletes and renames files in the background. List them again, so that a renamed one is not missed.
+        with suppress(FileNotFoundError):
+            return {path.suffix or path.name[:8] for path in folder.iterdir() if b"SECRET" in path.read_bytes()}
 
 
 @pytest.mark.parametrize("recycled", [0, 1, 3])
