@@ -1,0 +1,14 @@
+"""Every difference between operating systems. No module outside this package asks which system it runs on.
+
+Each function has a portable branch, and a Linux branch only where that is faster or safer.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Final
+
+# With the value 1, Linux takes the branches of macOS, so that they can be tested without a Mac.
+PORTABLE_VARIABLE: Final = "TRIZONE_PORTABLE"
+USES_LINUX: Final = sys.platform == "linux" and os.environ.get(PORTABLE_VARIABLE) != "1"
