@@ -20,7 +20,7 @@ from replication.group import ReplicationSettings
 from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
-from runtime.memory import process_memory_bytes
+from runtime.system.memory import process_memory_bytes
 from topology.addresses import join_address, split_address
 from topology.arguments import address_argument
 from topology.certificates import certificates_of, remembered_directory

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import ctypes
 import gc
+
+from runtime.system.machine import call_glibc
 
 # From glibc's malloc.h.
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
@@ -15,9 +16,8 @@ def tune_allocator_for_tls() -> None:
 
     uvloop allocates 256 KiB for each TLS read. Mapping and unmapping that buffer triples the cost of a small message.
     """
-    if (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        mallopt(_M_MMAP_THRESHOLD, _MIB)
-        mallopt(_M_TRIM_THRESHOLD, 4 * _MIB)
+    call_glibc("mallopt", _M_MMAP_THRESHOLD, _MIB)
+    call_glibc("mallopt", _M_TRIM_THRESHOLD, 4 * _MIB)
 
 
 def begin_start_up() -> None:
@@ -34,5 +34,4 @@ def end_start_up(thresholds: tuple[int, int, int]) -> None:
     gc.freeze()
     gc.set_threshold(*thresholds)
     # glibc keeps free pages between used ones until it is told; other C libraries have no such function.
-    if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
-        trim(0)
+    call_glibc("malloc_trim", 0)

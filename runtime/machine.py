@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-import socket
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple
+
+from runtime.system.machine import machine_name
 
 
 class Machine(NamedTuple):
@@ -20,9 +20,4 @@ class Machine(NamedTuple):
 
 
 def this_machine() -> Machine:
-    try:
-        # Containers on one host have different host names, but the same kernel.
-        name = Path("/proc/sys/kernel/random/boot_id").read_text()
-    except OSError:
-        name = socket.gethostname()
-    return Machine(hashlib.sha256(name.encode()).hexdigest()[:16], time.thread_time)
+    return Machine(hashlib.sha256(machine_name().encode()).hexdigest()[:16], time.thread_time)

@@ -1,26 +1,32 @@
 """How many files and connections this process may have open.
 
-Called by node and router at their start. Invariant: a process takes what its settings need as far as the system lets
-it, and says so when that is less.
+Invariant: a process takes what its settings need as far as the system lets it, and says so when that is less.
 """
 
 from __future__ import annotations
 
 import resource
+from collections.abc import Callable
 
 from runtime.logs import get_logger
 
 log = get_logger()
 
 
-def allow_open_files(wanted: int) -> int:
-    """Raise the soft limit, which shells and pods set to 1,024, to `wanted`; returns what it is now."""
+def allow_open_files(wanted: int, set_limit: Callable[[int, tuple[int, int]], None] = resource.setrlimit) -> int:
+    """Raise the soft limit, which is usually 1,024 on Linux and 256 on macOS, to `wanted`. Returns the new limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
         return soft
-    reached = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-    if reached > soft:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (reached, hard))
-    if reached < wanted:
-        log.warning("few_open_files", limit=reached, wanted=wanted, reason="the hard limit of this process is lower")
-    return reached
+    attempt = highest = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+    # macOS reports no hard limit, but refuses values above kern.maxfilesperproc. A binary search finds that cap.
+    while soft < highest:
+        try:
+            set_limit(resource.RLIMIT_NOFILE, (attempt, hard))
+            soft = attempt
+        except (ValueError, OSError):
+            highest = attempt - 1
+        attempt = (soft + highest + 1) // 2
+    if soft < wanted:
+        log.warning("few_open_files", limit=soft, wanted=wanted, reason="the hard limit of this process is lower")
+    return soft

@@ -9,21 +9,10 @@ latest by `close`.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
-import sys
 from collections.abc import Callable
 
-_CLOCK_MONOTONIC = 1
-_TFD_NONBLOCK_CLOEXEC = 0o4000 | 0o2000000
-
-
-class _TimeSpec(ctypes.Structure):
-    _fields_ = (("seconds", ctypes.c_long), ("nanoseconds", ctypes.c_long))
-
-
-class _TimerSpec(ctypes.Structure):
-    _fields_ = (("interval", _TimeSpec), ("value", _TimeSpec))
+from runtime.system.machine import open_timer
 
 
 class Pacer:
@@ -33,17 +22,9 @@ class Pacer:
         self._pause_us = pause_us
         self._waiters: list[asyncio.Future[None]] = []
         self._loop = asyncio.get_running_loop()
-        self._timer_fd = -1
-        if pause_us and sys.platform == "linux":
-            libc = ctypes.CDLL(None, use_errno=True)
-            descriptor = libc.timerfd_create(_CLOCK_MONOTONIC, _TFD_NONBLOCK_CLOEXEC)
-            if descriptor >= 0:
-                self._timer_fd = descriptor
-                self._set_time = libc.timerfd_settime
-                seconds, rest_us = divmod(pause_us, 1_000_000)
-                self._spec = _TimerSpec(_TimeSpec(0, 0), _TimeSpec(seconds, rest_us * 1000))
-                self._spec_pointer = ctypes.byref(self._spec)
-                self._loop.add_reader(descriptor, self._fired)
+        self._timer = open_timer(pause_us) if pause_us else None
+        if self._timer is not None:
+            self._loop.add_reader(self._timer.handle, self._fired, self._timer.handle)
 
     @property
     def is_on(self) -> bool:
@@ -72,11 +53,11 @@ class Pacer:
             self._loop.call_later(self._pause_us / 1_000_000, self._wake)
 
     def _arm(self) -> bool:
-        return self._timer_fd >= 0 and self._set_time(self._timer_fd, 0, self._spec_pointer, None) == 0
+        return self._timer is not None and self._timer.start() == 0
 
-    def _fired(self) -> None:
+    def _fired(self, handle: int) -> None:
         try:
-            os.read(self._timer_fd, 8)
+            os.read(handle, 8)
         except BlockingIOError:
             return
         self._wake()
@@ -90,8 +71,8 @@ class Pacer:
     def close(self) -> None:
         """Wake everyone and release the timer."""
         self._wake()
-        if self._timer_fd >= 0:
-            self._loop.remove_reader(self._timer_fd)
-            os.close(self._timer_fd)
-            self._timer_fd = -1
+        if self._timer is not None:
+            self._loop.remove_reader(self._timer.handle)
+            os.close(self._timer.handle)
+            self._timer = None
             self._pause_us = 0

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from runtime.secret_files import DiskSecretFile
+from runtime.system.machine import MOUNT_TABLE
 
 # The container image sets it.
 VARIABLE: Final = "TRIZONE_ROOT_KEY_NEEDS_VOLUME"
@@ -24,7 +25,7 @@ def _file_systems(mounts: str) -> dict[Path, str]:
 class VolumeSecretFile(DiskSecretFile):
     """A secret file that can be read anywhere, but is only written to a persistent volume."""
 
-    def __init__(self, path: Path, mounts: Path = Path("/proc/self/mounts")) -> None:
+    def __init__(self, path: Path, mounts: Path = MOUNT_TABLE) -> None:
         super().__init__(path)
         self._mounts = mounts
 

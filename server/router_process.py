@@ -26,9 +26,9 @@ from runtime import compiled
 from runtime.clock import SystemClock
 from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.logs import get_logger
-from runtime.memory import process_memory_bytes
 from runtime.open_files import allow_open_files
 from runtime.stopping import StopRequest
+from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
 from server import features, take_over
 from server.admin.console import Identity, RouterConsole, serve

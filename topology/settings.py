@@ -179,7 +179,7 @@ class LimitSettings(Section):
     operations_in_flight_max: Annotated[int, Field(ge=1, le=1_000_000)] = 8192
     proposals_in_flight_max: Annotated[int, Field(ge=1, le=1_000_000)] = 4096
     connections_max: Annotated[int, Field(ge=1, le=1_000_000)] = 4096
-    # Bytes that one process may use. 0: what the machine, its control group or `ulimit` allow (runtime.memory).
+    # Bytes that one process may use. 0: what the machine, its control group or `ulimit` allow.
     node_memory_bytes: MemoryBytes = 0
     router_memory_bytes: MemoryBytes = 0
     tables_max: Annotated[int, Field(ge=1, le=100_000)] = 2500

@@ -6,12 +6,9 @@ cluster would do it, and nothing is left behind.
 
 from __future__ import annotations
 
-import ctypes
-import os
 import resource
 import shutil
 import statistics
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +17,8 @@ import psutil
 
 from cli.inspection.findings import Finding, good, problem, warning
 from runtime.clock import Clock
+from runtime.system.files import sync_file
+from runtime.system.machine import is_clock_synchronised
 
 # Connections and RocksDB's files; an open file more costs nothing.
 OPEN_FILES_WANTED = 8192
@@ -31,10 +30,7 @@ SYNCS = 20
 SYNC_SLOW_MS = 10.0
 SYNC_BYTES = 4096
 _MEMORY = ("tmpfs", "ramfs")
-_NETWORK = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
-# Of <sys/timex.h>: the clock is not synchronised; and how long struct timex is at most.
-_TIME_ERROR = 5
-_TIMEX_BYTES = 512
+_NETWORK = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p", "smbfs", "afpfs", "webdav")
 
 
 def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[Finding]:
@@ -72,11 +68,10 @@ def cores_finding(cores: int, nodes: int) -> Finding:
 
 
 def _clock_finding() -> Finding:
-    if sys.platform != "linux":
+    is_synchronised = is_clock_synchronised()
+    if is_synchronised is None:
         return good("clock", "synchronisation can only be checked on Linux")
-    # Asks only: a struct whose `modes` are 0 changes nothing.
-    state = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES))
-    if state == _TIME_ERROR:
+    if not is_synchronised:
         return warning(
             "clock",
             "not synchronised, according to the kernel; items may expire early or late, and log timestamps may differ"
@@ -125,7 +120,7 @@ def _sync_finding(place: Path, clock: Clock) -> Finding:
                 file.write(bytes(SYNC_BYTES))
                 file.flush()
                 begin = clock.monotonic()
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
                 times_ms.append((clock.monotonic() - begin) * 1000)
     except OSError as error:
         advice = "run this command as the user who owns the directory, or choose another one with --data DIR"

@@ -7,23 +7,19 @@ links and goes with them.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
-import struct
-import sys
 import tempfile
 from pathlib import Path
 
 from node.storage.errors import StoreError
 from node.storage.sync_mark import kept_logs
+from runtime.system.files import locking_process
 
 _LOCK = "LOCK"
 # What makes a database; the rest (LOCK, LOG, SYNCED, marks) would be written to, or says nothing about data.
 _PATTERNS = ("CURRENT", "IDENTITY", "MANIFEST-*", "OPTIONS-*", "*.sst", "*.log")
 _CONFIGURATION = "rocksdict-config.json"
-# struct flock: Linux begins with the type, BSD and macOS end with it.
-_FLOCK = struct.Struct("@hhqqi4x") if sys.platform == "linux" else struct.Struct("@qqihh")
 
 
 class LinkedFolder:
@@ -70,12 +66,6 @@ def lock_holder(store: Path) -> int | None:
     except FileNotFoundError:
         return None
     try:
-        if sys.platform == "linux":
-            asked = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-            kind, _, _, _, pid = _FLOCK.unpack(fcntl.fcntl(handle, fcntl.F_GETLK, asked))
-        else:
-            asked = _FLOCK.pack(0, 0, 0, fcntl.F_WRLCK, os.SEEK_SET)
-            _, _, pid, kind, _ = _FLOCK.unpack(fcntl.fcntl(handle, fcntl.F_GETLK, asked))
+        return locking_process(handle)
     finally:
         os.close(handle)
-    return None if kind == fcntl.F_UNLCK else int(pid)

@@ -10,11 +10,11 @@ import ipaddress
 import os
 import sys
 from collections.abc import Iterable
-from pathlib import Path
+
+from runtime.system.machine import SOCKET_TABLES
 
 # Address and port of one end of a connection, as `getsockname` and `getpeername` begin.
 End = tuple[str, int]
-SOCKET_TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 _WORD_BYTES = 4
 # A socket that its process has closed has another state, and seems to be root's.
 _ESTABLISHED = "01"
@@ -33,7 +33,7 @@ def is_own_user(peer: End, own: End) -> bool:
 
 
 def user_of(lines: Iterable[str], local: End, remote: End) -> int | None:
-    """Whose the open socket with these ends is, by the lines of /proc/net/tcp or tcp6; None: there is none. Pure."""
+    """Whose the open socket with these ends is, by the lines of a socket table; None: there is none. Pure."""
     wanted = [(_plain(ipaddress.ip_address(host)), port) for host, port in (local, remote)]
     ports = tuple(f":{port:04X}" for _, port in wanted)
     for line in lines:

@@ -12,6 +12,7 @@ import pytest
 
 from runtime.listening import bind_each, bind_hosts, has_ipv6
 from runtime.offload import Offload
+from runtime.open_files import allow_open_files
 
 pytestmark = pytest.mark.unit
 
@@ -60,6 +61,21 @@ def test_a_process_raises_its_limit_of_open_files(soft: int, hard: int, wanted: 
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert int(ended.stdout.split()[-1]) == reached
     assert ("few_open_files" in ended.stdout + ended.stderr) is (reached < wanted)
+
+
+def test_the_limit_of_open_files_stops_at_a_cap_below_the_hard_limit() -> None:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+
+    def set_limit_as_macos_does(kind: int, limits: tuple[int, int]) -> None:
+        if limits[0] > 777:
+            raise ValueError("current limit exceeds maximum limit")
+        resource.setrlimit(kind, limits)
+
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))
+    try:
+        assert allow_open_files(8192, set_limit_as_macos_does) == resource.getrlimit(resource.RLIMIT_NOFILE)[0] == 777
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
 class Loop:

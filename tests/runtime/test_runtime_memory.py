@@ -5,9 +5,11 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import psutil
 import pytest
 
-from runtime.memory import LARGE_BYTES_MIN, Budget, process_memory_bytes
+from runtime.memory import LARGE_BYTES_MIN, Budget
+from runtime.system.memory import process_memory_bytes
 
 pytestmark = pytest.mark.unit
 
@@ -31,7 +33,7 @@ class Machine:
         self.write(self.proc / str(os.getppid()) / "cgroup", parent)
 
     def memory(self, processes: int = 1) -> int:
-        return process_memory_bytes(processes, proc=self.proc, cgroups=self.cgroups) // MIB
+        return process_memory_bytes(processes, proc=self.proc, cgroups=self.cgroups, uses_linux=True) // MIB
 
 
 @pytest.fixture
@@ -77,6 +79,11 @@ def test_a_group_without_a_limit_changes_nothing(machine: Machine, text: str) ->
 def test_what_this_process_may_use_is_read_from_the_real_machine() -> None:
     one, four = process_memory_bytes(1), process_memory_bytes(4)
     assert 0 < four <= one
+
+
+def test_other_systems_need_neither_proc_nor_control_groups(tmp_path: Path) -> None:
+    share = process_memory_bytes(4, proc=tmp_path, cgroups=tmp_path, uses_linux=False)
+    assert share == psutil.virtual_memory().total * 3 // 16
 
 
 def test_large_requests_leave_a_part_to_small_ones() -> None:

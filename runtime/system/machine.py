@@ -1,0 +1,64 @@
+"""What only Linux and its C library offer. Each function says what happens on other systems."""
+
+from __future__ import annotations
+
+import ctypes
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from runtime.system import USES_LINUX
+
+# Read only inside the container image.
+MOUNT_TABLE: Final = Path("/proc/self/mounts")
+# The TCP sockets of this machine, with their users. Other systems show these only to root.
+SOCKET_TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if USES_LINUX else ()
+
+# These constants are equal on x86-64 and arm64.
+_CLOCK_MONOTONIC: Final = 1
+_TFD_NONBLOCK_CLOEXEC: Final = 0o4000 | 0o2000000
+_TIME_ERROR: Final = 5
+_TIMEX_BYTES_MAX: Final = 512
+
+
+def call_glibc(name: str, *arguments: object) -> int | None:
+    """Call a function of Linux's C library. Returns None on other systems, or if the library lacks the function."""
+    function = getattr(ctypes.CDLL(None), name, None) if USES_LINUX else None
+    return None if function is None else int(function(*arguments))
+
+
+def machine_name() -> str:
+    """A text that is equal for all processes that share this machine's cores."""
+    if USES_LINUX:
+        with suppress(OSError):
+            # Containers on one host have different host names, but the same kernel.
+            return Path("/proc/sys/kernel/random/boot_id").read_text()
+    return socket.gethostname()
+
+
+def is_clock_synchronised() -> bool | None:
+    """Whether a time service keeps the wall clock correct; None if the system does not say."""
+    # A struct timex whose `modes` are 0 changes nothing.
+    state = call_glibc("adjtimex", ctypes.create_string_buffer(_TIMEX_BYTES_MAX))
+    return None if state is None else state != _TIME_ERROR
+
+
+class Timer(NamedTuple):
+    """A descriptor that becomes readable once after each call of `start`, which returns 0 on success."""
+
+    handle: int
+    start: Callable[[], int]
+
+
+def open_timer(delay_us: int) -> Timer | None:
+    """A timer with microsecond resolution, or None if the system has none. The caller closes its descriptor."""
+    handle = call_glibc("timerfd_create", _CLOCK_MONOTONIC, _TFD_NONBLOCK_CLOEXEC)
+    if handle is None or handle < 0:
+        return None
+    seconds, rest_us = divmod(delay_us, 1_000_000)
+    # struct itimerspec: the interval, then the delay, each in seconds and nanoseconds.
+    times = (ctypes.c_long * 4)(0, 0, seconds, rest_us * 1000)
+    return Timer(handle, partial(ctypes.CDLL(None).timerfd_settime, handle, 0, times, None))
