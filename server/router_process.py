@@ -121,7 +121,8 @@ def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: Identi
         links = {ports.link: ports.counts for ports in parts.ports[1:]}
         registry.register(AccessCollector(parts.access, core.counts, links))
     own = settings.router(identity.router_id)
-    console = RouterConsole(settings, identity, core, partial(_answering, core), gate=parts.ports[0].gate)
+    gate, servers = parts.ports[0].gate, [ports.http.server for ports in parts.ports]
+    console = RouterConsole(settings, identity, core, partial(_answering, core), gate=gate, http_servers=servers)
     return serve(console, registry, own.bind_host, own.metrics_port)
 
 

@@ -20,7 +20,7 @@ class HttpListener:
     def __init__(self, server: HttpServer, tls: ServerTls | None = None) -> None:
         # Here and not in `start`, which a router that takes over repeats until the port is free.
         server.attach(asyncio.get_running_loop())
-        self._server = server
+        self.server = server
         self._sockets = ListeningSockets(partial(HttpConnection, server), tls)
 
     async def start(self, host: str, port: int) -> int:
@@ -32,7 +32,7 @@ class HttpListener:
         self._sockets.close()
         try:
             async with asyncio.timeout(drain_ms / 1000):
-                await self._server.drain().wait()
+                await self.server.drain().wait()
         except TimeoutError:
-            log.warning("drain_timed_out", connections=self._server.counts.connections)
-        self._server.close()
+            log.warning("drain_timed_out", connections=self.server.counts.connections)
+        self.server.close()

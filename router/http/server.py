@@ -53,6 +53,14 @@ class Dispatching(Protocol):
         ...
 
 
+class Hold(Protocol):
+    """Delays requests and responses for a test (router.http.write_hold), and later hands them back to the server."""
+
+    def holds_request(self, exchange: Exchange) -> bool: ...
+
+    def holds_response(self, exchange: Exchange) -> bool: ...
+
+
 class HttpServer:
     """Accepts connections and hands whole requests to the operations.
 
@@ -94,6 +102,7 @@ class HttpServer:
         self.shared_region = shared_region
         self._rejects_ping = rejects_ping
         self.rest = rest
+        self.hold: Hold | None = None
         self.gate = gate
         self.checks_signatures = gate is not None
         self._recordings = recordings
@@ -222,6 +231,8 @@ class HttpServer:
 
     def answered(self, exchange: Exchange) -> None:
         """`exchange` has its answer; it leaves when the current batch of results has been handled."""
+        if self.hold is not None and self.hold.holds_response(exchange):
+            return
         answered = self._answered
         answered.append(exchange)
         if len(answered) == 1:
@@ -310,9 +321,14 @@ class HttpServer:
         return self.rest is not None and self.rest(exchange, b"POST", b"/")
 
     def handle_operation(self, exchange: Exchange) -> None:
-        """A POST / has arrived. It begins when everything has been read that has arrived by now."""
+        """A POST / has arrived."""
         if not exchange.target.startswith(b"DynamoDB") and self._answer_other_service(exchange):
             return
+        if self.hold is None or not self.hold.holds_request(exchange):
+            self.enqueue(exchange)
+
+    def enqueue(self, exchange: Exchange) -> None:
+        """Begin an operation once everything that has arrived by now has been read."""
         arrived = self._arrived
         arrived.append(exchange)
         if len(arrived) == 1 and not self._waiting:

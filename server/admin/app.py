@@ -28,6 +28,7 @@ from server.admin.sign_in import SignIn, Visitor
 from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
 from server.admin.watcher import TooManyViewers
+from server.admin.write_hold import WriteHoldBridge
 
 PAGE = Path(__file__).parent / "page"
 TOKEN_MARK = b"{{token}}"
@@ -74,6 +75,7 @@ class Console(Protocol):
     resets: ResetBridge
     splits: SplitBridge
     throttling: ThrottlingBridge
+    write_hold: WriteHoldBridge
 
     def snapshots(self) -> Generator[bytes]:
         """The cluster as it is, again and again. Raises TooManyViewers."""
@@ -209,6 +211,7 @@ class Application:
             "/api/dax-ttls": lambda: console.dax.set_ttls(_object(body)),
             "/api/encryption": console.encryption,
             "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
+            "/api/hold-write": lambda: console.write_hold.command(_object(body)),
             "/api/key-hash": lambda: console.splits.key_hash(_object(body), region or console.own_region),
             "/api/keys": lambda: console.keys.report(caller, _object(body), region),
             "/api/links": lambda: console.link(body),

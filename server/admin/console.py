@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import secrets
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -24,6 +24,7 @@ from router.access.gate import Gate
 from router.access.resources import resource_policy_warnings
 from router.capacity.metrics import CapacityCollector
 from router.http.authorization import DEFAULT_REGION, scope_of
+from router.http.server import HttpServer
 from router.regions.elsewhere import for_clients
 from runtime.clock import Clock, SystemClock
 from runtime.listening import bind_each
@@ -54,6 +55,7 @@ from server.admin.traffic import read_counters
 from server.admin.transactions import TransactionReports
 from server.admin.triggers import trigger_status
 from server.admin.watcher import Feed
+from server.admin.write_hold import WriteHoldBridge
 from server.core import RouterCore
 from services.global_tables.status import SET_TIMEOUT_S
 from services.triggers.mappings import Mappings
@@ -95,6 +97,7 @@ class RouterConsole:
         clock: Clock | None = None,
         *,
         gate: Gate | None = None,
+        http_servers: Sequence[HttpServer] = (),
     ) -> None:
         self._gate, self._copy = gate, core.copy
         self.token = secrets.token_urlsafe(24)
@@ -122,6 +125,7 @@ class RouterConsole:
         self.dax = DaxBridge(core.cluster, wait_s)
         self.keys = KeysBridge(core.cluster, self.own_region, wait_s)
         self.resets = ResetBridge(core.cluster, self.rights, wait_s)
+        self.write_hold = WriteHoldBridge(core.cluster, wait_s, http_servers, identity.fault_token)
         self.splits = SplitBridge(core.cluster, wait_s)
         self.throttling = ThrottlingBridge(
             core.cluster, wait_s, self.own_region, lambda: self._surroundings.places().addresses

@@ -75,6 +75,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/dax-flush": Route("POST", "trizone:FlushDax"),
     "/api/dax-ttls": Route("POST", "trizone:UpdateDaxTtls"),
     "/api/faults": Route("POST", "trizone:InjectFault"),
+    "/api/hold-write": Route("POST", "trizone:InjectFault"),
     "/api/links": Route("POST", "trizone:UpdateRegionLink"),
     # It overrides deletion protection, which UpdateTable could switch off.
     RESET: Route(

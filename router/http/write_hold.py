@@ -1,0 +1,92 @@
+"""Holds back a write and its response, so that the control API can cause a failover between the two.
+
+Invariants: it changes only when a request begins and when its response leaves, never what either contains. Without
+further commands, everything is released after PATIENCE_S.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import Sequence
+from typing import Final, Literal
+
+from router.http.exchange import Exchange
+from router.http.server import HttpServer
+
+PATIENCE_S: Final = 120.0
+_WRITES: Final = (b"PutItem", b"UpdateItem", b"DeleteItem", b"BatchWriteItem", b"TransactWriteItems")
+_PARTIQL: Final = (b"ExecuteStatement", b"BatchExecuteStatement", b"ExecuteTransaction")
+_WRITING_STATEMENT: Final = re.compile(rb'"Statement"\s*:\s*"(?:\s|\\[nrt])*(?:INSERT|UPDATE|DELETE)', re.IGNORECASE)
+
+# `held`: a write waits for the command `run`. `lost` and `answered`: its response waits, and is or is not a 5xx.
+State = Literal["off", "armed", "held", "running", "lost", "answered"]
+
+
+def is_write(target: bytes, body: bytes) -> bool:
+    """Whether a request changes items."""
+    operation = target.rpartition(b".")[2]
+    return operation in _WRITES or (operation in _PARTIQL and _WRITING_STATEMENT.search(body) is not None)
+
+
+class WriteHold:
+    """Implements router.http.server.Hold for all HTTP ports of a router. Use it on their event loop."""
+
+    def __init__(self, servers: Sequence[HttpServer]) -> None:
+        self._servers = servers
+        # Bounded by the limits on connections and on the requests of each.
+        self._waiting: deque[Exchange] = deque()
+        self._running: Exchange | None = None
+        self._response: Exchange | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def state(self) -> State:
+        if self._response is not None:
+            return "lost" if (self._response.encoded or b"").startswith(b"HTTP/1.1 5") else "answered"
+        if self._running is not None:
+            return "running"
+        return "held" if self._waiting else "off" if self._timer is None else "armed"
+
+    def arm(self) -> None:
+        """Hold writes from now on."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self.release)
+        for server in self._servers:
+            server.hold = self
+
+    def run(self) -> None:
+        """Begin the first write that is held, and hold its response."""
+        if self.state == "held":
+            self._running = self._waiting.popleft()
+            self._running.connection.server.enqueue(self._running)
+
+    def respond(self) -> None:
+        """Let that response leave."""
+        response, self._running, self._response = self._response, None, None
+        if response is not None:
+            response.connection.server.answered(response)
+
+    def release(self) -> None:
+        """Let everything proceed, and hold nothing more."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None
+        for server in self._servers:
+            server.hold = None
+        self.respond()
+        while self._waiting:
+            exchange = self._waiting.popleft()
+            exchange.connection.server.enqueue(exchange)
+
+    def holds_request(self, exchange: Exchange) -> bool:
+        if is_held := is_write(exchange.target, exchange.body):
+            self._waiting.append(exchange)
+        return is_held
+
+    def holds_response(self, exchange: Exchange) -> bool:
+        if exchange is self._running:
+            self._response = exchange
+        return exchange is self._running
