@@ -1,17 +1,16 @@
 """The official service model as a tree of shapes, one tree for each operation.
 
 Called by dynamo.requests.validator when the first request of an operation arrives. Invariant: shapes come from
-botocore's copy of the model, joined with dynamo.requests.differences; nothing about an operation is typed by hand
-elsewhere.
+our copy of AWS's models, joined with dynamo.requests.differences, so validation does not depend on the installed
+botocore. Nothing about an operation is typed by hand elsewhere.
 """
 
 from __future__ import annotations
 
-import gzip
 import re
 from dataclasses import dataclass
 from functools import cache
-from importlib import resources
+from pathlib import Path
 from typing import Any, Final, Literal
 
 import orjson
@@ -27,7 +26,8 @@ from dynamo.requests.differences import (
     TABLE_NAME_PATTERN,
 )
 
-_MODEL_PATH = "data/{service}/{version}/service-2.json.gz"
+# Written by scripts/generate_models.py.
+MODELS: Final = Path(__file__).with_name("models")
 
 # As botocore names them.
 Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms", "dax", "cloudwatch", "application-autoscaling"]
@@ -96,13 +96,8 @@ class Member:
 
 @cache
 def load_service_model(service: Service = "dynamodb") -> dict[str, Any]:
-    """The service model as botocore ships it."""
-    return _read_model(service, "2012-08-10")
-
-
-def _read_model(service: Service, version: str) -> dict[str, Any]:
-    packed = (resources.files("botocore") / _MODEL_PATH.format(service=service, version=version)).read_bytes()
-    model: dict[str, Any] = orjson.loads(gzip.decompress(packed))
+    """`operations` has the name of each operation's request shape, and `shapes` has the shapes by name."""
+    model: dict[str, Any] = orjson.loads((MODELS / f"{service}.json").read_bytes())
     return model
 
 
@@ -110,39 +105,37 @@ def input_shape(operation: str) -> Shape:
     """The request shape of `operation`. Raises KeyError when neither model has such an operation."""
     is_of_streams = operation not in load_service_model()["operations"]
     model = load_service_model("dynamodbstreams") if is_of_streams else load_service_model()
-    builder = _Builder(model["shapes"], echoes_values=not is_of_streams)
-    return builder.build(model["operations"][operation]["input"]["shape"])
+    return _Builder(model["shapes"], echoes_values=not is_of_streams).build(model["operations"][operation])
 
 
 def lambda_input_shape(operation: str) -> Shape:
     """The request shape of an operation of Lambda."""
-    return _other_input_shape("lambda", "2015-03-31", operation)
+    return _other_input_shape("lambda", operation)
 
 
 def kms_input_shape(operation: str) -> Shape:
     """The request shape of an operation of KMS."""
-    return _other_input_shape("kms", "2014-11-01", operation)
+    return _other_input_shape("kms", operation)
 
 
 def dax_input_shape(operation: str) -> Shape:
     """The request shape of a management operation of DAX."""
-    return _other_input_shape("dax", "2017-04-19", operation)
+    return _other_input_shape("dax", operation)
 
 
 def auto_scaling_input_shape(operation: str) -> Shape:
     """The request shape of an operation of Application Auto Scaling."""
-    return _other_input_shape("application-autoscaling", "2016-02-06", operation)
+    return _other_input_shape("application-autoscaling", operation)
 
 
 def cloudwatch_input_shape(operation: str) -> Shape:
     """The request shape of an operation of CloudWatch."""
-    return _other_input_shape("cloudwatch", "2010-08-01", operation)
+    return _other_input_shape("cloudwatch", operation)
 
 
-def _other_input_shape(service: Service, version: str, operation: str) -> Shape:
-    # These models are large and seldom needed, so they are not kept.
-    model = _read_model(service, version)
-    return _Builder(model["shapes"]).build(model["operations"][operation]["input"]["shape"])
+def _other_input_shape(service: Service, operation: str) -> Shape:
+    model = load_service_model(service)
+    return _Builder(model["shapes"]).build(model["operations"][operation])
 
 
 class _Builder:
@@ -157,7 +150,7 @@ class _Builder:
         shape = self._described[name]
         if name == "AttributeValue":
             return Shape(name, "AttributeValue")
-        if shape["type"] == "map" and shape["value"]["shape"] == "AttributeValue":
+        if shape["type"] == "map" and shape["value"] == "AttributeValue":
             return Shape(name, "AttributeMap")
         pattern = shape.get("pattern", "")
         return Shape(
@@ -178,13 +171,13 @@ class _Builder:
     def _key(self, shape: dict[str, Any]) -> Shape | None:
         if shape["type"] != "map":
             return None
-        name = shape["key"]["shape"]
+        name = shape["key"]
         return self._table_reference(name) if name == "TableArn" else self.build(name)
 
     def _element(self, shape: dict[str, Any]) -> Shape | None:
         if shape["type"] == "list":
-            return self.build(shape["member"]["shape"])
-        return self.build(shape["value"]["shape"]) if shape["type"] == "map" else None
+            return self.build(shape["member"])
+        return self.build(shape["value"]) if shape["type"] == "map" else None
 
     def _members(self, name: str, shape: dict[str, Any]) -> tuple[Member, ...]:
         described = shape.get("members", {})
@@ -195,7 +188,7 @@ class _Builder:
             Member(
                 member,
                 member[0].lower() + member[1:],
-                self._member_shape(name, member, described[member]["shape"]),
+                self._member_shape(name, member, described[member]),
                 member in required,
             )
             for member in order
