@@ -5,7 +5,6 @@ Invariant: cbor2 decodes only bytes that the scanner has accepted, and its error
 
 from __future__ import annotations
 
-import io
 from collections.abc import Sequence
 from typing import Any, Final, TypeVar
 
@@ -14,13 +13,12 @@ import cbor2
 from dax.protocol.errors import ProtocolError
 from dax.protocol.limits import ITEMS_MAX, NESTING_LEVELS_MAX
 from dax.protocol.scanner import DECIMAL_TAG, LIST_INDEX_TAG, SET_TAGS, Scanner, read_head
+from runtime.cbor import decode
 
 T = TypeVar("T")
 
 SUCCESS: Final = b"\x80"
 
-# cbor2 decodes this many bytes within a few milliseconds, whatever they contain.
-_PIECE_BYTES: Final = 16 * 1024
 _OPEN_ARRAY: Final = b"\x9f"
 _BREAK: Final = b"\xff"
 _TYPE_NAMES: Final[dict[type, str]] = {
@@ -126,19 +124,9 @@ def name_of(item: object, what: str) -> str:
         raise ProtocolError(f"{what} must be UTF-8") from error
 
 
-class _Pieces(io.BytesIO):
-    """Runs Python code for each piece that cbor2 reads. Otherwise it would hold the GIL, and stop the event loop."""
-
-    def read(self, size: int | None = -1, /) -> bytes:
-        return super().read(size)
-
-
 def _loads(data: bytes) -> Any:
-    # One level for the array around a sequence, and one for the innermost item.
-    levels = NESTING_LEVELS_MAX + 2
     try:
-        if len(data) <= _PIECE_BYTES:
-            return cbor2.loads(data, semantic_decoders=_TAG_DECODERS, max_depth=levels)
-        return cbor2.load(_Pieces(data), semantic_decoders=_TAG_DECODERS, max_depth=levels, read_size=_PIECE_BYTES)
+        # One level for the array around a sequence, and one for the innermost item.
+        return decode(data, _TAG_DECODERS, NESTING_LEVELS_MAX + 2)
     except cbor2.CBORDecodeError as error:
         raise ProtocolError(f"invalid CBOR: {error}") from error

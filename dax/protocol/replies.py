@@ -85,9 +85,9 @@ class PendingItems:
         def write(encoder: cbor2.CBOREncoder, pending: _PendingItem) -> None:
             list_id = list_ids[pending.names] if pending.names else EMPTY_LIST_ID
             encode = encode_updated if pending.is_updated_part else encode_item
-            encoder.encode_bytes(encode(list_id, pending.names, pending.item))
+            encoder.encode(encode(list_id, pending.names, pending.item))
 
-        return cbor2.dumps(structure, encoders={_PendingItem: write})
+        return cbor2.dumps(structure, default=write)
 
 
 class Reply:

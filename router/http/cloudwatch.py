@@ -16,6 +16,7 @@ import orjson
 from dynamo.errors import DynamoError, serialization
 from router.http.answers import CBOR_TYPE, JSON_TYPE
 from router.http.exchange import Exchange
+from runtime.cbor import decode
 
 SIGNING_NAME: Final = "monitoring"
 TARGET_PREFIX: Final = b"GraniteServiceVersion20100801."
@@ -72,9 +73,7 @@ def json_of_cbor(body: bytes) -> bytes:
     # With other tags, a few bytes could expand to a huge number or, through shared references, to a huge document.
     tags: Any = defaultdict(lambda: _refuse_tag, {_TIMESTAMP_TAG: lambda seconds, _is_immutable: seconds})
     try:
-        request = cbor2.loads(
-            body or b"\xa0", semantic_decoders=tags, max_depth=NESTING_LEVELS_MAX, strict_hashable_types=True
-        )
+        request = decode(body or b"\xa0", tags, NESTING_LEVELS_MAX)
         if not isinstance(request, dict):
             raise serialization("The body must be a CBOR map")
         return orjson.dumps(request)
