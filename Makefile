@@ -92,6 +92,11 @@ test-compiled: $(TESTS) compile
 test-python: $(TESTS)
 	$(PARALLEL) -k "fast or (packaging and not example and not compile)" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
 
+# Check that the packages of requirements.lock have wheels for every supported platform. This uses the package index.
+.PHONY: wheels-check
+wheels-check: $(STAMP)
+	@$(BIN)/python -m scripts.check_wheels
+
 # Test with real containers (not part of either tier). This requires a Docker engine, or root and Debian's docker.io
 # package to start one. TRIZONE_PULL=1 allows pulling images.
 test-compose: $(TESTS)

@@ -1,0 +1,79 @@
+"""Check that every package in requirements.lock has a wheel for each supported platform and Python version.
+
+Run by `make wheels-check`. pip lists the files, so its configuration selects the package index. No wheel is downloaded.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from itertools import product
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+from packaging import tags
+from packaging.requirements import Requirement
+from packaging.utils import parse_wheel_filename
+
+LOCK: Final = Path(__file__).parents[1] / "requirements.lock"
+MINORS: Final = (11, 12, 13, 14)
+# glibc 2.28 and earlier.
+_LINUX: Final = ["manylinux1", "manylinux2010", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(5, 29))]
+# By sys_platform and platform_machine, the platform tags that the oldest supported system accepts.
+PLATFORMS: Final = {
+    ("darwin", "arm64"): list(tags.mac_platforms((13, 0), "arm64")),
+    ("darwin", "x86_64"): list(tags.mac_platforms((13, 0), "x86_64")),
+    ("linux", "aarch64"): [f"{name}_aarch64" for name in _LINUX],
+    ("linux", "x86_64"): [f"{name}_x86_64" for name in _LINUX],
+    ("win32", "AMD64"): ["win_amd64"],
+}
+# These install from source without a compiler.
+_FROM_SOURCE: Final = ("amazon.ion==0.13.0", "pysyncobj==0.3.17")
+
+
+def applies(requirement: Requirement, system: str, machine: str, minor: int) -> bool:
+    """Whether the requirement's marker selects this platform with Python 3.`minor`."""
+    environment = {"sys_platform": system, "platform_machine": machine, "python_version": f"3.{minor}"}
+    return requirement.marker is None or requirement.marker.evaluate(environment)
+
+
+def missing_wheels(pins: Sequence[Requirement], listings: Mapping[str, str]) -> Iterator[str]:
+    """A message for each pin and target without a wheel. `listings` has a text with each package's wheel URLs."""
+    for pin in pins:
+        exact = f"{pin.name}{pin.specifier}"
+        version = re.escape(exact.partition("==")[2])
+        names = re.findall(rf"/([\w.]+-{version}-[\w.-]+\.whl)", unquote(listings[pin.name]))
+        offered = {tag for name in names for tag in parse_wheel_filename(name)[3]}
+        for ((system, machine), platforms), minor in product(PLATFORMS.items(), MINORS):
+            native = tags.cpython_tags((3, minor), [f"cp3{minor}"], platforms)
+            has_wheel = any(map(offered.intersection, (native, tags.compatible_tags((3, minor), None, platforms))))
+            if applies(pin, system, machine, minor) and not has_wheel and exact not in _FROM_SOURCE:
+                yield f"{exact} has no wheel for Python 3.{minor} on {system} {machine}"
+
+
+def _listing(name: str) -> str:
+    # At this verbosity pip logs every file, including those for other platforms.
+    command = [sys.executable, "-m", "pip", "index", "versions", "--pre", "-vv", name]
+    listed = subprocess.run(command, capture_output=True, text=True, check=False)
+    if listed.returncode:
+        raise SystemExit(f"pip cannot list the files of {name}:\n{listed.stderr}")
+    return listed.stdout
+
+
+def main() -> None:
+    """Exit with status 1 if a wheel is missing."""
+    pins = [Requirement(line) for line in LOCK.read_text(encoding="utf-8").splitlines()]
+    names = sorted({pin.name for pin in pins})
+    with ThreadPoolExecutor(4) as pool:
+        listings = dict(zip(names, pool.map(_listing, names), strict=True))
+    if missing := list(missing_wheels(pins, listings)):
+        raise SystemExit("\n".join(missing))
+    sys.stdout.write(f"all {len(names)} packages install without a compiler on {len(PLATFORMS)} platforms\n")
+
+
+if __name__ == "__main__":
+    main()
