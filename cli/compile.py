@@ -7,9 +7,9 @@ from typing import Annotated
 import typer
 
 from cli.console import say
-from local.compiling.background import lower_priority
 from local.compiling.build import compile_modules, hot_modules
 from runtime.compiled import ROOT
+from runtime.system.processes import lower_priority
 
 
 def compile_command(

@@ -6,6 +6,7 @@ Owned by local.supervisor. Invariant: a process is reported as stopped only afte
 from __future__ import annotations
 
 import contextlib
+import resource
 import signal
 import subprocess
 from collections.abc import Callable, Sequence
@@ -15,13 +16,22 @@ from local.forking.client import ForkedProcess
 from local.processes import ProcessRecord, ProcessTable, exit_text, identify, send, wait_for_end
 from local.signals import StopRequests
 from runtime.clock import SystemClock
+from runtime.open_files import allow_open_files
 
 # A process gets its own drain time and this to end; then SIGKILL.
 STOP_MARGIN_S = 2.0
 KILL_TIMEOUT_S = 10.0
+_OPEN_FILES_WANTED = 1024
 _ON_PURPOSE = (None, 0, -signal.SIGTERM, -signal.SIGKILL)
 
 Child = subprocess.Popen[bytes] | ForkedProcess
+
+
+def allow_many_children() -> None:
+    """Raise the limit on open files, which is 256 on macOS. Every child takes a few descriptors of this process."""
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    # Asking for more would log a warning into the command's output.
+    allow_open_files(_OPEN_FILES_WANTED if hard == resource.RLIM_INFINITY else min(hard, _OPEN_FILES_WANTED))
 
 
 class Children:

@@ -10,10 +10,13 @@ import os
 import re
 import socket
 from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
 from hashlib import blake2b
 from pathlib import Path
 
 from local.errors import EXIT_USAGE, CommandError
+from runtime.listening import reachable_host
+from runtime.system.ports import BIND_FINDS_ALL_LISTENERS, claim_port, first_ephemeral_port, remove_stale_claims
 
 # Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
 # that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
@@ -22,9 +25,9 @@ CHOSEN_PORT_MIN = 10_000
 # FIRST-LAST replaces that range. A port is probed some time before its process binds it, so clusters that start at the
 # same time need ranges that do not overlap.
 RANGE_VARIABLE = "TRIZONE_PORT_RANGE"
-EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-# Where the kernel does not say: the first port of Linux's default range.
+# Where the kernel does not say: the first port of Linux's default range. That of macOS begins at 49152.
 EPHEMERAL_MIN = 32_768
+_CONNECT_TIMEOUT_S = 0.25
 
 
 def is_free(host: str, port: int) -> bool:
@@ -44,37 +47,43 @@ def is_free(host: str, port: int) -> bool:
             except OSError as error:
                 if error.errno in _BUSY:
                     return False
+                continue
+        if not BIND_FINDS_ALL_LISTENERS and _accepts_connections(family, reachable_host(str(address[0])), port):
+            return False
     return True
+
+
+def _accepts_connections(family: socket.AddressFamily, host: str, port: int) -> bool:
+    with socket.socket(family) as probe:
+        probe.settimeout(_CONNECT_TIMEOUT_S)
+        # A socket that is given the same port as its own connects to itself.
+        return probe.connect_ex((host, port)) == 0 and probe.getsockname()[1] != port
 
 
 class PortClaims:
     """Keeps other clusters from choosing ports that nothing listens on at the moment; close it.
 
-    A port is probed some time before its process binds it, and is free again while that process is down. A claim is a
-    socket in Linux's abstract namespace, which leaves no file and ends with its process.
+    A port is probed some time before its process binds it, and is free again while that process is down. A claim ends
+    with its process.
     """
 
     def __init__(self) -> None:
-        self._sockets: dict[int, socket.socket] = {}
+        self._ports: set[int] = set()
+        self._held = ExitStack()
+        remove_stale_claims()
 
     def __enter__(self) -> PortClaims:
         return self
 
     def __exit__(self, *_: object) -> None:
-        while self._sockets:
-            self._sockets.popitem()[1].close()
+        self._ports.clear()
+        self._held.close()
 
     def claim(self, port: int) -> bool:
         """False if another cluster has claimed the port."""
-        if port not in self._sockets:
-            claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-            try:
-                claim.bind(f"\0trizone-port-{port}")
-            except OSError as error:
-                claim.close()
-                return error.errno != errno.EADDRINUSE
-            self._sockets[port] = claim
-        return True
+        if port not in self._ports and claim_port(port, self._held):
+            self._ports.add(port)
+        return port in self._ports
 
 
 def free_ports(folder: Path, host: str, count: int, taken: Collection[int], claim: Callable[[int], bool]) -> int:
@@ -131,9 +140,6 @@ def _chosen_range(text: str) -> range:
 
 def ephemeral_begin() -> int:
     """The first port the kernel gives to outgoing connections, where chosen ports must end."""
-    try:
-        begin = int(EPHEMERAL_RANGE.read_text().split()[0])
-    except (OSError, ValueError, IndexError):
-        begin = EPHEMERAL_MIN
+    begin = first_ephemeral_port() or EPHEMERAL_MIN
     # A machine tuned for clients may leave nothing below its range.
     return begin if begin > CHOSEN_PORT_MIN + 1000 else EPHEMERAL_MIN

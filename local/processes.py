@@ -15,6 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from io import FileIO
 from pathlib import Path
 
@@ -23,24 +24,23 @@ import psutil
 from local.errors import CommandError
 from runtime.clock import SystemClock
 from runtime.files import write_whole
+from runtime.system.lifeline import TiedProcess
+from runtime.system.processes import exit_descriptor, start_time, usable_cpus
 
 # psutil computes start times from the boot time, which may shift by a second when the clock is corrected.
 START_TIME_TOLERANCE_S = 2.0
 # One old log is kept: a crash loop cannot fill the disk by itself.
 LOG_BYTES_MAX = 64 * 1024 * 1024
-# Without pidfd (not Linux) ends are noticed by looking.
-LOOK_INTERVAL_S = 0.1
+# How often to poll where no file descriptor reports the end of a process.
+LOOK_INTERVAL_S = 0.05
 
-LAUNCHER = Path(__file__).with_name("launch.py")
 # Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
 _GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
 
 
 def usable_cores() -> int:
     """How many cores this process, and what it starts, may use."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    return len(usable_cpus())
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +78,9 @@ def identify(name: str, pid: int) -> ProcessRecord | None:
         # zombie and still holds its ports and locks.
         if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD) and process.num_threads() <= 1:
             return None
-        return ProcessRecord(name, pid, process.create_time())
-    except (psutil.NoSuchProcess, ValueError):
+        return ProcessRecord(name, pid, start_time(process))
+    # macOS denies access to the threads of a zombie.
+    except (psutil.Error, ValueError):
         return None
 
 
@@ -146,22 +147,20 @@ def start(
 ) -> subprocess.Popen[bytes]:
     """Start `command` in its own session, its output appended to `log_path`, with the file descriptors `pass_fds`.
 
-    With `die_with_parent` the kernel kills it when this process ends for any reason (local.launch).
+    With `die_with_parent` its process group is killed when this process ends for any reason.
     A process that is `held` runs `command` only after `release`, and exits if this process ends first.
     `environment` is added to the variables of this process.
     """
     if held:
         command = [*_GATE, *command]
-    if die_with_parent:
-        command = [sys.executable, "-I", "-S", str(LAUNCHER), str(os.getpid()), *command]
+    # In a session of its own, it does not get the terminal's Ctrl-C, so the supervisor can stop the processes in order.
+    popen = TiedProcess if die_with_parent else partial(subprocess.Popen, start_new_session=True)
     with open_log(log_path) as log:
-        return subprocess.Popen(
+        return popen(
             command,
             stdin=subprocess.PIPE if held else subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
-            # A Ctrl-C in the terminal reaches the supervisor alone, which stops the processes in order.
-            start_new_session=True,
             pass_fds=pass_fds,
             env={**os.environ, **(environment or {}), "PYTHONUNBUFFERED": "1"},
         )
@@ -215,9 +214,11 @@ def send(record: ProcessRecord, number: signal.Signals) -> bool:
         return False
     try:
         if number == signal.SIGKILL and os.getpgid(record.pid) == record.pid:
-            os.killpg(record.pid, number)
-        else:
-            os.kill(record.pid, number)
+            # macOS also raises this if the whole group has just exited.
+            with contextlib.suppress(PermissionError):
+                os.killpg(record.pid, number)
+                return True
+        os.kill(record.pid, number)
     except ProcessLookupError:
         return False
     except PermissionError as error:
@@ -236,28 +237,23 @@ def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int |
     ended = [record for record in records if not record.is_alive]
     if ended:
         return ended
-    opened: list[int] = []
-    # Where there is no pidfd, wake up often and look.
+    deadline = SystemClock.monotonic() + timeout_s
     look_s = timeout_s
-    with selectors.DefaultSelector() as selector:
-        try:
-            for record in records:
-                try:
-                    handle = os.pidfd_open(record.pid)
-                except ProcessLookupError:
-                    return [record]
-                except (AttributeError, OSError):
-                    look_s = min(timeout_s, LOOK_INTERVAL_S)
-                    continue
-                opened.append(handle)
+    with selectors.DefaultSelector() as selector, contextlib.ExitStack() as opened:
+        for record in records:
+            if (handle := exit_descriptor(record.pid)) is None:
+                look_s = LOOK_INTERVAL_S
+            else:
+                opened.callback(os.close, handle)
                 selector.register(handle, selectors.EVENT_READ)
-            if wake is not None:
-                selector.register(wake, selectors.EVENT_READ)
-            selector.select(max(0.0, look_s))
-        finally:
-            for handle in opened:
-                os.close(handle)
-    return [record for record in records if not record.is_alive]
+        if wake is not None:
+            selector.register(wake, selectors.EVENT_READ)
+        while True:
+            left_s = deadline - SystemClock.monotonic()
+            is_woken = bool(selector.select(max(0.0, min(left_s, look_s))))
+            ended = [record for record in records if not record.is_alive]
+            if ended or is_woken or left_s <= look_s:
+                return ended
 
 
 def wait_for_all(records: Sequence[ProcessRecord], timeout_s: float) -> None:

@@ -22,7 +22,9 @@ class StopRequests:
     """Counts stop signals between `with` and its end; `wake` is readable while one has not been taken."""
 
     def __init__(self) -> None:
-        self.wake, self._write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        self.wake, self._write = os.pipe()
+        os.set_blocking(self.wake, False)
+        os.set_blocking(self._write, False)
         self._previous = {number: signal.getsignal(number) for number in STOP_SIGNALS}
 
     def __enter__(self) -> StopRequests:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
 from local.cache_nodes import ask_cache_nodes
-from local.children import Children
+from local.children import Children, allow_many_children
 from local.errors import CommandError, InterruptedByUser, failed_start, unknown_name
 from local.folder import ClusterFolder
 from local.forking.client import ForkServer
@@ -59,6 +59,7 @@ class Supervisor:
         die_with_parent: bool,
         forks: ForkServer | None = None,
     ) -> None:
+        allow_many_children()
         self._folder = folder
         self._given_settings = settings
         self._certificates = operator_certificates(settings)

@@ -11,6 +11,8 @@ from trizone_server import path
 
 
 def main() -> None:
+    if sys.platform == "win32":
+        sys.exit("error: the Trizone server does not run on Windows, so run its container or install it in WSL 2.")
     # Python's final garbage collections would scan every imported object, which takes a fifth of a short command.
     atexit.register(gc.freeze)
     # Imports leave little garbage. cli.lazy enables the collector again once it has imported the command.

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
-import os
 import secrets
 import signal
 import string
@@ -24,6 +22,7 @@ from local.errors import CommandError
 from local.folder import ClusterFolder
 from local.signals import STOP_SIGNALS
 from local.temporary.environment import redirected
+from runtime.system.signals import is_in_foreground
 from topology.settings import RouterSettings
 from wire.http_client import HttpError
 
@@ -137,7 +136,8 @@ def run_program(command: Sequence[str], environment: Mapping[str, str], *, outpu
     def forward(number: int, _frame: FrameType | None) -> None:
         if not running:
             pending.append(number)
-        elif number != signal.SIGINT or not _is_in_foreground():
+        # In the foreground of a terminal, the program has already received the same Ctrl-C.
+        elif number != signal.SIGINT or not is_in_foreground():
             running[0].send_signal(number)
 
     handled = [number for number in STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN]
@@ -155,11 +155,3 @@ def run_program(command: Sequence[str], environment: Mapping[str, str], *, outpu
         for stop_signal, handler in previous.items():
             signal.signal(stop_signal, handler)
     return code if code >= 0 else _EXIT_SIGNAL - code
-
-
-def _is_in_foreground() -> bool:
-    """In the foreground of a terminal, the program has already received the same Ctrl-C."""
-    for descriptor in (0, 1, 2):
-        with contextlib.suppress(OSError):
-            return os.tcgetpgrp(descriptor) == os.getpgrp()
-    return False

@@ -10,25 +10,22 @@ import signal
 from typing import Final
 
 from local.signals import STOP_SIGNALS
+from runtime.system.signals import receiving
 
-# Linux's SI_KERNEL. A terminal sends Ctrl-C to the child too, and a second one would kill the cluster.
-_SENT_BY_TERMINAL: Final = 0x80
+_WAIT_S: Final = 3600.0
 
 
 def fork_init() -> None:
     """Return in a child process. The calling process stays behind as init, and exits with that child's status."""
-    handled = {*STOP_SIGNALS, signal.SIGCHLD}
-    previous = signal.pthread_sigmask(signal.SIG_BLOCK, handled)
-    child = os.fork()
-    if child == 0:
-        signal.pthread_sigmask(signal.SIG_SETMASK, previous)
-        return
-    while True:
-        received = signal.sigwaitinfo(handled)
-        if received.si_signo == signal.SIGCHLD:
-            _reap(child)
-        elif received.si_code != _SENT_BY_TERMINAL or received.si_signo != signal.SIGINT:
-            os.kill(child, received.si_signo)
+    with receiving({*STOP_SIGNALS, signal.SIGCHLD}) as receive:
+        child = os.fork()
+        while child:
+            received = receive(_WAIT_S)
+            if received is None or received.number == signal.SIGCHLD:
+                _reap(child)
+            # A terminal sends Ctrl-C to the child too, and a second one would kill the cluster.
+            elif not received.is_from_keyboard:
+                os.kill(child, received.number)
 
 
 def _reap(child: int) -> None:

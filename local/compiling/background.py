@@ -5,7 +5,6 @@ Invariants: nothing here can fail or delay the cluster. The compiler stops when 
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import threading
@@ -20,19 +19,7 @@ from local.processes import ProcessTable, identify, module_command, send, start,
 from runtime.compiled import ROOT
 
 NAME = "compile"
-_LOWEST_PRIORITY = 19
 _STOP_TIMEOUT_S = 5.0
-
-
-def lower_priority() -> None:
-    """Let this process and its children use only the CPU time that nothing else wants."""
-    os.nice(_LOWEST_PRIORITY)
-    with suppress(AttributeError, OSError):
-        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    # Many Linux systems first share the CPU equally among sessions, and apply priorities only within each session.
-    if os.getsid(0) == os.getpid():
-        with suppress(OSError), open("/proc/self/autogroup", "w", encoding="ascii") as group:
-            group.write(str(_LOWEST_PRIORITY))
 
 
 @contextmanager

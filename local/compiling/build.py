@@ -26,6 +26,7 @@ from local.compiling.workspace import workspace
 from local.errors import CommandError
 from local.processes import usable_cores
 from runtime.compiled import MANIFEST, VARIABLE, current_modules, fingerprint, folder_of
+from runtime.system.processes import EXTENSION_FLAGS
 
 EXIT_NO_COMPILER = 3
 EXTENSIONS_FILE = "extensions.json"
@@ -129,8 +130,8 @@ class _Build:
     def _link(self, extension: Extension) -> None:
         target = folder_of(self._sources) / (extension.name.replace(".", "/") + EXTENSION_SUFFIXES[0])
         target.parent.mkdir(parents=True, exist_ok=True)
-        shared = ["-bundle", "-undefined", "dynamic_lookup"] if sys.platform == "darwin" else ["-shared"]
-        self._run("the linker", [*compiler(), *shared, *(f"{source}.o" for source in extension.sources), "-o", target])
+        objects = [f"{source}.o" for source in extension.sources]
+        self._run("the linker", [*compiler(), *EXTENSION_FLAGS, *objects, "-o", target])
 
     def _publish(self) -> None:
         built, target = folder_of(self._sources), folder_of(self._root)

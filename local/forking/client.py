@@ -9,13 +9,14 @@ import select
 import signal
 import socket
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 from local.forking import server
 from local.forking.forks import can_fork, fork, spawn
 from local.processes import open_log
+from runtime.system.processes import FORK_IS_SAFE
 
 
 class ForkedProcess:
@@ -64,16 +65,24 @@ class ForkedProcess:
 
 
 class ForkServer:
-    """A running fork server; close it. It also exits when this process does."""
+    """A running fork server; close it. It also exits when this process does.
+
+    Where forking is not safe, there is no such process and the methods do nothing.
+    """
 
     def __init__(self, *, is_fresh: bool = False) -> None:
         """With `is_fresh`, the server is a new interpreter even if this process could fork."""
+        if not FORK_IS_SAFE:
+            return
         self._requests, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             if is_fresh or not can_fork():
-                self._pid = spawn(theirs.fileno(), server.__name__)
+                process = spawn(theirs.fileno(), server.__name__)
+                self._pid = process.pid
+                self._wait: Callable[[], object] = process.wait
             else:
                 self._pid = fork(partial(server.serve, theirs), keep=theirs.fileno())
+                self._wait = partial(os.waitpid, self._pid, 0)
 
     def __enter__(self) -> ForkServer:
         return self
@@ -83,15 +92,18 @@ class ForkServer:
 
     def close(self) -> None:
         """End the server, and with it the processes that were started with `die_with_parent`."""
+        if not FORK_IS_SAFE:
+            return
         self._requests.close()
         with contextlib.suppress(ProcessLookupError, ChildProcessError):
             os.kill(self._pid, signal.SIGKILL)
-            os.waitpid(self._pid, 0)
+            self._wait()
 
     def preload(self, role: str) -> None:
         """Have the server import a role's code now, without waiting for it."""
-        with contextlib.suppress(ConnectionError):
-            self._requests.send(role.encode())
+        if FORK_IS_SAFE:
+            with contextlib.suppress(ConnectionError):
+                self._requests.send(role.encode())
 
     def start(
         self,
@@ -102,7 +114,9 @@ class ForkServer:
         *,
         die_with_parent: bool,
     ) -> ForkedProcess | None:
-        """Like local.processes.start with `held`, for the result of `member_command`. None if the server has exited."""
+        """Like local.processes.start with `held`, for the result of `member_command`. None if no server is running."""
+        if not FORK_IS_SAFE:
+            return None
         request = {
             "command": command,
             "directory": os.getcwd(),

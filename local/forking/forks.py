@@ -5,30 +5,26 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import subprocess
 import sys
 import traceback
 from collections.abc import Callable
 
 import psutil
-from setproctitle import getproctitle
 
 from local.processes import module_command
+from runtime.system.processes import FORK_IS_SAFE
 
 
 def can_fork() -> bool:
-    """Whether this process has only one thread. A lock that another thread holds would stay locked in a fork."""
-    return psutil.Process().num_threads() == 1
+    """Whether forking is safe here and now. A lock that another thread holds would stay locked in a fork."""
+    return FORK_IS_SAFE and psutil.Process().num_threads() == 1
 
 
-def spawn(descriptor: int, module: str, *arguments: str) -> int:
+def spawn(descriptor: int, module: str, *arguments: str) -> subprocess.Popen[bytes]:
     """The slower alternative to `fork`: run `module` in a new interpreter, with `descriptor` as its standard input."""
-    command = module_command(module, *arguments)
-    files = [
-        (os.POSIX_SPAWN_DUP2, descriptor, 0),
-        (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0),
-        (os.POSIX_SPAWN_DUP2, 1, 2),
-    ]
-    return os.posix_spawn(command[0], command, os.environ, file_actions=files, setsid=True)
+    command, nowhere = module_command(module, *arguments), subprocess.DEVNULL
+    return subprocess.Popen(command, stdin=descriptor, stdout=nowhere, stderr=nowhere, start_new_session=True)
 
 
 def fork(work: Callable[[], None], *, keep: int, output: int | None = None) -> int:
@@ -36,6 +32,8 @@ def fork(work: Callable[[], None], *, keep: int, output: int | None = None) -> i
 
     `keep` is the only file descriptor that the child inherits. Its output goes to `output`, or nowhere.
     """
+    from setproctitle import getproctitle
+
     # The library locates the command line on first use, which fails once the environment has been replaced.
     getproctitle()
     # No signal may reach the child while it still has this process's handlers.

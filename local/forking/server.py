@@ -27,11 +27,9 @@ import sys
 from functools import partial
 from typing import Final
 
-from setproctitle import setproctitle
-
 from local.forking.forks import fork
-from local.launch import die_with
 from runtime.garbage import begin_start_up
+from runtime.system.processes import die_with, set_title
 
 # What each role's `__main__` module imports.
 MODULES: Final = {"node": "node.startup", "router": "server.router_main", "dax": "server.dax_main"}
@@ -42,7 +40,7 @@ _MESSAGE_BYTES_MAX: Final = 64
 def serve(requests: socket.socket) -> None:
     """Handle requests until the client closes its socket or exits."""
     begin_start_up()
-    setproctitle(TITLE)
+    set_title(TITLE)
     # Every role logs, but runtime.logs imports structlog late. It would load much of rich, which no server uses.
     sys.modules["rich"] = None  # type: ignore[assignment]
     importlib.import_module("structlog")
@@ -109,7 +107,7 @@ def _become(role: str, channel: int, server_pid: int) -> None:
     # A node with a damaged store restarts itself with this command line.
     sys.orig_argv = request["command"]
     sys.argv = sys.orig_argv[sys.orig_argv.index(role) :]
-    setproctitle(" ".join(sys.orig_argv))
+    set_title(" ".join(sys.orig_argv))
     runpy.run_module(role, run_name="__main__", alter_sys=True)
 
 

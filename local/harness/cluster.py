@@ -1,8 +1,7 @@
 """A real cluster in a folder of its own: started, watched, hurt and stopped through the code behind `trizone`.
 
-Used by the fixtures of tests/conftest.py. Invariants: processes are started from the main thread only and die with this
-one (the kernel ties a child to the thread that made it, local.launch), so a killed test run leaves nothing behind; what
-`close` finds still running after it stopped everything is an error.
+Used by the fixtures of tests/conftest.py. Invariants: processes die with this one, so a killed test run leaves nothing
+behind; what `close` finds still running after it stopped everything is an error.
 """
 
 from __future__ import annotations
@@ -14,8 +13,8 @@ import shutil
 import signal
 import subprocess
 import sys
-import threading
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -52,6 +51,7 @@ from local.supervisor import Supervisor
 from local.survey import Surveyor
 from runtime.clock import SystemClock
 from runtime.files import write_whole
+from runtime.system.processes import UNREADABLE
 from topology.catalog import bootstrap_catalog
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings
@@ -110,7 +110,6 @@ class LocalCluster:
 
     def start(self) -> None:
         """Start what is missing and wait until the cluster serves."""
-        self._require_main_thread()
         settings = self.resolve()
         if self._supervisor is None:
             self._supervisor = Supervisor(
@@ -169,22 +168,15 @@ class LocalCluster:
         if left:
             raise RuntimeError(f"left behind by the cluster in {self.data}: {left}")
 
-    @staticmethod
-    def _require_main_thread() -> None:
-        if threading.current_thread() is not threading.main_thread():
-            raise RuntimeError("start processes from the main thread; a process is killed when its parent thread exits")
-
     # --- one process ------------------------------------------------------------------------------------------------
 
     def start_process(self, name: str) -> None:
         """Start one process again and wait until it answers."""
-        self._require_main_thread()
         if not self.supervisor.start_one(name):
             raise RuntimeError(f"{name} is already running")
 
     def rebuild(self, name: str) -> None:
         """`trizone start NAME --rebuild`: its data set aside, rebuilt from its peers."""
-        self._require_main_thread()
         self._folder.set_data_aside(self.settings.node(name).data_folder, SystemClock().wall_ms())
         if not self.supervisor.start_one(name, "--rebuild"):
             raise RuntimeError(f"{name} is already running")
@@ -241,7 +233,6 @@ class LocalCluster:
 
     def add_node(self, az: str = "") -> str:
         """Start a new node and return its id once it has joined. Replicas move to it afterwards."""
-        self._require_main_thread()
         return membership.add_node(self._folder, self.supervisor, az, is_new_az=True, taken=self._ports_of_others())
 
     def drain_node(self, node_id: str) -> None:
@@ -468,10 +459,10 @@ def processes_below(folder: Path) -> list[psutil.Process]:
     """Live processes that were started with settings in `folder` or below."""
     prefix = str(folder.resolve()) + os.sep
     found = []
-    for process in psutil.process_iter(["cmdline", "status"]):
-        # A forked process's command line may be a single string.
-        line = " ".join(process.info["cmdline"] or [])
-        is_ours = " --config " in line and f" {prefix}" in line
-        if is_ours and process.info["status"] != psutil.STATUS_ZOMBIE:
-            found.append(process)
+    for process in psutil.process_iter():
+        with suppress(*UNREADABLE):
+            # A forked process's command line may be a single string.
+            line = " ".join(process.cmdline())
+            if " --config " in line and f" {prefix}" in line and process.status() != psutil.STATUS_ZOMBIE:
+                found.append(process)
     return found

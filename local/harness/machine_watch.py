@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 from contextlib import suppress
@@ -10,6 +9,7 @@ from contextlib import suppress
 import psutil
 
 from reports.machine_load import MachineLoad
+from runtime.system.processes import usable_cpus
 
 TICK_S = 0.1
 # Listing processes costs milliseconds, so it is not done at every tick.
@@ -67,9 +67,8 @@ class MachineWatch:
 
 def _cpu_s() -> tuple[float, float]:
     """The busy and the total seconds of the CPUs that this process may use."""
-    cpus = psutil.cpu_times(percpu=True)
-    if hasattr(os, "sched_getaffinity"):
-        cpus = [cpu for number, cpu in enumerate(cpus) if number in os.sched_getaffinity(0)] or cpus
+    cpus, usable = psutil.cpu_times(percpu=True), usable_cpus()
+    cpus = [cpu for number, cpu in enumerate(cpus) if number in usable] or cpus
     idle_s = sum(cpu.idle + getattr(cpu, "iowait", 0.0) for cpu in cpus)
     # Linux counts the time of virtual machines twice: also as user time.
     total_s = sum(sum(cpu) - getattr(cpu, "guest", 0.0) - getattr(cpu, "guest_nice", 0.0) for cpu in cpus)

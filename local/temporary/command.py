@@ -15,24 +15,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-import psutil
-
 from local.errors import CommandError, InterruptedByUser
 from local.processes import ProcessTable, identify
 from local.signals import StopRequests
-from local.temporary.directory import COMMAND, OWNER_VARIABLE, end_command
+from local.temporary.directory import COMMAND, OWNER_VARIABLE, end_command, record_group
+from runtime.system.signals import receiving
 
 # The exit statuses that a shell uses.
 EXIT_CANNOT_EXECUTE: Final = 126
 EXIT_NOT_FOUND: Final = 127
 EXIT_SIGNALED: Final = 128
 
-_FROM_KEYBOARD: Final = frozenset((signal.SIGINT, signal.SIGQUIT))
-_FORWARDED: Final = _FROM_KEYBOARD | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
+_FORWARDED: Final = {signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
 # Python ignores these, and the command must not inherit that.
 _RESTORED: Final = (signal.SIGPIPE, signal.SIGXFSZ)
-# Linux's si_code for a signal that no process has sent.
-_SI_KERNEL: Final = 0x80
 # A library's thread can receive a signal in place of the main thread. The wait then only ends by this timeout.
 _CHECK_INTERVAL_S: Final = 0.2
 
@@ -54,43 +50,31 @@ def _cannot_run(name: str, error: OSError) -> CommandError:
 
 def run_command(command: Sequence[str], environment: Mapping[str, str], directory: Path, stops: StopRequests) -> int:
     """Run the command, end whatever it leaves running, and return its exit status as a shell would report it."""
-    watched = _FORWARDED | {signal.SIGCHLD}
     shares_group = _has_terminal()
     (directory / "run").mkdir()
     # If it is ignored, the kernel discards the exit status.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, watched)
-    try:
+    with receiving(_FORWARDED | {signal.SIGCHLD}) as receive, contextlib.ExitStack() as stack:
+        stack.callback(end_command, directory)
         if stops.take():
             raise InterruptedByUser
         pid = _spawn(command, {**environment, OWNER_VARIABLE: str(directory)}, shares_group=shares_group)
         if record := identify(COMMAND, pid):
             ProcessTable(directory / "run").add(record)
         while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
-            received = signal.sigtimedwait(watched, _CHECK_INTERVAL_S)
+            received = receive(_CHECK_INTERVAL_S)
             if received is None:
                 number = signal.SIGTERM if stops.take() else 0
             else:
-                has_it = shares_group and received.si_signo in _FROM_KEYBOARD and received.si_code == _SI_KERNEL
-                number = 0 if has_it or received.si_signo == signal.SIGCHLD else received.si_signo
+                has_it = shares_group and received.is_from_keyboard
+                number = 0 if has_it or received.number == signal.SIGCHLD else received.number
             if number:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid if shares_group else -pid, number)
         if not shares_group:
-            _record_group(pid, ProcessTable(directory / "run"))
-    finally:
-        end_command(directory)
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            record_group(pid, directory)
     status = os.waitstatus_to_exitcode(ended[1])
     return status if status >= 0 else EXIT_SIGNALED - status
-
-
-def _record_group(group: int, table: ProcessTable) -> None:
-    """Let `end_command` find processes without OWNER_VARIABLE, such as a server that has changed its title."""
-    for pid in psutil.pids():
-        with contextlib.suppress(psutil.Error, OSError):
-            if os.getpgid(pid) == group and (record := identify(f"{COMMAND}-{pid}", pid)):
-                table.add(record)
 
 
 def _has_terminal() -> bool:

@@ -25,6 +25,7 @@ from typing import Final
 import psutil
 
 from local.processes import ProcessRecord, ProcessTable, identify, wait_for_all
+from runtime.system.processes import UNREADABLE
 
 PREFIX: Final = "trizone-temporary-"
 # Set for the command of `trizone run`, whose processes inherit it. The value is the directory.
@@ -118,6 +119,8 @@ def end_command(directory: Path) -> None:
     """End the command of `trizone run` and every process that it started, including those that became daemons."""
     if not (directory / "run").exists():
         return
+    if command := ProcessTable(directory / "run").find(COMMAND):
+        record_group(command.pid, directory)
     signals = [(signal.SIGTERM, GRACE_S), *[(signal.SIGKILL, KILL_TIMEOUT_S)] * _ATTEMPTS]
     left: list[ProcessRecord] = []
     for number, timeout_s in signals:
@@ -128,9 +131,21 @@ def end_command(directory: Path) -> None:
     shutil.rmtree(directory / "run", ignore_errors=True)
 
 
+def record_group(group: int, directory: Path) -> None:
+    """Let `end_command` find the members of a process group, whose OWNER_VARIABLE may not be readable.
+
+    A server may have overwritten it with its title, and macOS hides the environment of its own programs.
+    """
+    for pid in psutil.pids():
+        with contextlib.suppress(OSError):
+            # macOS lists its kernel as process 0, which for getpgid means this process.
+            if pid and os.getpgid(pid) == group and (record := identify(f"{COMMAND}-{pid}", pid)):
+                ProcessTable(directory / "run").add(record)
+
+
 def _started_by_command(directory: Path) -> Iterator[ProcessRecord]:
     for pid in psutil.pids():
-        with contextlib.suppress(psutil.Error, OSError):
+        with contextlib.suppress(*UNREADABLE):
             if psutil.Process(pid).environ().get(OWNER_VARIABLE) == str(directory) and (
                 found := identify(COMMAND, pid)
             ):

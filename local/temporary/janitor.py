@@ -10,15 +10,14 @@ import contextlib
 import os
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-
-from setproctitle import setproctitle
 
 from local.forking.forks import can_fork, fork, spawn
 from local.signals import STOP_SIGNALS
 from local.temporary import directory as directories
+from runtime.system.processes import set_title
 
 
 @contextlib.contextmanager
@@ -27,7 +26,10 @@ def janitor(directory: Path) -> Iterator[None]:
     theirs, ours = os.pipe()
     try:
         work = partial(wait_and_clean, theirs, directory)
-        pid = fork(work, keep=theirs) if can_fork() else spawn(theirs, __name__, str(directory))
+        if can_fork():
+            wait: Callable[[], object] = partial(os.waitpid, fork(work, keep=theirs), 0)
+        else:
+            wait = spawn(theirs, __name__, str(directory)).wait
     finally:
         os.close(theirs)
     try:
@@ -38,14 +40,14 @@ def janitor(directory: Path) -> Iterator[None]:
         finally:
             os.close(ours)
             with contextlib.suppress(ChildProcessError):
-                os.waitpid(pid, 0)
+                wait()
 
 
 def wait_and_clean(pipe: int, directory: Path) -> None:
     """The work of the janitor process."""
     for number in STOP_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
-    setproctitle("trizone janitor")
+    set_title("trizone janitor")
     os.read(pipe, 1)
     _clean(directory)
 

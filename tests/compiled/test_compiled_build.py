@@ -134,5 +134,5 @@ def test_a_compiler_that_cannot_start_takes_one_line(tmp_path):
 
 
 def test_children_inherit_the_lowest_priority():
-    script = "from local.compiling.background import lower_priority; import os; lower_priority(); os.system('nice')"
+    script = "from runtime.system.processes import lower_priority; import os; lower_priority(); os.system('nice')"
     assert run(compiled.ROOT, "-c", script).stdout == "19\n"

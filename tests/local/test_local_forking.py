@@ -53,4 +53,5 @@ def test_without_its_server_a_launcher_starts_new_interpreters(tmp_path):
             assert wait_for_end([server], WAIT_S)
         with held_node(forks, tmp_path, "--help") as second:
             Launcher.release(second)
-            assert (type(second), second.wait(WAIT_S)) == (subprocess.Popen, 0)
+            assert isinstance(second, subprocess.Popen)
+            assert second.wait(WAIT_S) == 0

@@ -142,7 +142,6 @@ def test_sigkill_takes_the_whole_session(tmp_path: Path) -> None:
     assert wait_for_end([grandchild], 20.0) == [grandchild]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="PR_SET_PDEATHSIG is Linux")
 def test_processes_of_a_killed_supervisor_die_with_it(tmp_path: Path) -> None:
     log = tmp_path / "n1.log"
     code = (

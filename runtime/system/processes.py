@@ -1,0 +1,78 @@
+"""Processes, CPUs and priorities."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from contextlib import suppress
+from typing import Final
+
+import psutil
+
+from runtime.system import USES_LINUX
+
+# On macOS, a fork that does not call exec can crash once a library has loaded one of Apple's frameworks.
+FORK_IS_SAFE: Final = USES_LINUX
+# The linker's options for a Python extension.
+EXTENSION_FLAGS: Final = ("-bundle", "-undefined", "dynamic_lookup") if sys.platform == "darwin" else ("-shared",)
+# What psutil raises for a command line or an environment that it cannot read. The last two occur on macOS.
+UNREADABLE: Final = (psutil.Error, OSError, SystemError)
+
+_PR_SET_PDEATHSIG: Final = 1
+_LOWEST_PRIORITY: Final = 19
+_OWN_START_S: Final = 0.0 if USES_LINUX else psutil.Process().create_time()
+
+
+def start_time(process: psutil.Process) -> float:
+    """When the process started, in seconds since the epoch. Raises psutil.Error."""
+    # macOS reports a fixed time, but psutil shifts it by every correction of the clock since psutil was imported.
+    shift_s = 0.0 if USES_LINUX else psutil.Process().create_time() - _OWN_START_S
+    return process.create_time() - shift_s
+
+
+def exit_descriptor(pid: int) -> int | None:
+    """A new file descriptor that becomes readable when the process exits. With None, the caller has to poll."""
+    if sys.platform == "linux" and USES_LINUX:
+        # Some builds of Python lack the function, and some containers forbid the call.
+        with suppress(AttributeError, OSError):
+            return os.pidfd_open(pid)
+    return None
+
+
+def die_with(parent: int) -> None:
+    """In a fork, have the kernel kill this process when its parent, which has this pid, exits."""
+    import ctypes
+
+    assert FORK_IS_SAFE, "only Linux has prctl"
+    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    # If the parent has exited already, no signal will come.
+    if os.getppid() != parent:
+        sys.exit(1)
+
+
+def set_title(title: str) -> None:
+    """Replace the command line that `ps` shows for a fork. A new interpreter's own is accurate enough."""
+    if FORK_IS_SAFE:
+        from setproctitle import setproctitle
+
+        setproctitle(title)
+
+
+def usable_cpus() -> set[int]:
+    """The numbers of the CPUs that this process and its children may use."""
+    if sys.platform == "linux" and USES_LINUX:
+        return os.sched_getaffinity(0)
+    return set(range(os.cpu_count() or 1))
+
+
+def lower_priority() -> None:
+    """Let this process and its children use only the CPU time that nothing else wants."""
+    os.nice(_LOWEST_PRIORITY)
+    if sys.platform == "linux" and USES_LINUX:
+        with suppress(AttributeError, OSError):
+            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+        # Many systems first share the CPU equally among sessions, and apply priorities only within each session.
+        if os.getsid(0) == os.getpid():
+            with suppress(OSError), open("/proc/self/autogroup", "w", encoding="ascii") as group:
+                group.write(str(_LOWEST_PRIORITY))

@@ -1,0 +1,65 @@
+"""Receives signals one at a time, for a process that passes them on to a child."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import sys
+from collections.abc import Callable, Iterator, Set
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from runtime.system import USES_LINUX
+
+_KEYBOARD_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
+# Linux's si_code for a signal that no process has sent.
+_SI_KERNEL: Final = 0x80
+
+
+class Received(NamedTuple):
+    number: int
+    # The terminal has sent it to the whole process group. Only Linux reports the sender. Elsewhere, this is assumed of
+    # every SIGINT and SIGQUIT that arrives while the group is in the foreground.
+    is_from_keyboard: bool
+
+
+@contextmanager
+def receiving(numbers: Set[signal.Signals]) -> Iterator[Callable[[float], Received | None]]:
+    """Yield a function that waits at most so many seconds for one of these signals. Call it from the main thread."""
+    with ExitStack() as undo:
+        if sys.platform == "linux" and USES_LINUX:
+            undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_BLOCK, numbers))
+
+            def take_blocked(timeout_s: float) -> Received | None:
+                if (info := signal.sigtimedwait(numbers, timeout_s)) is None:
+                    return None
+                return Received(info.si_signo, info.si_signo in _KEYBOARD_SIGNALS and info.si_code == _SI_KERNEL)
+
+            yield take_blocked
+            return
+        noted, note = os.pipe()
+        undo.callback(os.close, noted)
+        undo.callback(os.close, note)
+        os.set_blocking(note, False)
+        undo.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(note, warn_on_full_buffer=False))
+        for number in numbers:
+            # A child inherits that a signal is ignored, as under nohup, only as long as it has no handler.
+            if signal.getsignal(number) != signal.SIG_IGN:
+                undo.callback(signal.signal, number, signal.signal(number, lambda _number, _frame: None))
+        yield partial(_take_noted, noted, numbers)
+
+
+def _take_noted(noted: int, numbers: Set[signal.Signals], timeout_s: float) -> Received | None:
+    # Python writes the number of every signal that has a handler to the pipe.
+    if not select.select([noted], [], [], timeout_s)[0] or (number := os.read(noted, 1)[0]) not in numbers:
+        return None
+    return Received(number, number in _KEYBOARD_SIGNALS and is_in_foreground())
+
+
+def is_in_foreground() -> bool:
+    """Whether Ctrl-C at the terminal reaches this process's group, even with all standard streams redirected."""
+    with suppress(OSError), open(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as terminal:
+        return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    return False
