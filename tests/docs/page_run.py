@@ -10,7 +10,7 @@ import os
 import re
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import ClassVar
@@ -82,8 +82,8 @@ class Ports:
 class Reader:
     """Somebody who does what a page says, in a new clone in `folder`."""
 
-    def __init__(self, folder: Path, is_over: threading.Event, port_range: str) -> None:
-        """Once `is_over`, the reader stops before the next step. Its clusters choose their ports from `port_range`."""
+    def __init__(self, folder: Path, is_over: threading.Event, variables: Mapping[str, str]) -> None:
+        """Once `is_over`, the reader stops before the next step. `variables` are added to its clean environment."""
         self._folder = folder / "trizone"
         self._is_over = is_over
         self._ports = Ports(folder)
@@ -99,7 +99,7 @@ class Reader:
             "COLUMNS": str(COLUMNS),
             "LINES": str(ROWS),
             "VIRTUAL_ENV_DISABLE_PROMPT": "1",
-            RANGE_VARIABLE: port_range,
+            **variables,
         }
         self._clone()
 
@@ -228,10 +228,12 @@ def _described(process: psutil.Process) -> str:
 
 
 @contextmanager
-def a_reader(folder: Path, is_over: threading.Event | None = None) -> Iterator[Reader]:
+def a_reader(
+    folder: Path, is_over: threading.Event | None = None, variables: Mapping[str, str] | None = None
+) -> Iterator[Reader]:
     """A reader who leaves at the end. Raises PageFault when pages that were followed leave something running."""
     with reserved_ports() as port_range:
-        reader = Reader(folder, is_over or threading.Event(), port_range)
+        reader = Reader(folder, is_over or threading.Event(), {RANGE_VARIABLE: port_range, **(variables or {})})
         try:
             yield reader
         except BaseException:
