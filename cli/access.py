@@ -14,8 +14,10 @@ from typing import Annotated
 import typer
 
 from cli.console import note, say
+from cli.console_link import token_part
 from cli.options import DataOption, JsonOption
 from local.console_api import ConsoleApi, Refused, Unanswered
+from local.control.access import URL_VARIABLE, control_variables
 from local.credentials import DENIAL_HINT, client_environment, credentials_of
 from local.errors import CommandError, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
@@ -25,7 +27,7 @@ from topology.settings import ClusterSettings
 
 TIMEOUT_S = 10.0
 _SECRETS = ("AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
-_OPTIONAL = ("AWS_SESSION_TOKEN", "TRIZONE_TLS", "TRIZONE_DAX_ENDPOINT", "TRIZONE_DAX_ENDPOINTS")
+_OPTIONAL = ("AWS_SESSION_TOKEN", "TRIZONE_TLS", "TRIZONE_DAX_ENDPOINT", "TRIZONE_DAX_ENDPOINTS", URL_VARIABLE)
 
 UserOption = Annotated[str, typer.Option("--user", metavar="NAME", help="User in the access file (default: root).")]
 
@@ -43,11 +45,15 @@ def env(user: UserOption = "", data: DataOption = DEFAULT_FOLDER, as_json: JsonO
     Set them in your shell with eval "$(trizone env)". On a secure cluster, they include a secret access key.
 
     With DAX, TRIZONE_DAX_ENDPOINT is the first cache node's URL, and TRIZONE_DAX_ENDPOINTS lists all of them.
+    On a temporary cluster, TRIZONE_CONTROL_URL is its control API.
 
     Example: trizone env
     Example: trizone env --user alice
     """
-    variables = client_environment(ClusterFolder(data).first_cluster().settings(), user)
+    folder = ClusterFolder(data)
+    variables = client_environment(folder.first_cluster().settings(), user)
+    if not user:
+        variables |= control_variables(folder)
     typer.echo(json.dumps(variables, indent=2) if as_json else "\n".join(shell_lines(variables)))
 
 
@@ -61,6 +67,7 @@ def console(
     """Print a link to the web console.
 
     On a secure cluster, the link signs you in. It works once and expires after five minutes.
+    On macOS, the link also carries the fault token if fault injection is on.
 
     Example: trizone console
     Example: trizone console --user alice
@@ -79,7 +86,7 @@ def console(
         # The operator's certificate may still be readable.
         credentials = None
     if not is_secured(settings):
-        typer.echo(settings.console_of(chosen))
+        typer.echo(settings.console_of(chosen) + token_part(folder, settings, "#"))
         return
     key = credentials if settings.security.access_file else None
     try:
@@ -88,7 +95,9 @@ def console(
         raise CommandError(str(error), hint=DENIAL_HINT) from error
     except Unanswered as error:
         raise CommandError(str(error), hint=folder.commands.status) from error
-    typer.echo(f"{settings.console_of(chosen)}#sign-in={link['code']}")
+    # A link for a named user may be meant for another person.
+    token = "" if user else token_part(folder, settings, "&")
+    typer.echo(f"{settings.console_of(chosen)}#sign-in={link['code']}{token}")
     note(f"the link signs in as {link['principal']}; it works once, within {link['expires_in_s'] // 60} minutes")
 
 

@@ -26,6 +26,11 @@ COMMANDS = {
             wraps_program=True,
         ),
         Command("up", "cli.up:up", "Start a cluster, or its stopped processes, and supervise it until Ctrl-C."),
+        Command(
+            "test-cluster",
+            "cli.owned_cluster:owned_cluster",
+            "Run a temporary cluster for a test library, until standard input is closed.",
+        ),
         Command("down", "cli.up:down", "Stop a cluster, or all regions in a data directory."),
         Command(
             "init", "cli.init:init", "Create a commented cluster.yaml, or prepare a data directory for containers."

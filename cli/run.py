@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import os
 import sys
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from cli.background import access_warnings
-from cli.start_options import DurabilityOption, PartitionsOption, RegionsOption, SeedOption
+from cli.start_options import (
+    ControlPortOption,
+    DurabilityOption,
+    PartitionsOption,
+    RegionsOption,
+    SeedOption,
+    TemporaryConfigOption,
+    TemporaryDaxOption,
+    TemporarySecureOption,
+)
+from local.control.access import control_variables
+from local.control.listening import control_process
 from local.start.options import FREE_PORT, StartOptions
 from local.start.running import Running
 from local.temporary.cluster import temporary_cluster
@@ -22,25 +32,23 @@ from runtime.logs import LossyFile
 def run(
     command: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The command and its arguments.")],
     seed: SeedOption = None,
-    config: Annotated[
-        Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
-    ] = None,
+    config: TemporaryConfigOption = None,
     http_port: Annotated[
         int, typer.Option("--http-port", min=0, max=65535, help="The router's HTTP port; 0 selects a free one.")
     ] = FREE_PORT,
+    control_port: ControlPortOption = FREE_PORT,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
     regions: RegionsOption = None,
-    secure: Annotated[
-        bool, typer.Option("--secure", help="Enable TLS, access control and encryption at rest.")
-    ] = False,
-    dax: Annotated[bool, typer.Option("--dax", help="Add a DAX cache node in each AZ.")] = False,
+    secure: TemporarySecureOption = False,
+    dax: TemporaryDaxOption = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Do not print the cluster's addresses.")] = False,
 ) -> None:
     """Run a command against a temporary cluster, and delete the cluster afterwards.
 
     The command gets the AWS endpoint, region and credential variables.
     TRIZONE_DATA makes other `trizone` commands use this cluster.
+    TRIZONE_CONTROL_URL is the HTTP API that resets and breaks it.
     Signals and the exit status are passed on.
     Processes that the command leaves running are ended.
 
@@ -61,12 +69,12 @@ def run(
     )
     # Taken first, because libraries may add variables of their own.
     inherited = dict(os.environ)
-    with temporary_cluster(options, _only_warnings, "run") as cluster:
+    with temporary_cluster(options, _only_warnings, "run") as cluster, control_process(cluster.folder, control_port):
         settings = cluster.folder.first_cluster().settings()
         router = settings.routers[0]
         if not quiet:
             _note(f"endpoint {settings.endpoint_of(router)}, console {settings.console_of(router)}")
-        variables = cluster.environment()
+        variables = cluster.environment() | control_variables(cluster.folder)
         environment = redirected(inherited, variables, host=router.http_host, keeps_region=not settings.regions.own)
         status = run_command(command, environment, cluster.folder.path.parent, cluster.stops)
         _report_crashes(cluster)

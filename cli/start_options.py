@@ -1,4 +1,4 @@
-"""The options that `trizone up` and `trizone run` share."""
+"""The options that the commands that start a cluster share."""
 
 from __future__ import annotations
 
@@ -9,6 +9,19 @@ import typer
 
 from local.start.options import Durability
 
+TemporaryConfigOption = Annotated[
+    Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
+]
+TemporarySecureOption = Annotated[
+    bool, typer.Option("--secure", help="Enable TLS, access control and encryption at rest.")
+]
+TemporaryDaxOption = Annotated[bool, typer.Option("--dax", help="Add a DAX cache node in each AZ.")]
+ControlPortOption = Annotated[
+    int,
+    typer.Option(
+        "--control-port", min=0, max=65535, help="Port of a temporary cluster's control API; 0 selects a free one."
+    ),
+]
 RegionsOption = Annotated[
     str | None, typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster.")
 ]

@@ -12,15 +12,17 @@ import typer
 from cli.access import link_lines, show_access
 from cli.console import out, say, show
 from cli.options import DataOption, DaxOption, SecureOption
-from cli.start_options import DurabilityOption, PartitionsOption, RegionsOption, SeedOption
+from cli.start_options import ControlPortOption, DurabilityOption, PartitionsOption, RegionsOption, SeedOption
 from local.compiling.background import compiling, stop_compiling
+from local.control.access import control_address
+from local.control.listening import control_process, watch
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 from local.processes import ProcessRecord, send, wait_for_end
 from local.secure_settings import is_secured
 from local.signals import StopRequests
-from local.start.options import StartOptions
+from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import SINGLE, plan_for
 from local.start.running import Running, running
 from local.starting import first_command, in_region, installed_client
@@ -72,6 +74,7 @@ def up(
     ] = False,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
+    control_port: ControlPortOption = FREE_PORT,
     compiles: CompileOption = False,
 ) -> None:
     """Start a cluster, or its stopped processes, and supervise it until Ctrl-C.
@@ -97,8 +100,12 @@ def up(
         detach=detach,
         compiles=compiles and not temporary and compiled.could_be_faster(),
     )
+    if control_port and not temporary:
+        hint = "only a cluster for tests has a control API"
+        raise CommandError("--control-port requires --temporary", hint=hint, exit_code=EXIT_USAGE)
     with (
         _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster,
+        control_process(cluster.folder, control_port, detach=detach) if temporary else nullcontext(),
         _compiling(cluster.folder, options),
     ):
         _supervise(cluster, detach=detach)
@@ -138,6 +145,8 @@ def _supervise(cluster: Running, *, detach: bool) -> None:
         _show_cluster(single, folder)
     else:
         _show_regions(folder)
+    if address := control_address(folder):
+        say(f"control   {address} (resets and breaks the cluster)")
     if detach:
         say(f"stop {'it' if single else 'them'} with: {folder.commands.down}")
         return
@@ -148,7 +157,7 @@ def _supervise(cluster: Running, *, detach: bool) -> None:
         else f"Ctrl-C stops all regions and {effect} their data."
     )
     try:
-        if not Supervisor.watch_all(list(cluster.clusters.values()), cluster.stops):
+        if not watch(cluster):
             again = f"{TRIZONE} up --temporary" if folder.is_temporary else folder.commands.up
             raise CommandError(
                 f"all processes {'of the cluster' if single else 'in all regions'} have exited",

@@ -19,6 +19,7 @@ from runtime.spelling import did_you_mean
 # More arguments, for CI services, which cannot be given a command.
 OPTIONS_VARIABLE: Final = "TRIZONE_OPTIONS"
 JAR: Final = "DynamoDBLocal.jar"
+CONTROL_PORT: Final = 8999
 _PORT_MAX: Final = 65535
 _PARTITIONS_MAX: Final = 1024
 # A system property must contain a dot, so that a misspelled -dbPath is not taken for one.
@@ -38,6 +39,11 @@ _EFFECTIVE: Final = (
     _Flag("-dbPath", "DIR", "Keep the data in DIR/trizone, and sync every write to disk."),
     _Flag("-sharedDb", "", "Let all regions see the same tables."),
     _Flag("-port", "PORT", "Serve clients on this port (default: 8000)."),
+    _Flag(
+        "--control-port",
+        "PORT",
+        f"Serve the control API on this port, unless -dbPath is given (default: {CONTROL_PORT}).",
+    ),
     _Flag("--seed", "PATH", "Create tables and items from this file or directory. Can be repeated."),
     _Flag("--partitions", "N", "Number of partitions (default: 1)."),
     _Flag("--durability", "sync|os", "Whether writes are synced to disk (default: sync with -dbPath, else os)."),
@@ -70,6 +76,7 @@ class Launch:
     options: StartOptions
     db_path: Path | None
     shared_db: bool
+    control_port: int | None
     notes: tuple[str, ...]
 
 
@@ -89,7 +96,7 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
         raise _refusal(f"cannot read {OPTIONS_VARIABLE}: {str(error).lower()}") from error
     pairs = [*_pairs(from_variable), *_pairs(arguments)]
     given = dict(pairs)
-    for first, second in (("-inMemory", "-dbPath"), ("-sharedDb", "--regions")):
+    for first, second in (("-inMemory", "-dbPath"), ("-sharedDb", "--regions"), ("--control-port", "-dbPath")):
         if first in given and second in given:
             raise _refusal(f"{first} cannot be combined with {second}")
     options = StartOptions(
@@ -110,6 +117,7 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
         options=options,
         db_path=Path(given["-dbPath"]) if "-dbPath" in given else None,
         shared_db="-sharedDb" in given,
+        control_port=_number("--control-port", given.get("--control-port"), _PORT_MAX),
         notes=tuple(f"{name} has no effect: {reasons[name]}" for name in given if name in reasons),
     )
 

@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import os
 import signal
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import yaml
 
-from deploy.single.flags import Launch
+from deploy.single.flags import CONTROL_PORT, Launch
 from deploy.single.health import ready_file
 from deploy.single.settings import like_dynamodb_local, opened, with_file_values, with_root_key
+from local.control.access import control_address
+from local.control.listening import control_process, watch
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.invocation import DATA_VARIABLE, TRIZONE
@@ -52,16 +54,21 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
     settings = like_dynamodb_local(read_settings(launch.options.config or SHIPPED_CONFIG), shared_db=launch.shared_db)
     first = settings.routers[0]
     first = first.model_copy(update={"http_port": launch.options.http_port or first.http_port})
-    with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster:
+    with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster, ExitStack() as stack:
         link.unlink(missing_ok=True)
         link.symlink_to(cluster.folder.path)
         say("moving the routers to their public ports")
         clusters = _open(cluster, first, launch.options, say)
+        if launch.db_path is None:
+            is_default_free = is_free(next(iter(clusters.values())).routers[0].bind_host, CONTROL_PORT)
+            port = launch.control_port or (CONTROL_PORT if is_default_free else FREE_PORT)
+            stack.enter_context(control_process(cluster.folder, port))
+            say(f"the control API for tests is on port {control_address(cluster.folder).rpartition(':')[2]}")
         routers = [(one.scheme, router) for one in clusters.values() for router in one.routers]
         write_whole(ready, "".join(f"{scheme} {one.http_host} {one.http_port}\n" for scheme, one in routers))
         _describe(clusters, launch, say)
         try:
-            if not Supervisor.watch_all(list(cluster.clusters.values()), cluster.stops):
+            if not watch(cluster):
                 raise CommandError("all processes of the cluster have exited", hint="restart the container")
         finally:
             ready.unlink(missing_ok=True)

@@ -40,16 +40,25 @@ class ControlledCluster:
         self.folder = folder
         self.settings = folder.settings()
         self.supervisor = supervisor
-        self.processes = frozenset(self.settings.zones)
         self.throttles = Throttles(folder)
         self._waiter = waiter
         self._cluster_id = folder.cluster_id()
-        self._members = folder.members()
+        self._members = self._first_members = folder.members()
         self._certificates = operator_certificates(self.settings)
         self._applied = Fault()
         self._delays_ms: Mapping[Delay, int] = {}
         self._connections = ExitStack()
         self._connect()
+
+    @property
+    def processes(self) -> frozenset[str]:
+        return frozenset(self.settings.zones)
+
+    def reload(self) -> None:
+        """Notice the nodes and routers that the `trizone` command has added or removed."""
+        if (members := self.folder.members()) != self._members:
+            self._members, self.settings = members, self.folder.settings()
+            self._connect()
 
     def _connect(self) -> None:
         """Open new channels. An old one would wait for its back-off before it reached a restarted node."""
@@ -110,6 +119,10 @@ class ControlledCluster:
         """A router's admin port. Raises Unanswered and Refused."""
         return best_api(self.settings, self._cluster_id, TIMEOUT_S)
 
+    def api_of(self, router: str) -> ConsoleApi:
+        """The admin port of this router. Raises Unanswered and Refused."""
+        return ConsoleApi(self.settings, self.settings.router(router), self._cluster_id, STATUS_TIMEOUT_S)
+
     # --- changing
 
     def apply(self, fault: Fault) -> None:
@@ -157,18 +170,18 @@ class ControlledCluster:
         self.catch_up(indexes=False)
         return split.child
 
-    def repair(self) -> None:
+    def repair(self, *, is_strict: bool) -> None:
         """End all faults, also those that were injected with the `trizone` command.
 
-        Raises CommandError if the cluster cannot become what it was at the start.
+        With `is_strict`, raises CommandError if the cluster cannot become what it was at the start.
         """
-        if self.folder.members() != self._members:
+        if is_strict and self._members != self._first_members:
             raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
         was_broken = self._applied != Fault(cluster=self._applied.cluster)
         down = self.processes - self.supervisor.running()
         self._applied = Fault()
         snapshot = self.snapshot()
-        if any(one.parent or one.split.child for one in snapshot.layout.partitions):
+        if is_strict and any(one.parent or one.split.child for one in snapshot.layout.partitions):
             raise CommandError("a partition was split", hint=_REPLACE)
         if silent := sorted({node.id for node in self.settings.nodes} - snapshot.statuses.keys() - down):
             raise CommandError(f"node {silent[0]} is not responding", hint=_REPLACE)
@@ -176,7 +189,7 @@ class ControlledCluster:
         for node in faulty:
             with self._fault_client(node) as client:
                 # Timestamps never go back, so a clock that was ahead would affect all later tests.
-                if any(active.rule.machine.clock_offset_ms for active in client.describe().faults):
+                if is_strict and any(one.rule.machine.clock_offset_ms for one in client.describe().faults):
                     raise CommandError(f"the clock of node {node} was changed", hint=_REPLACE)
                 client.clear()
         if was_broken or down or faulty or snapshot.missing_leaders() or snapshot.misplaced_leaders():

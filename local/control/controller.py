@@ -1,111 +1,137 @@
-"""The requests that the pytest plugin can make. Each public method is one, with JSON arguments and a JSON result.
+"""The methods of the control API (docs/reference/control_api.md). Their annotations are checked against requests.
 
 Invariant: when a method returns, its fault is in force on every process, or is over on every process.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import lru_cache
+from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
+
+from pydantic import StringConstraints
 
 from access.sessions import identify
 from dynamo.errors import DynamoError
-from local.console_api import Json
+from local.console_api import Json, Refused, Unanswered
+from local.control import seeds
+from local.control.access import Login, control_address, control_directory
 from local.control.cluster import ControlledCluster
-from local.control.faults import ALL_TABLES, Delay, Fault, Throttle, combined, delay_ms_of
+from local.control.description import description, endpoints_of, require
+from local.control.failover import Failover
+from local.control.faults import ALL_TABLES, DELAY_S_MAX, Delay, Fault, Throttle, combined, delay_ms_of
 from local.control.regions import Regions
 from local.control.waiting import Waiter
-from local.credentials import client_environment, read_accounts
+from local.credentials import DEFAULT_REGION, read_accounts
 from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.folder import ClusterFolder
-from local.invocation import DATA_VARIABLE
 from local.reset.resetter import Resetter
-from local.seed.model import Seed
-from local.seed.reading import read_seed
-from local.seed.remembered import remember_seed
-from local.temporary.environment import redirected
+from local.seed.remembered import environment_region, remember_seed, remembered_region, remembered_seed
+from topology.settings import ClusterSettings
 
-SEEDS_CACHED_MAX: Final = 16
+METHODS: Final = (
+    *("describe", "reset", "repair", "lock", "settle", "expire_items", "split", "leader", "knows_key"),
+    *("kill", "kill_leader", "failover_after_write", "cut_zone", "cut_region", "lose_region", "throttle"),
+    *("stale_reads", "delay_indexes", "delay_streams", "heal", "restart", "target"),
+)
+# Between two repairs.
+FAULTS_MAX: Final = 10_000
+_SEVERAL_CLUSTERS: Final = "list the regions in trizone_regions or --regions"
 
-
-def _changed_at(path: Path) -> int:
-    try:
-        return path.stat().st_mtime_ns
-    except OSError:
-        # Reading the seed reports it.
-        return 0
-
-
-@lru_cache(SEEDS_CACHED_MAX)
-def _seed_of(paths: tuple[Path, ...], region: str, _changed: tuple[int, ...]) -> Seed:
-    return read_seed(paths, region)
+RegionName = Annotated[str, StringConstraints(pattern=r"^[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?$")]
 
 
 class Controller:
-    """The clusters of one pytest process, and the faults of its current test. Methods raise CommandError."""
+    """The clusters of one data directory, and the faults of the current test. Methods raise CommandError."""
 
     def __init__(
-        self, folder: ClusterFolder, clusters: Mapping[str, ControlledCluster], region: str, waiter: Waiter
+        self, folder: ClusterFolder, clusters: Mapping[str, ControlledCluster], waiter: Waiter, *, is_owned: bool
     ) -> None:
-        """`clusters` is keyed by region, or by "" if one cluster serves them all. `region` is the tests' default."""
+        """`clusters` is keyed by region, or by "" if one cluster serves them all."""
         self._folder = folder
         self._clusters = clusters
-        self._region = region
-        self._default = region if region in clusters else ""
+        self._waiter = waiter
+        self._is_owned = is_owned
+        self._default = next(iter(clusters))
+        self._first_region = self._default or remembered_region(folder) or environment_region() or DEFAULT_REGION
+        self._region = self._first_region
         self._regions = Regions(clusters, self._default, waiter)
         self._resetter = Resetter(folder)
-        self._faults: dict[int, Fault] = {}
+        self._first_seed = remembered_seed(folder)
+        self._remembered: tuple[tuple[Path, ...], str] | None = None
+        self._needs_repair = not is_owned
         self._ids = count(1)
-        self._seed_paths: tuple[Path, ...] | None = None
+        self._faults: dict[int, Fault] = {}
+        self._targets: dict[int, str] = {}
+        # The failover that waits for a write, with the id of its fault, and why earlier ones have failed.
+        self._failover: tuple[int, Failover] | None = None
+        self._failover_errors: dict[int, str] = {}
+
+    @property
+    def settings(self) -> ClusterSettings:
+        return self._clusters[self._default].settings
+
+    @property
+    def awaits_write(self) -> bool:
+        """Whether `poll` has something to do."""
+        return self._failover is not None
 
     def close(self) -> None:
         self._resetter.close()
 
-    def describe(self) -> Json:
-        """What the plugin needs to reach the clusters."""
-        settings = self._clusters[self._default].settings
-        return {
-            "data_directory": str(self._folder.path),
-            "variables": client_environment(settings),
-            "checks_signatures": bool(settings.security.access_file),
-            "zones": {node.id: node.az for node in settings.nodes},
-            "endpoints": {
-                key: [one.settings.endpoint_of(router) for router in one.settings.routers]
-                for key, one in self._clusters.items()
-            },
-        }
-
-    def knows_key(self, access_key: str, token: str) -> bool:
-        """Whether the access file has this key, or the cluster has issued it with this session token."""
-        try:
-            identify(read_accounts(self._clusters[self._default].settings), access_key, token)
-        except DynamoError:
-            return False
-        return True
+    def reload(self) -> None:
+        """Call it before each method."""
+        for cluster in self._clusters.values():
+            cluster.reload()
 
     # --- between tests
 
-    def environment(self, current: dict[str, str]) -> dict[str, str | None]:
-        """The changes to the variables in `current` for the duration of a test. None removes a variable."""
-        settings = self._clusters[self._default].settings
-        own = client_environment(settings) | {DATA_VARIABLE: str(self._folder.path)}
-        own |= dict.fromkeys(("AWS_REGION", "AWS_DEFAULT_REGION"), self._region)
-        wanted = redirected(current, own, host=settings.routers[0].http_host, keeps_region=False)
-        # AWS_ENDPOINT_URL would also capture S3 and other services, which the test may mock with moto.
-        names = {*current, *wanted} - {"AWS_ENDPOINT_URL"}
-        return {name: wanted.get(name) for name in names if wanted.get(name) != current.get(name)}
+    def describe(
+        self,
+        *,
+        host: str = "",
+        region: RegionName | None = None,
+        endpoints: list[str] | None = None,
+        regions: list[str] | None = None,
+        partitions: int | None = None,
+        durability: str | None = None,
+        dax: bool | None = None,
+        secure: bool | None = None,
+    ) -> Json:
+        """What a client needs to reach the clusters, if they are as it asks."""
+        needs = {"partitions": partitions, "durability": durability, "dax": dax, "secure": secure}
+        require(self._folder, {"regions": sorted(regions or ()), **needs})
+        urls = endpoints_of({key: one.settings for key, one in self._clusters.items()}, host, endpoints or ())
+        control_url = Login(self._folder, is_owned=self._is_owned).url(control_address(self._folder))
+        return description(self._folder, self._seed_region(region), urls, control_url)
 
-    def reset(self, seed: list[str]) -> None:
-        """Delete all tables and load the seed."""
-        paths = tuple(map(Path, seed))
-        loaded = _seed_of(paths, self._region, tuple(map(_changed_at, paths))) if paths else None
-        if paths != self._seed_paths:
-            remember_seed(self._folder, paths, self._region)
-            self._seed_paths = paths
+    def knows_key(self, *, access_key: str, token: str = "") -> Json:
+        """Whether the access file has this key, or the cluster has issued it with this session token."""
+        try:
+            is_known = self.settings.security.access_file and identify(read_accounts(self.settings), access_key, token)
+        except DynamoError:
+            return {"known": False}
+        return {"known": bool(is_known)}
+
+    def reset(self, *, seed: list[str | dict[str, str]] | None = None, region: RegionName | None = None) -> None:
+        """Repair the clusters, delete all tables and load the seed. Nothing is changed if the seed is invalid."""
+        region, uploads = self._seed_region(region), control_directory(self._folder) / "seed"
+        try:
+            paths = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
+            loaded = seeds.seed_in(paths, region)
+        except CommandError as error:
+            text = re.sub(rf"{re.escape(str(uploads))}/\w+/\d+/", "", str(error))
+            raise CommandError(text, hint=error.hint, exit_code=error.exit_code) from error
+        if self._needs_repair or self._targets:
+            self.repair()
+        self._needs_repair, self._region = True, region
+        if self._remembered != (paths, region):
+            remember_seed(self._folder, paths, region)
+            self._remembered = paths, region
         self._resetter.reset(loaded)
         self._regions.forget()
         for cluster in self._clusters.values():
@@ -113,50 +139,103 @@ class Controller:
 
     def repair(self) -> None:
         """Make the clusters whole again, whatever the test did to them."""
-        self._faults.clear()
+        self._disarm()
+        self._needs_repair = True
+        self._faults, self._targets, self._failover_errors = {}, {}, {}
         for cluster in self._clusters.values():
-            cluster.repair()
+            cluster.repair(is_strict=self._is_owned)
+        self._regions.pause_only(frozenset())
+        for cluster in self._clusters.values():
+            cluster.throttles.set_only({})
+        # Others may break a cluster that is not owned at any time.
+        self._needs_repair = not self._is_owned
 
-    # --- faults, each of which returns the id that heals it
+    def _seed_region(self, region: str | None) -> str:
+        if self._default and region not in (None, self._default):
+            message = f"the default region must be the cluster's first, which is {self._default}, not {region}"
+            hint = f"use {self._default}, or start the cluster with --regions {region},..."
+            raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
+        return region or self._first_region
 
-    def kill(self, node: str, region: str | None) -> int:
+    # --- faults, each of which returns the id that heals it, and its target
+
+    def kill(self, *, node: str, region: str | None = None) -> Json:
         """Kill a node, a router or a cache node."""
         key = self._key_of(region)
         self._clusters[key].supervisor.require_member(node)
-        return self._inject(Fault(cluster=key, killed=frozenset({node})))
+        return self._inject(node, Fault(cluster=key, killed=frozenset({node})))
 
-    def cut_zone(self, zone: str, region: str | None) -> int:
+    def kill_leader(self, *, region: str | None = None) -> Json:
+        return self.kill(node=self.leader(region=region)["node"], region=region)
+
+    def failover_after_write(self) -> Json:
+        """Lose the response to the next write. It replaces a failover that is still waiting."""
+        self._disarm()
+        result = self._inject("", Fault())
+        self._failover = result["fault"], Failover(self._clusters, self._waiter)
+        return result
+
+    def poll(self) -> None:
+        """Carry out the failover if its write has arrived. No client waits here, so `heal` reports an error."""
+        if self._failover is not None:
+            number, failover = self._failover
+            try:
+                self._targets[number] = failover.poll(partial(self._set, number))
+            except (CommandError, Refused, Unanswered, OSError) as error:
+                self._failover_errors[number] = str(error)
+            if self._targets[number] or number in self._failover_errors:
+                self._disarm()
+
+    def _disarm(self) -> None:
+        if self._failover is not None:
+            (_, failover), self._failover = self._failover, None
+            failover.close()
+
+    def cut_zone(self, *, zone: str, region: str | None = None) -> Json:
         """Cut a zone's nodes off from all other nodes and from the routers."""
         key = self._key_of(region)
         zones = sorted({node.az for node in self._clusters[key].settings.nodes})
         if zone not in zones:
             raise unknown_name("zone", zone, zones)
-        return self._inject(Fault(cluster=key, cut_zones=frozenset({zone})))
+        return self._inject(zone, Fault(cluster=key, cut_zones=frozenset({zone})))
 
-    def drop_responses(self, region: str) -> int:
-        """Keep the nodes' responses from reaching the routers."""
-        return self._inject(Fault(cluster=self._key_of(region), drops_responses=True))
-
-    def cut_region(self, region: str) -> int:
+    def cut_region(self, *, region: str) -> Json:
         """Stop the replication to and from a region."""
-        return self._inject(Fault(paused_links=self._regions.links_of(region)))
+        return self._inject(region, Fault(paused_links=self._regions.links_of(region)))
 
-    def lose_region(self, region: str) -> int:
+    def lose_region(self, *, region: str) -> Json:
         """Kill all processes of a region."""
         if "" in self._clusters:
             message = f"cannot lose {region}: a single cluster serves all regions"
-            hint = "list the regions in the ini option trizone_regions, or use cut_region()"
+            hint = f"{_SEVERAL_CLUSTERS}, or use cut_region()"
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
-        return self._inject(Fault(cluster=self._key_of(region), killed=self._clusters[region].processes))
+        return self._inject(region, Fault(cluster=self._key_of(region), killed=self._clusters[region].processes))
 
-    def delay(self, kind: Delay, seconds: object) -> int:
+    def stale_reads(self, *, seconds: object = DELAY_S_MAX) -> Json:
+        return self._delay("replicas", seconds)
+
+    def delay_indexes(self, *, seconds: object = DELAY_S_MAX) -> Json:
+        return self._delay("indexes", seconds)
+
+    def delay_streams(self, *, seconds: object = DELAY_S_MAX) -> Json:
+        return self._delay("streams", seconds)
+
+    def _delay(self, kind: Delay, seconds: object) -> Json:
         """Delay replicas, global indexes or streams in all regions."""
         delay_ms = delay_ms_of(seconds)
         if not any(cluster.is_serving for cluster in self._clusters.values()):
             self._clusters[self._default].require_majority(f"delay the {kind}")
-        return self._inject(Fault(delays_ms={kind: delay_ms}))
+        return self._inject("", Fault(delays_ms={kind: delay_ms}))
 
-    def throttle(self, table: str | None, left: object, frozen: object, index: object, region: str | None) -> int:
+    def throttle(
+        self,
+        *,
+        table: str | None = None,
+        left: object = None,
+        frozen: object = False,
+        index: object = None,
+        region: str | None = None,
+    ) -> Json:
         """Throttle a table in one region, or all tables. Without a table and a region, in all regions."""
         throttle, target = (
             Throttle(left, frozen, index),
@@ -164,22 +243,31 @@ class Controller:
         )
         if table is None and region is not None and "" in self._clusters:
             message = f"cannot throttle only {region}: a single cluster serves all regions"
-            hint = "name a table, or list the regions in the ini option trizone_regions"
+            hint = f"name a table, or {_SEVERAL_CLUSTERS}"
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
         key = None if table is None and region is None else self._key_of(region)
         for name in self._clusters if key is None else [key]:
             # A region that is lost gets the cluster's switch when it is back.
             if key is not None or self._clusters[name].is_serving or len(self._clusters) == 1:
                 self._clusters[name].throttles.set(target, throttle)
-        return self._inject(Fault(cluster=key, throttles={target: throttle}))
+        return self._inject(table or "", Fault(cluster=key, throttles={target: throttle}))
 
-    def heal(self, fault: int | None) -> None:
+    def heal(self, *, fault: int | None = None) -> None:
         """End one fault, or all of them."""
+        if self._failover is not None and fault in (None, self._failover[0]):
+            self._disarm()
         self._faults = {key: one for key, one in self._faults.items() if fault not in (None, key)}
         self._apply()
         self.settle()
+        for number in [number for number in self._failover_errors if fault in (None, number)]:
+            raise CommandError(f"the failover did not happen: {self._failover_errors.pop(number)}")
 
-    def restart(self, node: str | None, region: str | None) -> None:
+    def target(self, *, fault: int) -> Json:
+        if fault not in self._targets:
+            raise CommandError(f"there is no fault {fault} since the last repair", exit_code=EXIT_USAGE)
+        return {"target": self._targets[fault]}
+
+    def restart(self, *, node: str | None = None, region: str | None = None) -> None:
         """Start one process or all that are down, whoever killed them. Without either argument, in every region."""
         for key in list(self._clusters) if node is None and region is None else [self._key_of(region)]:
             cluster = self._clusters[key]
@@ -195,10 +283,12 @@ class Controller:
 
     # --- other requests
 
-    def leader(self, region: str | None) -> str:
-        return self._clusters[self._key_of(region)].leader()
+    def leader(self, *, region: str | None = None) -> Json:
+        return {"node": self._clusters[self._key_of(region)].leader()}
 
-    def split(self, partition: object, table: object, key: str | None, region: str | None) -> int:
+    def split(
+        self, *, partition: object = None, table: object = None, key: str | None = None, region: str | None = None
+    ) -> Json:
         """Split a partition, and return the id of the new one."""
         if (table is None) != (key is None):
             hint = "pass both to split at a key, or neither to split in the middle"
@@ -206,30 +296,36 @@ class Controller:
         if not (partition is None or type(partition) is int) or not isinstance(table, str | None):
             hint = "call split(), split(1) or split(table='orders', key='o1')"
             raise CommandError("split() takes a partition number and a table name", hint=hint, exit_code=EXIT_USAGE)
-        return self._clusters[self._key_of(region)].split(partition, region or self._region, table, key or "")
+        cluster = self._clusters[self._key_of(region)]
+        return {"partition": cluster.split(partition, region or self._region, table, key or "")}
 
-    def expire_items(self) -> int:
+    def expire_items(self) -> Json:
         """Delete the expired items in every region that is not lost."""
         serving = [cluster for cluster in self._clusters.values() if cluster.is_serving]
         deleted = sum(cluster.expire_items() for cluster in serving or [self._clusters[self._default]])
         self.settle()
-        return deleted
+        return {"deleted": deleted}
 
     def settle(self) -> None:
         """Wait until every acknowledged write is visible wherever no fault keeps it from arriving."""
-        if not any(fault.drops_responses for fault in self._faults.values()):
-            self._regions.catch_up()
+        self._regions.catch_up()
         for cluster in self._clusters.values():
             cluster.catch_up()
 
-    def _inject(self, fault: Fault) -> int:
+    def _inject(self, target: str, fault: Fault) -> Json:
+        if len(self._targets) >= FAULTS_MAX:
+            raise CommandError(f"there have been {FAULTS_MAX} faults since the last repair", hint="call repair")
         # A delay or a cut between regions must hold back only the writes that follow it.
         if fault.delays_ms or fault.paused_links or len(fault.killed) > 1:
             self.settle()
         number = next(self._ids)
+        self._targets[number] = target
+        self._set(number, fault)
+        return {"fault": number, "target": target}
+
+    def _set(self, number: int, fault: Fault) -> None:
         self._faults[number] = fault
         self._apply()
-        return number
 
     def _apply(self) -> None:
         for key, cluster in self._clusters.items():

@@ -16,17 +16,16 @@ PAUSE_MS: Final = 10
 class Waiter:
     """Waits on behalf of the request that is being served."""
 
-    def __init__(self, requests: int, stop: int) -> None:
-        """`requests` is closed when pytest exits, and `stop` becomes readable after a signal."""
+    def __init__(self, stop: int) -> None:
+        """`stop` becomes readable after a signal."""
         self._events = select.poll()
-        self._events.register(requests, select.POLLHUP)
         self._events.register(stop, select.POLLIN)
 
-    def until(self, missing: Callable[[], str]) -> None:
+    def until(self, missing: Callable[[], str], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until `missing` returns "". Raises CommandError with its last text, or InterruptedByUser."""
-        deadline = SystemClock.monotonic() + TIMEOUT_S
+        deadline = SystemClock.monotonic() + timeout_s
         while reason := missing():
             if SystemClock.monotonic() > deadline:
-                raise CommandError(f"gave up after {TIMEOUT_S:g} s: {reason}", hint="check the logs in $TRIZONE_DATA")
+                raise CommandError(f"gave up after {timeout_s:g} s: {reason}", hint="check the logs in $TRIZONE_DATA")
             if self._events.poll(PAUSE_MS):
                 raise InterruptedByUser

@@ -8,7 +8,7 @@ from typing import Final
 from local.seed.remembered import environment_region
 
 # These would select other credentials or another endpoint, or are left over from another cluster.
-_REMOVED: Final = frozenset(
+REMOVED: Final = frozenset(
     {
         "AWS_PROFILE",
         "AWS_DEFAULT_PROFILE",
@@ -33,7 +33,7 @@ def redirected(
 
     `keeps_region` is for a cluster that serves every region: a region that the user has set then stays.
     """
-    result = {name: value for name, value in environment.items() if name not in _REMOVED} | dict(cluster)
+    result = {name: value for name, value in environment.items() if name not in REMOVED} | dict(cluster)
     result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])
     if ca_file := cluster.get("AWS_CA_BUNDLE"):
         # The SDK for JavaScript does not read AWS_CA_BUNDLE.

@@ -1,0 +1,75 @@
+"""The response to `describe`: how a client reaches the clusters of a data directory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from local.console_api import Json
+from local.control.access import URL_VARIABLE
+from local.credentials import client_environment
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import DATA_VARIABLE
+from local.temporary.environment import REMOVED, redirected
+from topology.addresses import join_address
+from topology.settings import ClusterSettings
+
+_ALL_ADDRESSES = ("0.0.0.0", "::")
+
+
+def require(folder: ClusterFolder, needs: Mapping[str, object]) -> None:
+    """Raises CommandError unless the clusters were started with each of `needs` that has a value."""
+    settings = folder.first_cluster().founding_settings()
+    actual = {
+        "regions": sorted(folder.regions()),
+        "partitions": settings.partitions.count,
+        "durability": settings.durability,
+        "dax": bool(settings.dax.nodes),
+        "secure": bool(settings.security.access_file),
+    }
+    for name, needed in needs.items():
+        if needed and needed != actual[name]:
+            message = f"the tests ask for {name} = {needed}, but the running cluster has {name} = {actual[name]}"
+            raise CommandError(message, hint=f"start it with --{name}, or remove the option", exit_code=EXIT_USAGE)
+
+
+def endpoints_of(clusters: Mapping[str, ClusterSettings], host: str, given: Sequence[str]) -> dict[str, list[str]]:
+    """The routers' URLs by region, for a client that reaches this machine as `host`. Raises CommandError."""
+    count = sum(len(settings.routers) for settings in clusters.values())
+    if given and len(given) != count:
+        message = f"endpoints must have one URL for each router, which is {count}, not {len(given)}"
+        raise CommandError(message, hint="list them in the order of the regions", exit_code=EXIT_USAGE)
+    remaining = (url.rstrip("/") for url in given)
+    return {
+        key: [
+            next(remaining, None)
+            or (
+                f"{settings.scheme}://{join_address(host, router.http_port)}"
+                if host and router.bind_host in _ALL_ADDRESSES
+                else settings.endpoint_of(router)
+            )
+            for router in settings.routers
+        ]
+        for key, settings in clusters.items()
+    }
+
+
+def description(folder: ClusterFolder, region: str, endpoints: Mapping[str, list[str]], control_url: str) -> Json:
+    """`region` is served by the first cluster. Raises CommandError."""
+    first = folder.first_cluster()
+    settings = first.settings()
+    own = client_environment(settings) | dict.fromkeys(("AWS_REGION", "AWS_DEFAULT_REGION"), region)
+    own |= {"AWS_ENDPOINT_URL": next(iter(endpoints.values()))[0]}
+    own |= {DATA_VARIABLE: str(folder.path), URL_VARIABLE: control_url}
+    environment = dict.fromkeys(sorted(REMOVED)) | redirected({}, own, host="", keeps_region=False)
+    # It would also capture S3 and other services, which a test may mock.
+    del environment["AWS_ENDPOINT_URL"]
+    return {
+        "cluster_id": first.cluster_id(),
+        "region": region,
+        "endpoints": endpoints,
+        "zones": {node.id: node.az for node in settings.nodes},
+        "checks_signatures": bool(settings.security.access_file),
+        "data_directory": str(folder.path),
+        "environment": environment,
+    }

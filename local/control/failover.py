@@ -1,0 +1,81 @@
+"""Loses the response to one write in a failover.
+
+The routers hold back the next write (router.http.write_hold). It then runs while the nodes' responses are dropped, so
+it is applied, but the router cannot know that, and responds with InternalServerError when its timeout ends. That
+response leaves only after the leader has been killed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from local.console_api import ConsoleApi, Refused, Unanswered
+from local.control.cluster import ControlledCluster
+from local.control.faults import Fault
+from local.control.waiting import TIMEOUT_S, Waiter
+from local.errors import CommandError
+
+# The key of a cluster, and the id of one of its routers.
+_Router = tuple[str, str]
+
+
+class Failover:
+    """Happens once. Call `poll` until it has, and `close` at the end."""
+
+    def __init__(self, clusters: Mapping[str, ControlledCluster], waiter: Waiter) -> None:
+        self._clusters = clusters
+        self._waiter = waiter
+        self._apis: dict[_Router, ConsoleApi] = {}
+
+    def poll(self, apply: Callable[[Fault], None]) -> str:
+        """Fail over if a write has arrived, and return the killed node or "". Raises CommandError.
+
+        `apply` replaces the effect that this fault has.
+        """
+        for key, cluster in self._clusters.items():
+            for router in cluster.settings.routers:
+                if self._command((key, router.id), "arm") == "held":
+                    return self._fail_over((key, router.id), apply)
+        return ""
+
+    def close(self) -> None:
+        """Let all writes and responses proceed."""
+        for router in list(self._apis):
+            # A router that does not get this releases them by itself later.
+            with suppress(CommandError):
+                self._command(router, "release")
+
+    def _fail_over(self, router: _Router, apply: Callable[[Fault], None]) -> str:
+        key, cluster = router[0], self._clusters[router[0]]
+        leader, state = cluster.leader(), ""
+
+        def missing() -> str:
+            nonlocal state
+            state = self._command(router, "arm")
+            return "the write has not ended" if state == "running" else ""
+
+        try:
+            apply(Fault(cluster=key, drops_responses=True))
+            self._command(router, "run")
+            self._waiter.until(missing, TIMEOUT_S + cluster.settings.timeouts.operation_ms / 1000)
+        finally:
+            apply(Fault(cluster=key, killed=frozenset({leader} if state == "lost" else ())))
+        if state == "lost":
+            return leader
+        # The router has rejected an invalid request without asking a node.
+        self._command(router, "respond")
+        return ""
+
+    def _command(self, router: _Router, command: str) -> str:
+        """The router's state afterwards, or "" if it is down."""
+        cluster = self._clusters[router[0]]
+        with suppress(Unanswered):
+            try:
+                api = self._apis.pop(router, None) or cluster.api_of(router[1])
+                state = api.post("hold-write", {"command": command, "token": cluster.folder.fault_token()})["state"]
+            except Refused as error:
+                raise CommandError(f"router {router[1]} cannot hold back a write: {error}") from error
+            self._apis[router] = api
+            return str(state)
+        return ""
