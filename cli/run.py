@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from cli.background import access_warnings
+from cli.console_link import console_link
 from cli.start_options import (
     ControlPortOption,
     DurabilityOption,
@@ -73,7 +74,8 @@ def run(
         settings = cluster.folder.first_cluster().settings()
         router = settings.routers[0]
         if not quiet:
-            _note(f"endpoint {settings.endpoint_of(router)}, console {settings.console_of(router)}")
+            console = console_link(cluster.folder.first_cluster(), is_terminal=sys.stderr.isatty())
+            _note(f"endpoint {settings.endpoint_of(router)}, console {console}")
         variables = cluster.environment() | control_variables(cluster.folder)
         environment = redirected(inherited, variables, host=router.http_host, keeps_region=not settings.regions.own)
         status = run_command(command, environment, cluster.folder.path.parent, cluster.stops)

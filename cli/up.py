@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Annotated
@@ -11,6 +12,7 @@ import typer
 
 from cli.access import link_lines, show_access
 from cli.console import out, say, show
+from cli.console_link import console_link
 from cli.options import DataOption, DaxOption, SecureOption
 from cli.start_options import ControlPortOption, DurabilityOption, PartitionsOption, RegionsOption, SeedOption
 from local.compiling.background import compiling, stop_compiling
@@ -178,7 +180,7 @@ def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
         say(f"DAX       {settings.dax_endpoint_of(settings.dax.nodes[0])}")
     for line in link_lines(settings):
         say(line)
-    monitor = settings.console_of(settings.routers[0])
+    monitor = console_link(folder, is_terminal=sys.stdout.isatty())
     if is_secured(settings):
         show_access(folder, settings)
         monitor = f"{TRIZONE} console{folder.option}"
@@ -190,9 +192,9 @@ def _show_regions(root: ClusterFolder) -> None:
     regions = [folder.settings() for folder in root.regions().values()]
     width = max(len(one.regions.own) for one in regions)
     say("")
-    for one in regions:
+    for folder, one in zip(root.regions().values(), regions, strict=True):
         name, router = one.regions.own, one.routers[0]
-        urls = f"endpoint {one.endpoint_of(router)}  console {one.console_of(router)}"
+        urls = f"endpoint {one.endpoint_of(router)}  console {console_link(folder, is_terminal=sys.stdout.isatty())}"
         say(f"{name:{width}}  {urls}  SDK {router.grpc_address}")
         if one.dax.nodes:
             say(f"{name:{width}}  DAX {one.dax_endpoint_of(one.dax.nodes[0])}")

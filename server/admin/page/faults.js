@@ -6,12 +6,22 @@ import { listed } from "./format.js";
 
 const SECONDS = [5, 10, 30, 60];
 const DELAYS_MS = [20, 100, 500, 2000];
+const TOKEN_IN_LINK = /[#&]fault-token=([\w.~%/-]*)$/;
+
+// Moves the token from the address bar to this tab's storage, so that it survives a reload and is not copied with the URL.
+function takeTokenFromLink() {
+  const found = TOKEN_IN_LINK.exec(location.hash);
+  if (!found) return;
+  history.replaceState(null, "", location.pathname + location.hash.slice(0, found.index));
+  sessionStorage.setItem("fault-token", new URLSearchParams(found[0].slice(1)).get("fault-token"));
+}
 
 export class FaultControls {
   constructor(root, events) {
     this.root = root;
     this.events = events;
-    this.faultToken = "";
+    takeTokenFromLink();
+    addEventListener("hashchange", takeTokenFromLink);
     this.isBuilt = null;
     this.seconds = select(SECONDS, 10, (value) => `${value} s`);
     this.delay = select(DELAYS_MS, 100, (value) => `${value} ms`);
@@ -33,25 +43,26 @@ export class FaultControls {
 
   async press(action, target = "") {
     const request = { action, target, seconds: Number(this.seconds.value), ms: Number(this.delay.value) };
+    const token = sessionStorage.getItem("fault-token");
     try {
-      const nodes = await breakSomething(request, this.faultToken);
+      const nodes = await breakSomething(request, token);
       const refused = Object.entries(nodes).filter(([, why]) => why);
       const isDone = Object.keys(nodes).length > refused.length;
       // Of links and healing nodes speak themselves; who is killed or stopped says nothing.
       if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: said(request, isDone) });
       for (const [node, why] of refused) this.events.add({ kind: "bad", text: `fault request to ${node} failed: ${why}` });
     } catch (error) {
-      if (error instanceof ApiError && error.status === 401) this.askToken(request, this.faultToken && error.message);
+      if (error instanceof ApiError && error.status === 401) this.askToken(request, token && error.message);
       else this.events.add({ kind: "bad", text: error.message });
     }
   }
 
-  // The router lends its token only to its own user on its own machine.
+  // The router lends its token only to its own user on its own machine, and only on Linux.
   askToken({ action, target }, wrong) {
     const input = h("input", { type: "password", name: "token", required: true, autocomplete: "off" });
     const dialog = h("dialog", { "aria-labelledby": "token-title", onclose: () => dialog.remove() },
       h("form", { method: "dialog", onsubmit: () => {
-        this.faultToken = input.value.trim();
+        sessionStorage.setItem("fault-token", input.value.trim());
         this.press(action, target);
       } },
         h("h2", { id: "token-title" }, "Fault token"),

@@ -1,0 +1,38 @@
+"""Links to the web console.
+
+Invariant: unless the user asks for the link, it carries the fault token only on a terminal, because redirected output
+often ends up in a log.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from urllib.parse import quote
+
+from local.errors import CommandError
+from local.folder import ClusterFolder
+from local.secure_settings import is_secured
+from runtime.system.machine import SOCKET_TABLES
+from topology.settings import ClusterSettings
+
+# Whether a router can tell which user owns a connection. If so, it supplies the token itself.
+_KNOWS_USERS = bool(SOCKET_TABLES)
+
+
+def console_link(folder: ClusterFolder, *, is_terminal: bool, knows_users: bool = _KNOWS_USERS) -> str:
+    """The address of the first router's console. For a terminal, it includes the fault token if the page needs that."""
+    settings = folder.settings()
+    link = settings.console_of(settings.routers[0])
+    if is_terminal and not is_secured(settings):
+        link += token_part(folder, settings, "#", knows_users=knows_users)
+    return link
+
+
+def token_part(
+    folder: ClusterFolder, settings: ClusterSettings, separator: str, *, knows_users: bool = _KNOWS_USERS
+) -> str:
+    """The part of a URL's fragment that carries the token, if one is needed. Browsers never send a fragment."""
+    if settings.fault_injection.enabled and not knows_users:
+        with suppress(CommandError):
+            return f"{separator}fault-token={quote(folder.fault_token())}"
+    return ""
