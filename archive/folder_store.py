@@ -25,6 +25,8 @@ from archive.stores import (
     check_prefix,
     stream_of,
 )
+from runtime.files import is_finder_file
+from runtime.system.files import sync_file, sync_folder
 
 PARTIAL_PREFIX: Final = ".trizone-partial-"
 # Nobody has written to it for so long: its process was killed.
@@ -47,12 +49,19 @@ DiskUsage = Callable[[Path], tuple[int, int, int]]
 class FolderStore:
     """An ObjectStore. The folder is made by the first put."""
 
-    def __init__(self, root: Path, seen_file: Path | None = None, disk_usage: DiskUsage | None = None) -> None:
+    def __init__(
+        self,
+        root: Path,
+        seen_file: Path | None = None,
+        disk_usage: DiskUsage | None = None,
+        path_exists: Callable[[Path], bool] = os.path.lexists,
+    ) -> None:
         """`seen_file` tells later processes that the folder was there, or they would make one below a mount point.
 
         With `disk_usage`, a put raises StoreUnavailable instead of using the disk's reserve.
         """
         self._disk_usage = disk_usage
+        self._path_exists = path_exists
         self._seen_file = seen_file
         self._root = root
         self._was_seen = False
@@ -85,12 +94,17 @@ class FolderStore:
             # For its owner only, as the data folder is: it holds items in the clear.
             self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
             for folder in new:
-                _sync(folder.parent)
+                sync_folder(folder.parent)
         self.exists()
 
     def put(self, name: str, data: bytes) -> None:
+        """See ObjectStore. Raises BadName if the disk cannot tell the name from that of another object."""
         self._check(name)
+        if is_finder_file(name.rpartition("/")[2]):
+            raise BadName(f"{name!r} is reserved: macOS creates files named .DS_Store and ._* on its own")
         self.create()
+        if other := self._in_other_case(name):
+            raise BadName(f"{name!r} collides with {other!r}, because the disk of {self} ignores case in names")
         self._check_space(len(data))
         # All in one place, so that what a killed process left is found without a walk.
         partial = self._root / f"{PARTIAL_PREFIX}{uuid.uuid4().hex}"
@@ -101,7 +115,7 @@ class FolderStore:
                     self._remove_partials(before_s=os.fstat(file.fileno()).st_mtime - PARTIAL_AGE_S_MAX)
                     file.write(data)
                     file.flush()
-                    os.fsync(file.fileno())
+                    sync_file(file.fileno())
                 self._rename(partial, name)
             finally:
                 partial.unlink(missing_ok=True)
@@ -119,7 +133,7 @@ class FolderStore:
         check_prefix(prefix)
         _check_parts(prefix)
         folder, slash, begin = prefix.rpartition("/")
-        if self.exists():
+        if self.exists() and not self._in_other_case(folder):
             with self._translated():
                 yield from self._walk(folder + slash, begin, frozenset())
 
@@ -127,7 +141,7 @@ class FolderStore:
         """See ObjectStore. Folders that become empty go as well."""
         self._check(name)
         with self._translated():
-            if not self._is_object(name):
+            if not self._is_object(name) or self._in_other_case(name):
                 return
             with self._unless_missing():
                 (self._root / name).unlink()
@@ -141,6 +155,19 @@ class FolderStore:
         check_name(name)
         _check_parts(name)
         self.exists()
+
+    def _in_other_case(self, name: str) -> str:
+        """The file or folder that a disk which ignores case would take for `name` or a part of it; empty if none."""
+        folder = self._root
+        with self._translated(), self._unless_missing():
+            for part in Path(name).parts:
+                # On a disk that respects case, the second spelling rarely exists, so the folder is not read.
+                if part != part.swapcase() and all(self._path_exists(folder / one) for one in (part, part.swapcase())):
+                    spellings = [one for one in os.listdir(folder) if one.casefold() == part.casefold()]
+                    if spellings and part not in spellings:
+                        return str((folder / spellings[0]).relative_to(self._root))
+                folder /= part
+        return ""
 
     def _check_space(self, size_bytes: int) -> None:
         if self._disk_usage is None:
@@ -189,7 +216,8 @@ class FolderStore:
         """All up to the root: another writer may have made one and not synced it yet."""
         for folder in Path(name).parents:
             with self._unless_missing():
-                _sync(self._root / folder)
+                # The root comes last, and one flush of the drive covers all of them.
+                sync_folder(self._root / folder, flushes_drive=not folder.name)
 
     def _remove_partials(self, before_s: float) -> None:
         for path in self._root.glob(f"{PARTIAL_PREFIX}*"):
@@ -211,7 +239,7 @@ class FolderStore:
                         # With its slash a folder is sorted where the names in it belong.
                         if entry.is_dir():
                             found.append(ObjectInfo(f"{folder}{entry.name}/", 0))
-                        elif entry.is_file():
+                        elif entry.is_file() and not is_finder_file(entry.name):
                             found.append(ObjectInfo(folder + entry.name, entry.stat().st_size))
         for one in sorted(found):
             if one.name.endswith("/"):
@@ -248,11 +276,3 @@ def _check_parts(name: str) -> None:
         raise BadName(f"{name!r} has a path component longer than {_FILE_NAME_BYTES_MAX} bytes")
     if any(part.startswith(PARTIAL_PREFIX) for part in parts):
         raise BadName(f"names that begin with {PARTIAL_PREFIX} are reserved")
-
-
-def _sync(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

@@ -12,7 +12,6 @@ lost its votes start as if it were new. The most recent damaged store is never d
 from __future__ import annotations
 
 import contextlib
-import os
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
@@ -20,7 +19,7 @@ from pathlib import Path
 from node.storage.damage_errors import is_bad_medium
 from node.storage.errors import StoreDamaged, StoreError
 from replication.records import JournalCorrupt
-from runtime.files import sync_folder
+from runtime.system.files import sync_file, sync_folder
 
 DAMAGED_FOLDERS_MAX = 3
 REASON_CHARACTERS_MAX = 4000
@@ -101,5 +100,5 @@ def _write(path: Path, text: str) -> None:
     with path.open("w", encoding="utf-8", errors="replace") as file:
         file.write(text + "\n")
         file.flush()
-        os.fsync(file.fileno())
+        sync_file(file.fileno())
     sync_folder(path.parent)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from runtime.system.files import sync_file, sync_folder
+
 UNLIMITED_BYTES = 1 << 62
 
 
@@ -18,26 +20,22 @@ def write_whole(path: Path, text: str, mode: int = 0o644) -> None:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
         beside.replace(path)
     finally:
         beside.unlink(missing_ok=True)
     sync_folder(path.parent)
 
 
-def sync_folder(folder: Path) -> None:
-    """Make the creation, renaming and deletion of the files in `folder` durable."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+def is_finder_file(name: str) -> bool:
+    """Whether macOS creates files of this name on its own: Finder's view settings, or another file's attributes."""
+    return name == ".DS_Store" or name.startswith("._")
 
 
 def is_empty(directory: Path) -> bool:
-    """Whether a directory is missing or has no more than a new file system has."""
+    """Whether a directory is missing or has only what a new file system or Finder puts there."""
     try:
-        return all(entry.name == "lost+found" for entry in directory.iterdir())
+        return all(entry.name == "lost+found" or is_finder_file(entry.name) for entry in directory.iterdir())
     except OSError as error:
         return isinstance(error, FileNotFoundError)
 

@@ -38,7 +38,7 @@ class NodeFile:
 
     def load(self) -> catalog_pb2.Catalog:
         """The newest list of this cluster in the directory, so that a new router can use that of another. Blocks."""
-        records = [_read(path) for path in self._path.parent.glob(f"*{_SUFFIX}")]
+        records = [_read(path) for path in self._path.parent.glob(f"[!.]*{_SUFFIX}")]
         own = [record for record in records if record.cluster_id == self._cluster_id]
         return max(own, key=lambda record: record.version, default=catalog_pb2.Catalog())
 

@@ -40,6 +40,7 @@ from dynamo.values import Item
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
+from runtime.system.files import sync_file
 from runtime.texts import printable
 
 _GZIP_LEVEL: Final = 6
@@ -183,7 +184,7 @@ def _replacing(file: Path) -> Iterator[IO[bytes]]:
                 shutil.copymode(target, partial)
             yield output
             output.flush()
-            os.fsync(output.fileno())
+            sync_file(output.fileno())
         partial.replace(target)
     except KeyboardInterrupt:
         note(printable(f"interrupted; {file} was not written"))

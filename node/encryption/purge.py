@@ -73,17 +73,17 @@ class FilePurger:
             for family in sorted(Family, key=lambda one: table_bytes(self._store, one)):
                 await self._compactor.compact(family, JOB)
         # A scan in progress, such as that of a backup, keeps the files that it started with.
-        obsolete = self._names("*.sst") - self._live_tables()
+        obsolete = self._names("[0-9]*.sst") - self._live_tables()
         polls = 0
         while obsolete:
             await asyncio.sleep(_POLL_S)
-            obsolete = (obsolete & self._names("*.sst")) - self._live_tables()
+            obsolete = (obsolete & self._names("[0-9]*.sst")) - self._live_tables()
             polls += 1
             self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._patience_s
 
     async def _purge_logs(self) -> None:
         """RocksDB reuses log files in turn, and truncates each to what it has written when it switches to the next."""
-        for _ in range(len(self._names("*.log")) + 1):
+        for _ in range(len(self._names("[0-9]*.log")) + 1):
             await self._flush()
 
     async def _purge_manifest(self) -> None:

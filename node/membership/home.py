@@ -21,7 +21,7 @@ from typing import Final, Literal
 
 from node.damage import rebuild_begun
 from node.membership.joining import JoinFailed
-from runtime.files import write_whole
+from runtime.files import is_finder_file, write_whole
 from topology.certificates import REMEMBERED_FILE, remembered_directory
 
 STORE: Final = "store"
@@ -69,7 +69,8 @@ class Home:
         except (ValueError, TypeError) as error:
             raise JoinFailed(f"{self.path / _RECORD} is damaged: {error}") from error
         except FileNotFoundError:
-            if self.path.exists() and not all(_HARMLESS.fullmatch(entry.name) for entry in self.path.iterdir()):
+            names = [entry.name for entry in self.path.iterdir()] if self.path.exists() else []
+            if not all(_HARMLESS.fullmatch(name) or is_finder_file(name) for name in names):
                 raise JoinFailed(f"{self.path} is not empty and has no {_RECORD}; use an empty directory") from None
             return None
 

@@ -12,6 +12,8 @@ from __future__ import annotations
 import errno
 import os
 
+from node.storage.errors import StoreDamaged, StoreError
+
 # What the system says of a sector, a checksum or a file system's block that is bad. A disk's medium error is ENODATA
 # where it passes the page cache by, EIO elsewhere.
 _BAD_MEDIUM = tuple(
@@ -60,3 +62,9 @@ def tells_of_damage(text: str) -> bool:
     if "IO error" not in text or not any(doing in text for doing in _READING):
         return False
     return _GONE_WORDS in text or any(words in text for words in _BAD_MEDIUM_WORDS)
+
+
+def store_error(error: Exception, what: str) -> StoreError:
+    """The exception for a failure of RocksDB or the system while doing `what`."""
+    is_damage = is_bad_medium(error) if isinstance(error, OSError) else tells_of_damage(str(error))
+    return (StoreDamaged if is_damage else StoreError)(f"{what}: {error}")

@@ -49,7 +49,8 @@ def find_gap(folder: Path) -> str:
 def find_lost_families(folder: Path, unlisted: set[str]) -> str:
     """A description of the loss if the manifest of a used store lacks the column families `unlisted`; else empty."""
     # A crash while the store is being created also leaves some unlisted, but nothing has been written at that point.
-    if not unlisted or not any(file.stat().st_size for pattern in ("*.log", "*.sst") for file in folder.glob(pattern)):
+    files = (file for pattern in ("[0-9]*.log", "[0-9]*.sst") for file in folder.glob(pattern))
+    if not unlisted or not any(file.stat().st_size for file in files):
         return ""
     return f"the manifest in {folder} is incomplete: it lacks the column families {', '.join(sorted(unlisted))}"
 

@@ -25,7 +25,7 @@ from typing import Any, Final
 
 import rocksdict
 
-from node.storage.damage_errors import is_bad_medium, tells_of_damage
+from node.storage.damage_errors import store_error
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import IN_SLOT_FROM, FlushSlots
 from node.storage.integrity import find_gap, find_lost_families
@@ -34,6 +34,7 @@ from node.storage.linked_folder import LinkedFolder
 from node.storage.sync_mark import KeptLogs, SyncedMark, synced_sequence
 from replication.ports import Family, FrozenScan
 from runtime.clock import SystemClock
+from runtime.system.files import flush_drive
 
 # HISTORY takes the family that every database has: programs of earlier levels can open no store with another one.
 _NAMES: Final = {
@@ -133,7 +134,7 @@ class _Reading:
         return walk_back(iterator, start, end, self._unreadable)
 
     def _unreadable(self, error: Exception) -> StoreError:
-        translated = _translated(error, f"cannot read {self._folder}")
+        translated = store_error(error, f"cannot read {self._folder}")
         if isinstance(translated, StoreDamaged):
             self.on_damage(translated)
         return translated
@@ -152,6 +153,7 @@ class RocksStore(_Reading):
         slots: FlushSlots | None = None,
         takes_cut: bool = False,
         wall_ms: Callable[[], int] = SystemClock.wall_ms,
+        flush_drive: Callable[[Path], None] = flush_drive,
     ) -> None:
         """Raises StoreError, or StoreDamaged; with `takes_cut` not for a log that merely ends too early: see `cut`."""
         try:
@@ -161,7 +163,7 @@ class RocksStore(_Reading):
         self._folder = folder
         self.on_damage = lambda _: None
         self._largest_slots = slots or FlushSlots(memtable_bytes)
-        self._wall_ms = wall_ms
+        self._wall_ms, self._flush_drive = wall_ms, flush_drive
         # Bytes of the log since all families were flushed, and since the store was opened.
         self._unflushed_bytes = self.written_bytes = 0
         self._flush: threading.Thread | None = None
@@ -175,16 +177,18 @@ class RocksStore(_Reading):
             self._mark = SyncedMark(folder)
             logs.keep()
         except OSError as refusal:
-            raise _translated(refusal, f"cannot open the store in {folder}") from refusal
+            raise store_error(refusal, f"cannot open the store in {folder}") from refusal
         try:
             self._db = rocksdict.Rdict(
                 str(folder),
                 _options("default", memtable_bytes, cache, wal_recycle_files),
                 {name: _options(name, memtable_bytes, cache, wal_recycle_files) for name in _NAMES.values()},
             )
+            # What was recovered counts as durable, but the last process may have been killed before it synced.
+            flush_drive(folder)
         except Exception as error:
             self._mark.close()
-            raise _translated(error, f"cannot open the store in {folder}") from error
+            raise store_error(error, f"cannot open the store in {folder}") from error
         recovered = self._db.latest_sequence_number()
         # What is wrong with a store that has all that it had up to some moment, and forgot what was synced behind it.
         self.cut = ""
@@ -201,16 +205,14 @@ class RocksStore(_Reading):
         else:
             logs.drop()
         self._families = [self._db.get_column_family(_NAMES[family]) for family in Family]
-        self._handles: list[rocksdict.ColumnFamily] = [
-            self._db.get_column_family_handle(_NAMES[family]) for family in Family
-        ]
+        self._handles = [self._db.get_column_family_handle(_NAMES[family]) for family in Family]
         self._batch = rocksdict.WriteBatch(raw_mode=True)
         try:
             self._families[Family.DATA].set_options(_CACHE_WHAT_IS_FLUSHED)
             self._size_flushes()
         except Exception as error:
             self.close()
-            raise _translated(error, f"cannot open the store in {folder}") from error
+            raise store_error(error, f"cannot open the store in {folder}") from error
 
     def freeze(self, family: Family) -> FrozenScan:
         """Scans that show a family as it is now."""
@@ -251,7 +253,7 @@ class RocksStore(_Reading):
             if self._unflushed_bytes >= self._looks_from and self._slots.is_due(self._unflushed_bytes, self._wall_ms()):
                 self._begin_flush()
         except Exception as error:
-            raise _translated(error, f"cannot write to {self._folder}") from error
+            raise store_error(error, f"cannot write to {self._folder}") from error
         return True
 
     def write_now(self, family: Family, key: bytes, value: bytes | None) -> None:
@@ -262,7 +264,7 @@ class RocksStore(_Reading):
             else:
                 self._families[family].put(key, value)
         except Exception as error:
-            raise _translated(error, f"cannot write to {self._folder}") from error
+            raise store_error(error, f"cannot write to {self._folder}") from error
 
     def _begin_flush(self) -> None:
         """Flush all families in the background, unless the disk is still busy with the last flush.
@@ -301,6 +303,9 @@ class RocksStore(_Reading):
         and this one has nothing else to do: no key is in its range.
         """
         self._families[Family.META].compact_range(None, b"")
+        # The next flush may reuse the log that this one has replaced. The next sync reports a drive that fails.
+        with contextlib.suppress(OSError):
+            self._flush_drive(self._folder)
 
     def _size_flushes(self) -> None:
         # What a compaction would rewrite, without the deleted rows that wait for it. Not the log, which waits longest.
@@ -314,9 +319,10 @@ class RocksStore(_Reading):
             # Before the sync: what is written meanwhile may not be covered.
             sequence = self._db.latest_sequence_number()
             self._db.flush_wal(True)
+            self._flush_drive(self._folder)
             self._mark.note(sequence)
         except Exception as error:
-            raise _translated(error, f"cannot sync {self._folder}") from error
+            raise store_error(error, f"cannot sync {self._folder}") from error
 
     def compact(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool = False) -> None:
         """Give back the space of what is deleted. Blocks without the interpreter lock. Raises StoreError.
@@ -329,7 +335,7 @@ class RocksStore(_Reading):
         try:
             self._families[family].compact_range(start, end, options)
         except Exception as error:
-            raise _translated(error, f"cannot compact {self._folder}") from error
+            raise store_error(error, f"cannot compact {self._folder}") from error
 
     def property_text(self, family: Family, name: str) -> str:
         """What RocksDB says of itself under `name` (without its `rocksdb.`); empty for a name that it does not know.
@@ -413,10 +419,10 @@ class RocksView(_Reading):
         try:
             rocksdict.Rdict.repair(str(self._links.path), rocksdict.Options(raw_mode=True))
         except Exception as failure:
-            raise _translated(failure, f"cannot read any data in {self._folder}") from failure
+            raise store_error(failure, f"cannot read any data in {self._folder}") from failure
         error = self._try_open(rocksdict.DBRecoveryMode.skip_any_corrupted_record(), is_repaired=True)
         if error is not None:
-            raise _translated(error, f"cannot read any data in {self._folder}") from error
+            raise store_error(error, f"cannot read any data in {self._folder}") from error
 
     def _try_open(
         self, mode: rocksdict.DBRecoveryMode, *, is_strict: bool = True, is_repaired: bool = False
@@ -485,8 +491,3 @@ def _can_be_entered(family: rocksdict.Rdict) -> bool:
             iterator.status()
             return True
     return False
-
-
-def _translated(error: Exception, what: str) -> StoreError:
-    is_damage = is_bad_medium(error) if isinstance(error, OSError) else tells_of_damage(str(error))
-    return (StoreDamaged if is_damage else StoreError)(f"{what}: {error}")

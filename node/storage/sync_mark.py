@@ -16,6 +16,8 @@ import struct
 import zlib
 from pathlib import Path
 
+from runtime.system.files import sync_file
+
 _FILE = "SYNCED"
 _MAGIC = b"TRZSYNC1"
 _RECORD = struct.Struct("<8sQI")
@@ -40,7 +42,7 @@ class SyncedMark:
         if self._handle >= 0:
             # A disk that refuses this has refused the log too; the mark then claims less.
             with contextlib.suppress(OSError):
-                os.fsync(self._handle)
+                sync_file(self._handle)
             os.close(self._handle)
             self._handle = -1
 

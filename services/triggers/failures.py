@@ -6,7 +6,6 @@ Invariant: a file is whole and on the disk before the checkpoint moves; the same
 from __future__ import annotations
 
 import asyncio
-import os
 import uuid
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -52,11 +51,6 @@ async def tell(target: str, job: Job, discarded: Discarded, now_ms: int) -> None
 def _write(path: Path, message: Json) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_whole(path, orjson.dumps(message).decode() + "\n", mode=0o600)
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
 
 
 def utc_time(at_ms: int) -> str:

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from runtime.files import write_whole
+from runtime.files import is_empty, write_whole
 
 pytestmark = pytest.mark.unit
 
@@ -28,3 +28,11 @@ def test_a_failed_write_leaves_nothing_behind(tmp_path):
     with pytest.raises(IsADirectoryError):
         write_whole(tmp_path / "file", "text")
     assert list(tmp_path.iterdir()) == [tmp_path / "file"]
+
+
+def test_finder_files_leave_a_directory_empty(tmp_path):
+    for name in (".DS_Store", "._.DS_Store", "lost+found"):
+        (tmp_path / name).touch()
+    assert is_empty(tmp_path)
+    (tmp_path / ".other").touch()
+    assert not is_empty(tmp_path)

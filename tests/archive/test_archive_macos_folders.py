@@ -1,0 +1,67 @@
+"""Folder stores with Finder's files in them, and on a disk that ignores case."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from archive.folder_store import FolderStore
+from archive.stores import BadName
+
+pytestmark = pytest.mark.unit
+
+
+def names_in(store: FolderStore, prefix: str = "") -> list[str]:
+    return [one.name for one in store.list(prefix)]
+
+
+def test_finder_files_are_not_objects(tmp_path: Path) -> None:
+    store = FolderStore(tmp_path)
+    for name in ("data/a.json", "data/.hidden", "._folder/b"):
+        store.put(name, b"x")
+    for name in (".DS_Store", "data/.DS_Store", "data/._a.json"):
+        (tmp_path / name).write_bytes(b"x")
+        with pytest.raises(BadName, match="is reserved"):
+            store.put(name, b"x")
+    assert names_in(store) == ["._folder/b", "data/.hidden", "data/a.json"]
+
+
+@pytest.fixture
+def caseless(tmp_path: Path) -> FolderStore:
+    """A store with the object `Exports/Day1/a`, on a disk that finds a path in any case."""
+
+    def path_exists(path: Path) -> bool:
+        return str(path).lower() in {str(one).lower() for one in tmp_path.rglob("*")}
+
+    store = FolderStore(tmp_path, path_exists=path_exists)
+    store.put("Exports/Day1/a", b"first")
+    return store
+
+
+@pytest.mark.parametrize(
+    ("name", "other"),
+    [("exports/b", "Exports"), ("Exports/DAY1/b", "Exports/Day1"), ("Exports/Day1/A", "Exports/Day1/a")],
+)
+def test_a_name_that_differs_only_in_case_is_refused(caseless: FolderStore, name: str, other: str) -> None:
+    with pytest.raises(BadName, match=f"'{name}' collides with '{other}', because the disk .* ignores case"):
+        caseless.put(name, b"second")
+    assert (names_in(caseless), caseless.get("Exports/Day1/a")) == (["Exports/Day1/a"], b"first")
+
+
+def test_the_same_spelling_can_be_replaced_listed_and_deleted(caseless: FolderStore) -> None:
+    caseless.put("Exports/Day1/a", b"second")
+    caseless.put("Exports/Day1/b", b"third")
+    caseless.delete("Exports/Day1/a")
+    assert names_in(caseless, "Exports/Day1/") == ["Exports/Day1/b"]
+
+
+def test_a_disk_that_respects_case_keeps_both_spellings(tmp_path: Path) -> None:
+    (tmp_path / "probe").mkdir()
+    if (tmp_path / "PROBE").exists():
+        pytest.skip("this disk ignores case")
+    store = FolderStore(tmp_path)
+    for name in ("a/x", "A/x", "a/X", "a/x"):
+        store.put(name, name.encode())
+    store.delete("a/X")
+    assert names_in(store) == ["A/x", "a/x"]

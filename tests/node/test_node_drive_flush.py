@@ -1,0 +1,75 @@
+"""The store empties the drive's write cache after RocksDB's syncs, which do not do that on macOS."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.storage.errors import StoreError
+from node.storage.rocks import RocksStore
+from node.storage.sync_mark import kept_logs, synced_sequence
+from replication.ports import Family
+
+pytestmark = pytest.mark.unit
+
+
+class Drive:
+    """Records the state of the store at each flush."""
+
+    def __init__(self) -> None:
+        self.flushes: list[dict[str, int]] = []
+        self.is_broken = False
+
+    def flush(self, folder: Path) -> None:
+        if self.is_broken:
+            raise OSError(errno.ENXIO, "the drive is gone")
+        self.flushes.append(
+            {
+                "mark": synced_sequence(folder),
+                "tables": len(list(folder.glob("*.sst"))),
+                "kept_logs": len(kept_logs(folder)),
+            }
+        )
+
+
+@pytest.fixture
+def drive() -> Drive:
+    return Drive()
+
+
+@pytest.fixture
+def store(tmp_path: Path, drive: Drive) -> Iterator[RocksStore]:
+    """A store with one write that is not synced."""
+    store = RocksStore(tmp_path, flush_drive=drive.flush)
+    store.put(Family.DATA, b"key", b"value")
+    store.write_batch()
+    drive.flushes.clear()
+    yield store
+    store.close()
+
+
+def test_the_drive_is_flushed_before_the_mark_claims_a_sync(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
+    store.sync()
+    assert [flush["mark"] for flush in drive.flushes] == [0]
+    assert synced_sequence(tmp_path) == 1
+
+
+def test_a_sync_fails_with_the_drive_and_claims_nothing(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
+    drive.is_broken = True
+    with pytest.raises(StoreError, match=r"cannot sync .*the drive is gone"):
+        store.sync()
+    assert synced_sequence(tmp_path) == 0
+
+
+def test_new_table_files_reach_the_drive_before_their_log_can_be_reused(store: RocksStore, drive: Drive) -> None:
+    store.flush_all()
+    assert [flush["tables"] for flush in drive.flushes] == [1]
+
+
+def test_recovered_writes_reach_the_drive_before_the_old_logs_are_dropped(drive: Drive, tmp_path: Path) -> None:
+    RocksStore(tmp_path).close()
+    RocksStore(tmp_path, flush_drive=drive.flush).close()
+    assert drive.flushes[0]["kept_logs"] > 0

@@ -1,0 +1,49 @@
+"""Syncs on a system whose fsync does not empty the drive's write cache."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from runtime.system.files import sync_file
+
+pytestmark = pytest.mark.unit
+
+F_FULLFSYNC = 51
+
+
+@pytest.fixture
+def pipe() -> Iterator[int]:
+    """A descriptor on which fsync fails, which shows whether it was called."""
+    ends = os.pipe()
+    yield ends[0]
+    for end in ends:
+        os.close(end)
+
+
+def failing_with(number: int) -> Callable[[int, int], None]:
+    def control(_handle: int, _command: int) -> None:
+        raise OSError(number, "from F_FULLFSYNC")
+
+    return control
+
+
+def test_a_full_sync_replaces_fsync(pipe: int) -> None:
+    calls = []
+    sync_file(pipe, F_FULLFSYNC, lambda *arguments: calls.append(arguments))
+    assert calls == [(pipe, F_FULLFSYNC)]
+
+
+@pytest.mark.parametrize("number", [errno.ENOTSUP, errno.EINVAL, errno.ENOTTY])
+def test_a_file_system_without_full_syncs_gets_fsync(pipe: int, number: int) -> None:
+    with pytest.raises(OSError, match=r"Invalid argument|not supported"):
+        sync_file(pipe, F_FULLFSYNC, failing_with(number))
+
+
+@pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC])
+def test_a_failed_full_sync_is_not_hidden_by_fsync(pipe: int, number: int) -> None:
+    with pytest.raises(OSError, match="from F_FULLFSYNC"):
+        sync_file(pipe, F_FULLFSYNC, failing_with(number))
