@@ -13,7 +13,14 @@ from runtime.logs import get_logger
 log = get_logger()
 
 
-def allow_open_files(wanted: int, set_limit: Callable[[int, tuple[int, int]], None] = resource.setrlimit) -> int:
+def allow_open_files(wanted: int) -> int:
+    """As `raise_open_files`, and log a warning if the limit stays lower. For servers: a command has no log."""
+    if (limit := raise_open_files(wanted)) < wanted and limit != resource.RLIM_INFINITY:
+        log.warning("few_open_files", limit=limit, wanted=wanted, reason="the hard limit of this process is lower")
+    return limit
+
+
+def raise_open_files(wanted: int, set_limit: Callable[[int, tuple[int, int]], None] = resource.setrlimit) -> int:
     """Raise the soft limit, which is usually 1,024 on Linux and 256 on macOS, to `wanted`. Returns the new limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
@@ -27,6 +34,4 @@ def allow_open_files(wanted: int, set_limit: Callable[[int, tuple[int, int]], No
         except (ValueError, OSError):
             highest = attempt - 1
         attempt = (soft + highest + 1) // 2
-    if soft < wanted:
-        log.warning("few_open_files", limit=soft, wanted=wanted, reason="the hard limit of this process is lower")
     return soft

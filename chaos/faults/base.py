@@ -117,7 +117,7 @@ class Fault(Section):
 
     @property
     def needs_local(self) -> bool:
-        """Does it work on files and limits that only processes of this machine have within reach?"""
+        """Does it work on files that only processes of this machine have within reach?"""
         return False
 
     def prepare(self, arena: Arena) -> None:

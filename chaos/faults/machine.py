@@ -1,19 +1,17 @@
 """Faults of the machine under a node: its disk, its clock, its processor.
 
-The disk that is full is a real limit of the operating system where the target shows its processes; the rest goes
-through the nodes' fault-injection service. Invariant: a node whose disk cannot be trusted must end itself with status
-1; that it does is waited for, and its end is part of what is expected.
+All of them use the nodes' fault-injection service. Invariant: a node whose disk cannot be trusted must end itself with
+status 1; that it does is waited for, and its end is part of what is expected.
 """
 
 from __future__ import annotations
 
-import resource
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
-from chaos.faults.base import Arena, Fault, State, Steps, Victim, heal_rules, nodes_only, on_each
+from chaos.faults.base import Arena, Fault, State, Steps, Victim, heal_rules, nodes_only
 from chaos.faults.network import TTL_MARGIN_S
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
@@ -141,13 +139,11 @@ class InjectedDiskFull(_DiskDeath):
 class DiskFull(_DiskDeath):
     """Set an operating system limit on the victims' file sizes, so that writes fail until the victims restart."""
 
-    needs_injection: ClassVar[bool] = False
-
     fault: Literal["disk_full"]
 
     @property
     def needs_local(self) -> bool:
-        """It sets a limit of a process and looks at its files."""
+        """It looks at the victims' files."""
         return True
 
     def inject(self, arena: Arena, state: State) -> Steps:
@@ -155,31 +151,16 @@ class DiskFull(_DiskDeath):
         state.victims = nodes_only(arena, arena.pick(self.victim))
         for node in state.victims:
             limit = newest_log_bytes(arena.target.data_folder(node)) + ROOM_BYTES
-            pid = arena.target.pid(node)
-            before = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-            state.kept[node] = (pid, before)
-            resource.prlimit(pid, resource.RLIMIT_FSIZE, (limit, before[1]))
+            # The rule has to last only until the node exits.
+            rule = machine_rule(for_s=ENDS_WITHIN_S + TTL_MARGIN_S, id=state.id, file_bytes_max=limit)
+            state.rules[node] = [rule.id]
+            arena.set_rules(node, [rule])
         yield from self._await_end(arena, state)
-
-    def heal(self, arena: Arena, state: State) -> None:
-        """Lift the limit where the process still runs; start what ended."""
-
-        def lift(node: str) -> None:
-            pid, before = state.kept[node]
-            if arena.target.is_running(node) and arena.target.pid(node) == pid:
-                # What it was before: only that may be set again without privileges, and it is what healing means.
-                resource.prlimit(pid, resource.RLIMIT_FSIZE, before)
-            del state.kept[node]
-
-        try:
-            on_each(state.kept, lift)
-        finally:
-            arena.bring_back(state.victims)
 
 
 def newest_log_bytes(folder: Path) -> int:
     """The size of RocksDB's write-ahead log that is being written. Raises TargetError when there is none."""
-    logs = sorted(folder.rglob("*.log"), key=lambda path: path.stat().st_mtime)
+    logs = sorted(folder.rglob("[0-9]*.log"), key=lambda path: path.stat().st_mtime)
     if not logs:
         raise TargetError(f"found no write-ahead log in {folder}")
     return logs[-1].stat().st_size

@@ -46,7 +46,10 @@ from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
 from local.invocation import TRIZONE
 from local.tables import FittedTable
 from reports.results import ResultUnreadable
+from runtime.open_files import raise_open_files
 
+# All clients of a run are in this process, each with its own connections.
+OPEN_FILES_WANTED = 8192
 REPORTS = Path("chaos-reports")
 SEED_MAX = 1_000_000
 STATUS_COLOURS = {"passed": "green", "failed": "red"}
@@ -189,6 +192,7 @@ def play(
     scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
 ) -> RunResult:
     """One run with its display."""
+    raise_open_files(OPEN_FILES_WANTED)
     progress = Progress(out, quiet=quiet)
     rules = Injection(target) if scenario.needs_injection else None
     one = Run(scenario, seed, target, folder, command=command, rules=rules, on_event=progress.event)
@@ -263,7 +267,7 @@ def _require_fitting(scenario: Scenario, what: str, against: str) -> None:
         )
     if scenario.needs_local and against != LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)}"
-        reason = "this scenario requires local processes because it accesses their files or resource limits"
+        reason = "this scenario requires local processes because it accesses their files"
         if scenario.workload.regions is not None:
             reason = "this scenario requires local processes because it uses several regions"
         elif scenario.workload.encryption is not None:

@@ -66,7 +66,10 @@ from local.invocation import TRIZONE
 from local.processes import usable_cores
 from local.tables import FittedTable
 from runtime.files import write_whole
+from runtime.open_files import raise_open_files
 
+# Besides one connection from each client to each endpoint.
+OTHER_OPEN_FILES = 1024
 REPORTS = Path("load-reports")
 SEED_MAX = 1_000_000
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -170,6 +173,8 @@ def run(
 def _run_and_report(plan: Plan, cluster: ClusterFolder, folder: Path, *, as_json: bool) -> None:
     """Run the load, save its result in `folder` and print it. Raises typer.Exit unless the result is good."""
     _make_folder(folder)
+    # The workers inherit the limit.
+    raise_open_files(plan.clients * len(plan.endpoints) + OTHER_OPEN_FILES)
     try:
         found = _play(plan, cluster, quiet=as_json)
         saved.save(folder, found)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 
 from node.faults.links import FaultyLinks
 from node.faults.plan import PAUSE_MS_MAX, STALL_MS_MAX, Plan, describe
-from node.faults.process import kill_process, pause_process
+from node.faults.process import FileSizeLimit, kill_process, pause_process
 from node.faults.store import FaultyStore
 from replication.ports import Store
 from runtime.clock import Clock, SkewedClock, SystemClock, block_thread
@@ -46,6 +46,7 @@ class FaultInjector:
         self._stall = stall
         self._pause = pause
         self._kill = kill
+        self._file_size = FileSizeLimit()
         self._plan = Plan()
         self._timer: asyncio.TimerHandle | None = None
         self.clock = SkewedClock(self._real_clock)
@@ -85,6 +86,11 @@ class FaultInjector:
         machine = self._plan.machine_effects()
         self.clock.skew(offset_ms=machine.clock_offset_ms, rate=machine.clock_rate)
         self.store.change(machine)
+        if machine.file_bytes_max:
+            # The limit can end the process at once, so the response has to leave first.
+            self._loop.call_later(ACT_AFTER_S, lambda: self._file_size.set(self._plan.machine_effects().file_bytes_max))
+        else:
+            self._file_size.set(0)
         self.links.rules_changed(new)
         if self._timer is not None:
             self._timer.cancel()

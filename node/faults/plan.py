@@ -23,6 +23,7 @@ STALL_MS_MAX = 60_000
 PAUSE_MS_MAX = 60_000
 CLOCK_OFFSET_MS_MAX = 7 * 24 * 3600 * 1000
 CLOCK_DRIFT_PPM_MAX = 500_000
+FILE_BYTES_MAX = 1 << 62
 
 ANY = "*"
 
@@ -47,6 +48,8 @@ class MachineEffects:
     sync_delay_s: float = 0.0
     sync_fails: bool = False
     disk_full: bool = False
+    # 0: no rule limits the size of files.
+    file_bytes_max: int = 0
     clock_offset_ms: int = 0
     clock_rate: float = 1.0
 
@@ -134,6 +137,7 @@ class Plan:
             sync_delay_s=sum(fault.sync_delay_ms for fault in faults) / 1000,
             sync_fails=any(fault.sync_fails for fault in faults),
             disk_full=any(fault.disk_full for fault in faults),
+            file_bytes_max=min((fault.file_bytes_max for fault in faults if fault.file_bytes_max), default=0),
             clock_offset_ms=sum(fault.clock_offset_ms for fault in faults),
             clock_rate=1 + max(-CLOCK_DRIFT_PPM_MAX, min(CLOCK_DRIFT_PPM_MAX, drift_ppm)) / 1_000_000,
         )
@@ -179,6 +183,7 @@ def _check_machine(name: str, fault: pb.MachineFault) -> None:
     _within(name, "sync_delay_ms", fault.sync_delay_ms, 0, SYNC_DELAY_MS_MAX)
     _within(name, "stall_ms", fault.stall_ms, 0, STALL_MS_MAX)
     _within(name, "pause_ms", fault.pause_ms, 0, PAUSE_MS_MAX)
+    _within(name, "file_bytes_max", fault.file_bytes_max, 0, FILE_BYTES_MAX)
     _within(name, "clock_offset_ms", fault.clock_offset_ms, -CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX)
     _within(name, "clock_drift_ppm", fault.clock_drift_ppm, -CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
     if fault == pb.MachineFault():
@@ -227,6 +232,8 @@ def _describe_machine(fault: pb.MachineFault) -> str:
         effects.append("the next sync fails")
     if fault.disk_full:
         effects.append("the disk is full")
+    if fault.file_bytes_max:
+        effects.append(f"files cannot grow beyond {fault.file_bytes_max} bytes")
     if fault.clock_offset_ms:
         effects.append(f"the wall clock is {fault.clock_offset_ms:+} ms off")
     if fault.clock_drift_ppm:

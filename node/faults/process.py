@@ -1,4 +1,4 @@
-"""The process does to itself what `kill -9` and `kill -STOP` do from outside.
+"""The process does to itself what `kill -9`, `kill -STOP` and `prlimit` do from outside.
 
 Called by node.faults.injector, a moment after the answer to the call that asked for it. Invariant: a stopped process
 goes on by itself: who wakes it is started before it stops, and stops it.
@@ -7,6 +7,7 @@ goes on by itself: who wakes it is started before it stops, and stops it.
 from __future__ import annotations
 
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -29,6 +30,23 @@ if os.getppid() == node:
     if os.getppid() == node:
         os.kill(node, signal.SIGCONT)
 """
+
+
+class FileSizeLimit:
+    """The operating system's limit on the size of the files that this process writes."""
+
+    def __init__(self) -> None:
+        self._original: tuple[int, int] | None = None
+
+    def set(self, size_bytes: int) -> None:
+        """Lower the limit, or with 0 restore the one that the process had before."""
+        if size_bytes:
+            soft, hard = self._original = self._original or resource.getrlimit(resource.RLIMIT_FSIZE)
+            lowered = size_bytes if soft == resource.RLIM_INFINITY else min(size_bytes, soft)
+            resource.setrlimit(resource.RLIMIT_FSIZE, (lowered, hard))
+        elif self._original is not None:
+            resource.setrlimit(resource.RLIMIT_FSIZE, self._original)
+            self._original = None
 
 
 def kill_process() -> None:

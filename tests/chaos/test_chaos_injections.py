@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import os
 import random
-import resource
-import subprocess
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,6 +12,7 @@ import pytest
 
 from chaos.arena import RunArena
 from chaos.faults.base import State
+from chaos.faults.machine import ROOM_BYTES
 from chaos.faults.registry import FAULTS
 from chaos.runner import Run
 from chaos.scenario import load
@@ -39,7 +36,7 @@ class Stand:
     def __init__(self, folder: Path | None = None) -> None:
         self.running = {member.name for member in MEMBERS}
         self.folder = folder
-        self.pids: dict[str, int] = {}
+        self.rules: list[Any] = []
         self.story: list[str] = []
         self.deaf: set[str] = set()
 
@@ -49,9 +46,6 @@ class Stand:
 
     def is_running(self, name: str) -> bool:
         return name in self.running
-
-    def pid(self, name: str) -> int:
-        return self.pids[name]
 
     def data_folder(self, node: str) -> Path:
         assert self.folder is not None
@@ -76,6 +70,7 @@ class Stand:
 
     def set_rules(self, node: str, rules: Any) -> None:
         self.story.append(f"set {node}")
+        self.rules += rules
 
     def clear_rules(self, node: str, ids: Any) -> None:
         self._hear(node)
@@ -180,24 +175,14 @@ def test_a_process_is_resumed_once_and_again_only_where_that_failed(stand: Stand
     assert stand.story == ["pause n1", "pause r1", "resume r1", "resume n1"]
 
 
-@pytest.fixture
-def child() -> Iterator[subprocess.Popen[bytes]]:
-    process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
-    yield process
-    process.kill()
-    process.communicate()
-
-
-def test_a_full_disk_is_healed_to_the_limits_that_were_before(child: subprocess.Popen[bytes], tmp_path: Path) -> None:
+def test_a_full_disk_is_a_rule_that_limits_files_to_a_little_more_than_the_log(tmp_path: Path) -> None:
     (tmp_path / "000007.log").write_bytes(b"x" * 100)
     stand = Stand(tmp_path)
-    stand.pids = {"n2": child.pid}
-    before = (1 << 30, 1 << 31)
-    resource.prlimit(child.pid, resource.RLIMIT_FSIZE, before)
     fault, arena, state = inject(stand, "disk_full", victim="n2")
-    assert resource.prlimit(child.pid, resource.RLIMIT_FSIZE)[0] < 1 << 20
+    assert fault.uses_injection
+    assert [rule.machine.file_bytes_max for rule in stand.rules] == [100 + ROOM_BYTES]
     fault.heal(arena, state)
-    assert resource.prlimit(child.pid, resource.RLIMIT_FSIZE) == before
+    assert stand.story == ["set n2", "clear n2"]
 
 
 SCENARIO = """\

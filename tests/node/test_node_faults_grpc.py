@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import resource
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -415,6 +416,30 @@ def test_the_disk_fails_as_told_and_a_slow_sync_heals_with_its_rule() -> None:
         injector.clear()
         injector.store.write_batch()
         injector.store.sync()
+
+    run(scenario)
+
+
+def test_the_smallest_file_size_limit_applies_after_the_response_and_is_lifted_with_its_rule() -> None:
+    # Far above any file that this process writes.
+    size_bytes, before = 1 << 40, resource.getrlimit(resource.RLIMIT_FSIZE)
+
+    async def limit_becomes(wanted: int) -> None:
+        def is_set() -> bool:
+            return resource.getrlimit(resource.RLIMIT_FSIZE) == (wanted, before[1])
+
+        await asyncio.to_thread(wait_until, is_set, timeout_s=WAIT_S, what=f"the limit is {wanted}")
+
+    async def scenario() -> None:
+        injector = FaultInjector("n1", MemoryStore(), random.Random(7))
+        rules = [machine_rule(id=str(times), for_s=60, file_bytes_max=times * size_bytes) for times in (1, 2)]
+        injector.set(rules, keep=False)
+        assert resource.getrlimit(resource.RLIMIT_FSIZE) == before
+        await limit_becomes(size_bytes)
+        injector.clear(["1"])
+        await limit_becomes(2 * size_bytes)
+        injector.close()
+        assert resource.getrlimit(resource.RLIMIT_FSIZE) == before
 
     run(scenario)
 

@@ -12,7 +12,7 @@ import pytest
 
 from runtime.listening import bind_each, bind_hosts, has_ipv6
 from runtime.offload import Offload
-from runtime.open_files import allow_open_files
+from runtime.open_files import raise_open_files
 
 pytestmark = pytest.mark.unit
 
@@ -73,7 +73,7 @@ def test_the_limit_of_open_files_stops_at_a_cap_below_the_hard_limit() -> None:
 
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))
     try:
-        assert allow_open_files(8192, set_limit_as_macos_does) == resource.getrlimit(resource.RLIMIT_NOFILE)[0] == 777
+        assert raise_open_files(8192, set_limit_as_macos_does) == resource.getrlimit(resource.RLIMIT_NOFILE)[0] == 777
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
