@@ -13,7 +13,7 @@ import selectors
 import signal
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from io import FileIO
@@ -154,7 +154,8 @@ def start(
     if held:
         command = [*_GATE, *command]
     # In a session of its own, it does not get the terminal's Ctrl-C, so the supervisor can stop the processes in order.
-    popen = TiedProcess if die_with_parent else partial(subprocess.Popen, start_new_session=True)
+    popen: Callable[..., subprocess.Popen[bytes]]
+    popen = TiedProcess if die_with_parent else partial(subprocess.Popen[bytes], start_new_session=True)
     with open_log(log_path) as log:
         return popen(
             command,
