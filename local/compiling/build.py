@@ -26,6 +26,7 @@ from local.compiling.workspace import workspace
 from local.errors import CommandError
 from local.processes import usable_cores
 from runtime.compiled import MANIFEST, VARIABLE, current_modules, fingerprint, folder_of
+from runtime.system.files import sync_file
 from runtime.system.processes import EXTENSION_FLAGS
 
 EXIT_NO_COMPILER = 3
@@ -138,7 +139,7 @@ class _Build:
         # After a power failure, a manifest beside empty extensions would keep every process from starting.
         for path in built.rglob("*.*"):
             with path.open("rb") as file:
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
         with suppress(FileNotFoundError):
             target.rename(self._work / "replaced")
         built.rename(target)
