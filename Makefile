@@ -117,7 +117,9 @@ check: $(TESTS)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
-	$(BIN)/lint-imports
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
+	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 client/trizone plugins/pytest/pytest_trizone
+	PYTHONPATH=plugins/pytest $(BIN)/lint-imports
 	$(BIN)/python scripts/generate_stubs.py --check
 	$(PYTEST) -q tests/tidy
 

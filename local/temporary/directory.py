@@ -4,6 +4,7 @@
         temporary   contains the path of this directory, so that a copy is never taken for a temporary cluster
         detached    exists if the cluster outlives the process that started it
         keys/       the root key, once it is needed
+        control/    the control API's address, process and uploaded seeds (local.control)
         data/       an ordinary data directory (local.folder)
 
 Invariant: only a directory whose marker names it is ever removed.
@@ -105,7 +106,7 @@ def remove(directory: Path) -> None:
     end_command(directory)
     # Someone may start a node or write a file while the directory is being deleted.
     for _ in range(_ATTEMPTS):
-        run_folders = [*directory.glob("data/run"), *directory.glob("data/*/run")]
+        run_folders = [directory / "control", *directory.glob("data/run"), *directory.glob("data/*/run")]
         members = [record for folder in run_folders for record in ProcessTable(folder).all_live()]
         _signal(_with_descendants(members), signal.SIGKILL, KILL_TIMEOUT_S)
         # The marker goes last, so that a later call can finish an interrupted removal.

@@ -20,9 +20,9 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError, EndpointConnectionError
 from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options, order, trizone
+from pytest_trizone.shared import SharedCluster
 
 from trizone_server.testing import Cluster, TrizoneError
-from trizone_server.testing.shared import SharedCluster
 
 pytestmark = pytest.mark.cluster
 
@@ -254,7 +254,7 @@ def test_a_cluster_that_cannot_be_repaired_is_replaced(shared: SharedCluster) ->
     with as_a_test(shared) as second:
         assert not first.data_directory.exists()
         second.client.create_table(**ORDERS)
-    (control,) = [child for child in psutil.Process().children() if "local.control" in child.cmdline()]
+    (control,) = [child for child in psutil.Process().children() if "test-cluster" in child.cmdline()]
     control.kill()
     with as_a_test(shared) as third:
         assert third.data_directory != second.data_directory

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from pytest_trizone.options import add_options, read_options, seed_paths
 
 from local.control.faults import Fault, combined, delay_ms_of
 from local.errors import CommandError
+from router.http.write_hold import is_write
 from trizone_server import testing
-from trizone_server.testing.failover import is_write
-from trizone_server.testing.options import add_options, read_options, seed_paths
 
 pytestmark = pytest.mark.unit
 
@@ -85,9 +85,9 @@ def test_a_failure_to_heal_does_not_hide_the_error_of_the_test() -> None:
 
 
 def test_only_statements_that_change_items_are_writes() -> None:
-    assert is_write("ExecuteStatement", b'{"Statement": "\\n  update t SET n = n + 1"}')
-    assert not is_write("ExecuteStatement", b'{"Statement": "SELECT * FROM t WHERE a = \'UPDATE\'"}')
-    assert not is_write("UpdateTable", b"{}")
+    assert is_write(b"DynamoDB_20120810.ExecuteStatement", b'{"Statement": "\\n  update t SET n = n + 1"}')
+    assert not is_write(b"DynamoDB_20120810.ExecuteStatement", b'{"Statement": "SELECT * FROM t WHERE a = \'UPDATE\'"}')
+    assert not is_write(b"DynamoDB_20120810.UpdateTable", b"{}")
 
 
 def test_overlapping_faults_add_up_in_their_own_cluster() -> None:

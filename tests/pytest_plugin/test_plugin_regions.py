@@ -16,10 +16,10 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError, EndpointConnectionError
 from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options
+from pytest_trizone.shared import SharedCluster
 
 from local.harness.waiting import wait_until
 from trizone_server.testing import TrizoneError
-from trizone_server.testing.shared import SharedCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -14,6 +14,7 @@ import pytest
 from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 from plugin_helpers import ORDERS, as_a_test, options, order
+from pytest_trizone.shared import SharedCluster
 
 from cli.partitions import await_split, request_split
 from dynamo.errors import DynamoError
@@ -32,7 +33,6 @@ from topology import splits
 from topology.family import branches, family_of
 from topology.ring import initial_boundaries
 from trizone_server.testing import Cluster, TrizoneError
-from trizone_server.testing.shared import SharedCluster
 from wire import catalog_pb2 as pb
 from wire.levels import SPLITS_LEVEL
 

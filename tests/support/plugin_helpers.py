@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from pytest_trizone.options import Options
+from pytest_trizone.shared import SharedCluster
 
 from local.harness.waiting import wait_until
 from trizone_server.testing import Cluster
-from trizone_server.testing.options import Options
-from trizone_server.testing.shared import SharedCluster
 
 ORDERS: dict[str, Any] = {
     "TableName": "orders",

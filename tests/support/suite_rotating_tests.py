@@ -23,7 +23,7 @@ COVERED = {
     "bench/*": ("tests/bench",),
     "chaos/*": ("chaos", "cli/chaos", "histories"),
     "load/*": ("load", "cli/load"),
-    "pytest_plugin/*": ("trizone_server/testing", "local/control", "local/temporary"),
+    "pytest_plugin/*": ("plugins/pytest", "local/control", "local/temporary"),
     "console/*": ("server/admin", "tests/console"),
     "conformance/test_conformance_secure.py*": ("access", "router/access", "tests/conformance"),
     "conformance/test_conformance_dax.py*": ("dax", "tests/conformance"),
@@ -35,7 +35,7 @@ COVERED = {
     "docs/test_docs_pages.py*/operating.md*": ("cli/inspection", "cli/encryption.py", "cli/throttle.py"),
     "docs/test_docs_pages.py*/breaking.md*": ("cli/chaos", "cli/faults.py", "cli/status.py"),
     "docs/test_docs_pages.py*/access.md*": ("cli/policy", "cli/certs.py", "cli/keys.py"),
-    "docs/test_docs_pages.py*/testing.md*": ("cli/dax.py", "cli/run.py", "local/seed", "trizone_server/testing"),
+    "docs/test_docs_pages.py*/testing.md*": ("cli/dax.py", "cli/run.py", "local/seed", "plugins/pytest"),
     # The second Python version checks the wheel for every commit. Here it is the compiled one.
     "packaging/test_packaging_installed.py*": ("local/compiling", "runtime/compiled.py", "trizone_server"),
     "clients/*": ("router/http", "tests/clients/conftest.py"),

@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[2]
 # Top-level packages: those that may use no banned call, and the others.
 PRODUCT = ("archive", "cli", "client", "dynamo", "histories", "local", "node", "replication", "router", "runtime")
 PRODUCT += ("access", "dax", "server", "services", "topology", "wire")
-PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "reports", "scripts", "simulation", "trizone_server")
+PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "reports", "scripts", "simulation", "trizone_server")
 MODULE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70
 # A class or a short function needs no docstring if its name and its module's docstring say everything.
@@ -54,7 +54,7 @@ RANDOM_FUNCTIONS = frozenset(
 # Invariant 4: no pickle from a socket or a file; not even imported.
 BANNED_IMPORTS = frozenset({"pickle", "cPickle", "dill", "cloudpickle", "shelve", "marshal"})
 # Prefix of a name -> the only modules that may use it, so that TLS and timeouts are each configured in one place.
-# The SDK (client/) is a separate distribution and has its own clients.
+# The SDK (client/) and the pytest plugin are separate distributions, with clients of their own.
 CLIENT_LIBRARIES: dict[str, tuple[str, ...]] = {
     "http.client": ("wire/http_client.py",),
     "urllib.request": (),
@@ -63,6 +63,11 @@ CLIENT_LIBRARIES: dict[str, tuple[str, ...]] = {
     # Only catches the exceptions that botocore lets through.
     "urllib3": ("archive/s3_store.py",),
 }
+# Names that differ between operating systems. On macOS, a plain fsync does not survive a power cut.
+SYSTEM_NAMES = frozenset({"sys.platform", "ctypes.CDLL", "ctypes.cdll", "os.fsync", "os.fdatasync", "resource.prlimit"})
+SYSTEM_PATH = re.compile(r"/(proc|sys)(/|$)")
+# The entry point refuses Windows before it can import anything. The others are separate from the server.
+MAY_ASK_THE_SYSTEM = ("runtime/system/", "trizone_server/__main__.py", "plugins/", "client/", "scripts/compose")
 LEFTOVER = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
 
 
@@ -206,12 +211,33 @@ def test_nothing_imports_pickle() -> None:
 
 def test_client_libraries_are_used_only_through_wire() -> None:
     found = []
-    for module in modules(*(package for package in PACKAGES if package != "client")):
+    for module in modules(*(package for package in PACKAGES if package not in ("client", "plugins"))):
         used = {name for _, name in module.references}
         for library, allowed in CLIENT_LIBRARIES.items():
             if module.path not in allowed and any(f"{name}.".startswith(f"{library}.") for name in used):
                 found.append(f"{module.path}: {library}")
     assert not found, "\n".join(found)
+
+
+def system_specifics(module: Module) -> list[str]:
+    """Where a module uses something that only runtime.system may use."""
+    found = [(line, name) for line, name in module.references if name in SYSTEM_NAMES]
+    texts = (node for node in module.nodes if type(node) is ast.Constant and type(node.value) is str)
+    found += [(node.lineno, node.value) for node in texts if SYSTEM_PATH.match(node.value)]
+    return [f"{module.path}:{line}: {what}" for line, what in found]
+
+
+def test_only_one_package_knows_the_operating_system() -> None:
+    others = (module for module in modules(*PACKAGES) if not module.path.startswith(MAY_ASK_THE_SYSTEM))
+    found = [place for module in others for place in system_specifics(module)]
+    assert not found, "move these to runtime/system/:\n" + "\n".join(found)
+
+
+@pytest.mark.parametrize(
+    "text", ["from sys import platform as p; p", "import ctypes; ctypes.CDLL(None)", "f'/proc/{1}'", "Path('/proc')"]
+)
+def test_a_use_of_the_operating_system_is_found(text: str) -> None:
+    assert system_specifics(Module("any.py", text, parse_source(text, "any.py")))
 
 
 def check_lengths(found: dict[str, int], exceptions: dict[str, int]) -> None:

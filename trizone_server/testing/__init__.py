@@ -1,9 +1,29 @@
-"""The pytest plugin, and the types of its fixture `trizone_cluster` (docs/reference/pytest.md).
+"""The pytest plugin, for a project that has installed the server but perhaps not pytest-trizone.
 
-This package runs in the user's pytest process, where the server's other packages are not importable.
+Invariant: whichever of the two are installed, a process has one `pytest_trizone`, so its classes are the same under
+both names.
 """
 
-from trizone_server.testing.cluster import Cluster, Fault
-from trizone_server.testing.errors import TrizoneError
+import sys
+from importlib import import_module
+from importlib.machinery import PathFinder
+from importlib.util import find_spec, module_from_spec
+from pathlib import Path
+
+_NAME = "pytest_trizone"
+_SERVER = Path(__file__).parents[1]
+
+if _NAME not in sys.modules and find_spec(_NAME) is None:
+    # The wheel's copy, or the original in the repository. Neither directory may be added to the import path.
+    _spec = PathFinder.find_spec(_NAME, [str(_SERVER), str(_SERVER.parent / "plugins" / "pytest")])
+    assert _spec is not None
+    assert _spec.loader is not None
+    sys.modules[_NAME] = module_from_spec(_spec)
+    _spec.loader.exec_module(sys.modules[_NAME])
+
+from pytest_trizone import Cluster, Fault, TrizoneError  # noqa: E402
+
+for _module in ("cluster", "errors", "plugin"):
+    sys.modules[f"{__name__}.{_module}"] = globals()[_module] = import_module(f"{_NAME}.{_module}")
 
 __all__ = ["Cluster", "Fault", "TrizoneError"]

@@ -1,4 +1,4 @@
-"""The entry point that pytest loads in every project that has Trizone installed.
+"""The entry point that pytest loads in every project that has the plugin or the server installed.
 
 Invariant: until a test requests the fixture, it starts no process and imports only the standard library.
 """
@@ -11,9 +11,9 @@ from contextlib import closing
 
 import pytest
 
-from trizone_server.testing.cluster import Cluster
-from trizone_server.testing.options import MARKER, add_options, read_options, seed_paths
-from trizone_server.testing.shared import SharedCluster
+from pytest_trizone.cluster import Cluster
+from pytest_trizone.options import MARKER, add_options, read_options, seed_paths
+from pytest_trizone.shared import SharedCluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -35,7 +35,7 @@ def _trizone_shared(pytestconfig: pytest.Config) -> Iterator[SharedCluster]:
 def trizone_cluster(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, _trizone_shared: SharedCluster
 ) -> Iterator[Cluster]:
-    """A local DynamoDB cluster without the tables of other tests. All boto3 DynamoDB clients are redirected to it."""
+    """A local DynamoDB cluster without the tables of other tests. All DynamoDB clients are redirected to it."""
     __tracebackhide__ = True
     seed = seed_paths(request.config, request.node.get_closest_marker("trizone"))
 

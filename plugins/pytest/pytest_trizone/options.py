@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal
 
 import pytest
 
-from trizone_server.testing.errors import InvalidUsage
+from pytest_trizone.errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
 MARKER: Final = "trizone(seed=PATHS): load these files instead of those in trizone_seed; [] loads none"
@@ -30,6 +30,9 @@ class Options:
     dax: bool
     secure: bool
     config: Path | None
+    # The control URL of a cluster that is already running, and its routers' URLs if they are not what it says.
+    connect: str = field(default="", repr=False)
+    endpoints: tuple[str, ...] = ()
 
 
 def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) -> None:
@@ -43,12 +46,24 @@ def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) ->
     parser.addini("trizone_dax", "start DAX cache nodes", type="bool")
     parser.addini("trizone_secure", "use TLS, check signatures and encrypt all tables", type="bool")
     parser.addini("trizone_config", "a cluster.yaml with further settings")
+    parser.addini("trizone_connect", "control URL of a running cluster to use (overridden by TRIZONE_CONNECT)")
+    parser.addini("trizone_connect_endpoints", "URLs of that cluster's routers, if its ports are mapped", type="args")
 
 
 def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Options:
     """The options of this pytest run. Raises InvalidUsage."""
     values: dict[str, Any] = {}
-    for name in ("region", "regions", "partitions", "durability", "dax", "secure", "config"):
+    for name in (
+        "region",
+        "regions",
+        "partitions",
+        "durability",
+        "dax",
+        "secure",
+        "config",
+        "connect",
+        "connect_endpoints",
+    ):
         try:
             values[name] = config.getini(f"trizone_{name}")
         except (TypeError, ValueError) as error:
@@ -67,6 +82,12 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
     partitions = "" if values["partitions"] is None else str(values["partitions"])
     if partitions and not (partitions.isdecimal() and int(partitions) >= 1):
         raise InvalidUsage(f"trizone_partitions must be at least 1, not {partitions}")
+    connect = environment.get("TRIZONE_CONNECT") or values["connect"]
+    endpoints = environment.get("TRIZONE_CONNECT_ENDPOINTS") or " ".join(values["connect_endpoints"])
+    if connect and values["config"]:
+        raise InvalidUsage("trizone_config cannot be applied to a running cluster; start that cluster with --config")
+    if endpoints and not connect:
+        raise InvalidUsage("the endpoints of a running cluster are set, but trizone_connect or TRIZONE_CONNECT is not")
     return Options(
         region=region,
         regions=regions,
@@ -75,13 +96,15 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         dax=bool(values["dax"]),
         secure=bool(values["secure"]),
         config=_base(config) / values["config"] if values["config"] else None,
+        connect=connect.strip(),
+        endpoints=tuple(endpoints.replace(",", " ").split()),
     )
 
 
-def seed_paths(config: pytest.Config, marker: pytest.Mark | None) -> list[Path]:
-    """The seed of one test. Raises InvalidUsage."""
+def seed_paths(config: pytest.Config, marker: pytest.Mark | None) -> list[Path] | None:
+    """The seed of one test, or None if neither the marker nor the option sets one. Raises InvalidUsage."""
     if marker is None:
-        return [_base(config) / path for path in config.getini("trizone_seed")]
+        return [_base(config) / path for path in config.getini("trizone_seed")] or None
     seed: Any = marker.kwargs.get("seed")
     paths: list[Any] = list(seed) if isinstance(seed, list | tuple) else [seed]
     if marker.args or len(marker.kwargs) != 1 or not all(isinstance(path, str | os.PathLike) for path in paths):

@@ -7,12 +7,14 @@ from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final
 
-from trizone_server.testing.addresses import Addresses
-from trizone_server.testing.control import ControlProcess
-from trizone_server.testing.errors import InvalidUsage, TrizoneError
-from trizone_server.testing.failover import Failover, is_write
+from pytest_trizone.addresses import Addresses
+from pytest_trizone.control import Control
+from pytest_trizone.errors import InvalidUsage, TrizoneError
+
+if TYPE_CHECKING:
+    from typing import Self
 
 # The longest delay, which in a test means "until it is healed".
 DELAY_S_MAX: Final = 600.0
@@ -46,24 +48,27 @@ class Fault:
             if error is None:
                 raise
             # The test's own exception stays the one that pytest reports.
-            error.add_note(f"Trizone could not heal a fault afterwards: {failure}")
+            notes = [*getattr(error, "__notes__", ()), f"Trizone could not heal a fault afterwards: {failure}"]
+            # Python 3.10 has no add_note.
+            error.__notes__ = notes
 
 
 class _FailoverFault(Fault):
-    def __init__(self, failover: Failover) -> None:
-        super().__init__("", failover.heal)
-        self._failover = failover
+    def __init__(self, find_target: Callable[[], str], heal: Callable[[], object]) -> None:
+        super().__init__("", heal)
+        self._find_target = find_target
 
     @property
     def target(self) -> str:
-        return self._failover.node
+        self._target = self._target or self._find_target()
+        return self._target
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         super().__exit__(kind, error, traceback)
         if error is None and not self.target:
-            raise InvalidUsage("failover_after_write() had no effect: no boto3 client of this process wrote an item")
+            raise InvalidUsage("failover_after_write() had no effect: no client wrote an item")
 
 
 class Cluster:
@@ -73,11 +78,10 @@ class Cluster:
     called from any thread. `region` selects the cluster if `trizone_regions` is set, and defaults to `self.region`.
     """
 
-    def __init__(self, control: ControlProcess, addresses: Addresses, get_client: Callable[..., Any]) -> None:
-        self._control: ControlProcess | None = control
+    def __init__(self, control: Control, addresses: Addresses, get_client: Callable[..., Any]) -> None:
+        self._control: Control | None = control
         self._addresses = addresses
         self._get_client = get_client
-        self._failovers: list[Failover] = []
 
     def __repr__(self) -> str:
         return f"<Trizone cluster at {self.endpoint}>"
@@ -137,6 +141,10 @@ class Cluster:
         """A boto3 client for a service that Trizone provides. `config` is a `botocore.config.Config`."""
         return self._get_client("client", service, region or self.region, config)
 
+    def async_client(self, service: str = "dynamodb", *, region: str | None = None, config: Any = None) -> Any:
+        """An aiobotocore client, to be used in `async with`. `config` is an `aiobotocore.config.AioConfig`."""
+        return self._get_client("async_client", service, region or self.region, config)
+
     def resource_for(self, region: str) -> Any:
         """A boto3 DynamoDB resource for a region."""
         return self._get_client("resource", "dynamodb", region)
@@ -145,15 +153,15 @@ class Cluster:
 
     def leader(self, *, region: str | None = None) -> str:
         """The node that handles writes and strongly consistent reads, or does so for the most partitions."""
-        return str(self._call("leader", region=region))
+        return str(self._call("leader", region=region)["node"])
 
     def kill(self, node: str, *, region: str | None = None) -> Fault:
         """Kill a node or a router with SIGKILL. Healing restarts it."""
-        return self._inject(node, "kill", node=str(node), region=region)
+        return self._inject("kill", node=str(node), region=region)
 
     def kill_leader(self, *, region: str | None = None) -> Fault:
         """Kill the leader, and wait until the other nodes have elected a new one."""
-        return self.kill(self.leader(region=region), region=region)
+        return self._inject("kill_leader", region=region)
 
     def restart(self, node: str | None = None, *, region: str | None = None) -> None:
         """Start a process that is down, or all of them, and wait until the cluster has recovered."""
@@ -164,23 +172,24 @@ class Cluster:
 
         boto3 then retries the write, and applies it twice unless it is idempotent. This takes about three seconds.
         """
-        failover = Failover(self._call)
-        self._failovers.append(failover)
-        return _FailoverFault(failover)
+        fault = self._call("failover_after_write")["fault"]
+        return _FailoverFault(
+            lambda: self._call("target", fault=fault)["target"], lambda: self._call("heal", fault=fault)
+        )
 
     # --- Zones and regions
 
     def cut_zone(self, zone: str, *, region: str | None = None) -> Fault:
         """Cut the nodes of an availability zone off from the network. Clients stay connected to the other zones."""
-        return self._inject(zone, "cut_zone", zone=str(zone), region=region)
+        return self._inject("cut_zone", zone=str(zone), region=region)
 
     def cut_region(self, region: str) -> Fault:
         """Stop the replication of global tables to and from a region, which still serves its own clients."""
-        return self._inject(region, "cut_region", region=str(region))
+        return self._inject("cut_region", region=str(region))
 
     def lose_region(self, region: str) -> Fault:
         """Kill every process of a region, so that it refuses connections. Requires `trizone_regions`."""
-        return self._inject(region, "lose_region", region=str(region))
+        return self._inject("lose_region", region=str(region))
 
     # --- Capacity
 
@@ -198,7 +207,7 @@ class Cluster:
         The table, or its global `index`, starts with `left` read units and `left` write units. If it is `frozen`, it
         never gains more, so the test does not depend on timing.
         """
-        return self._inject(table or "", "throttle", table=table, left=left, frozen=frozen, index=index, region=region)
+        return self._inject("throttle", table=table, left=left, frozen=frozen, index=index, region=region)
 
     # --- Partitions
 
@@ -218,25 +227,25 @@ class Cluster:
         """
         __tracebackhide__ = True
         text = b64encode(key).decode() if isinstance(key, bytes) else None if key is None else str(key)
-        return int(self._call("split", partition=partition, table=table, key=text, region=region))
+        return int(self._call("split", partition=partition, table=table, key=text, region=region)["partition"])
 
     # --- Staleness and time
 
     def stale_reads(self, seconds: float = DELAY_S_MAX) -> Fault:
         """Hide new writes from eventually consistent reads for `seconds`. All earlier writes are visible."""
-        return self._inject("", "delay", kind="replicas", seconds=seconds)
+        return self._inject("stale_reads", seconds=seconds)
 
     def delay_indexes(self, seconds: float = DELAY_S_MAX) -> Fault:
         """Keep new writes out of global secondary indexes for `seconds`. All earlier writes are indexed."""
-        return self._inject("", "delay", kind="indexes", seconds=seconds)
+        return self._inject("delay_indexes", seconds=seconds)
 
     def delay_streams(self, seconds: float = DELAY_S_MAX) -> Fault:
         """Hide stream records until they are `seconds` old, including those that were written before the call."""
-        return self._inject("", "delay", kind="streams", seconds=seconds)
+        return self._inject("delay_streams", seconds=seconds)
 
     def expire_items(self) -> int:
         """Delete all items whose time to live has passed, and return how many this call deleted."""
-        return int(self._call("expire_items"))
+        return int(self._call("expire_items")["deleted"])
 
     def settle(self) -> None:
         """Wait until all writes have reached the replicas, indexes and regions that no fault keeps them from."""
@@ -244,9 +253,7 @@ class Cluster:
 
     def heal(self) -> None:
         """End all faults, and wait until the cluster has recovered."""
-        for failover in self._failovers:
-            failover.heal()
-        self._call("heal", fault=None)
+        self._call("heal")
 
     # --- Used by the plugin
 
@@ -256,15 +263,10 @@ class Cluster:
             raise InvalidUsage("the test that requested this trizone_cluster has ended")
         return control.call(method, **arguments)
 
-    def _inject(self, target: str, method: str, **arguments: object) -> Fault:
+    def _inject(self, method: str, **arguments: object) -> Fault:
         __tracebackhide__ = True
-        fault = self._call(method, **arguments)
-        return Fault(target, lambda: self._call("heal", fault=fault))
-
-    def _send(self, region: str, operation: str, body: bytes, send: Callable[[], Any]) -> Any:
-        if self._failovers and is_write(operation, body):
-            return self._failovers[-1].send(region if region in self.regions else self.region, send)
-        return send()
+        response = self._call(method, **arguments)
+        return Fault(response["target"], lambda: self._call("heal", fault=response["fault"]))
 
     def _end(self) -> None:
         self._control = None

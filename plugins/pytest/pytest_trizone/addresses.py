@@ -1,0 +1,50 @@
+"""Where a running cluster is, and how to authenticate to it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from typing import Any
+from urllib.parse import urlsplit
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Addresses:
+    """The response to `describe`."""
+
+    cluster_id: str
+    region: str
+    data_directory: str
+    # None means that a variable must be removed.
+    environment: Mapping[str, str | None] = field(repr=False)
+    checks_signatures: bool
+    # By node.
+    zones: Mapping[str, str]
+    # The routers' URLs by region. The only key is "" if one cluster serves all regions.
+    endpoints: Mapping[str, list[str]]
+
+    @classmethod
+    def of(cls, response: Mapping[str, Any]) -> Addresses:
+        """A newer server may respond with further members."""
+        return cls(**{one.name: response[one.name] for one in fields(cls)})
+
+    @property
+    def root_key(self) -> tuple[str, str]:
+        return self.environment["AWS_ACCESS_KEY_ID"] or "", self.environment["AWS_SECRET_ACCESS_KEY"] or ""
+
+    @property
+    def ca_file(self) -> str | None:
+        return self.environment.get("AWS_CA_BUNDLE")
+
+    def endpoints_of(self, region: str) -> list[str]:
+        """A region that has no cluster of its own is served by that of the default region."""
+        return self.endpoints.get(region) or self.endpoints.get(self.region) or self.endpoints[""]
+
+    def changes_to(self, current: Mapping[str, str]) -> dict[str, str | None]:
+        """`environment`, plus what keeps a proxy in `current` away from the cluster."""
+        changes, host = dict(self.environment), urlsplit(self.endpoints_of(self.region)[0]).hostname
+        if any(name.lower() in ("http_proxy", "https_proxy", "all_proxy") for name in current):
+            for name, other in (("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")):
+                direct = current.get(name) or current.get(other)
+                changes[name] = direct if direct == "*" else f"{direct},{host}" if direct else host
+        return changes

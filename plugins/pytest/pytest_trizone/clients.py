@@ -1,0 +1,84 @@
+"""The clients of one cluster. They are shared by its tests, because creating one takes longer than a reset."""
+
+from __future__ import annotations
+
+import threading
+from importlib import import_module
+from typing import Any
+
+from pytest_trizone.addresses import Addresses
+from pytest_trizone.errors import InvalidUsage
+
+
+def installed(module: str) -> Any:
+    """The module, or None if the project does not have it."""
+    try:
+        return import_module(module)
+    except ImportError:
+        return None
+
+
+class Clients:
+    """Call `prepare` before each test, and close it at the end. Thread-safe."""
+
+    def __init__(self) -> None:
+        """Imports boto3, or else botocore, which comes with aiobotocore."""
+        self._boto3, self._botocore = installed("boto3"), installed("botocore.session")
+        self._lock = threading.Lock()
+        self._session: Any = None
+        self._handler_count = 0
+        self._shared: dict[tuple[str, str, str], Any] = {}
+
+    @property
+    def has_botocore(self) -> bool:
+        return self._botocore is not None
+
+    def prepare(self) -> Any:
+        """Returns a boto3 session that has already loaded the service models, or None without boto3.
+
+        The test's environment must be set.
+        """
+        if not self.has_botocore:
+            return None
+        # Importing moto adds a handler, and a session that lacks it would send moto's requests to AWS.
+        if self._handler_count != (count := len(import_module("botocore.handlers").BUILTIN_HANDLERS)):
+            self._session = self._boto3.Session() if self._boto3 else self._botocore.Session()
+            self._handler_count = count
+        # An earlier test may have had other credentials in its environment.
+        (self._session._session if self._boto3 else self._session)._credentials = None
+        return self._session if self._boto3 else None
+
+    def get(self, addresses: Addresses, kind: str, service: str, region: str, config: Any = None) -> Any:
+        """A `client`, a `resource` or an `async_client`. The last, and one with its own `config`, are not shared."""
+        __tracebackhide__ = True
+        key, is_shared = (kind, service, region), config is None and kind != "async_client"
+        with self._lock:
+            if is_shared and key in self._shared:
+                return self._shared[key]
+            create, config_type = self._factory(kind)
+            created = create(
+                service,
+                region_name=region,
+                endpoint_url=addresses.endpoints_of(region)[0],
+                aws_access_key_id=addresses.root_key[0],
+                aws_secret_access_key=addresses.root_key[1],
+                verify=addresses.ca_file,
+                config=(config or config_type()).merge(config_type(proxies={})),
+            )
+            if is_shared:
+                self._shared[key] = created
+            return created
+
+    def _factory(self, kind: str) -> tuple[Any, Any]:
+        __tracebackhide__ = True
+        if kind == "async_client":
+            if aio := installed("aiobotocore.session"):
+                return aio.get_session().create_client, import_module("aiobotocore.config").AioConfig
+        elif self._boto3 or (self.has_botocore and kind == "client"):
+            return getattr(self._session, kind if self._boto3 else "create_client"), installed("botocore.config").Config
+        needed = "aiobotocore" if kind == "async_client" else "boto3"
+        raise InvalidUsage(f"trizone_cluster.{kind} needs {needed}; add it to the project")
+
+    def close(self) -> None:
+        for (kind, _, _), one in self._shared.items():
+            (one if kind == "client" else one.meta.client).close()

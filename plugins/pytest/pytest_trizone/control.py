@@ -1,0 +1,102 @@
+"""The HTTP client of the control API. It never uses a proxy, and keeps the URL's credentials out of its errors."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from base64 import b64encode
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from typing import Any, Final
+from urllib.parse import unquote, urlsplit
+
+from pytest_trizone.errors import InvalidUsage, TrizoneError, error_of
+
+CONNECT_TIMEOUT_S: Final = 10.0
+# The server has shorter limits for each of its steps, with better error messages.
+RESPONSE_TIMEOUT_S: Final = 660.0
+WHERE_IT_IS: Final = (
+    "The container serves the control API on port 8999, which must be published, and `trizone up --temporary` prints "
+    "its URL."
+)
+
+
+class Server:
+    """An HTTP server. Thread-safe, because each request has a connection of its own."""
+
+    def __init__(self, url: str, ca_file: str) -> None:
+        """Raises InvalidUsage."""
+        try:
+            self._url = urlsplit(url)
+            if self._url.scheme not in ("http", "https") or not self._url.hostname or self._url.port == 0:
+                raise ValueError
+        except ValueError:
+            raise InvalidUsage("the cluster's URL must have the form http://HOST:PORT") from None
+        self.name = f"{self._url.scheme}://{self._url.netloc.rpartition('@')[2]}"
+        try:
+            self._tls = ssl.create_default_context(cafile=ca_file or None) if self._url.scheme == "https" else None
+        except OSError as error:
+            raise InvalidUsage(f"cannot load the certificate authority {ca_file}: {error}") from None
+
+    @contextmanager
+    def request(self, method: str, path: str, body: bytes | None = None) -> Iterator[HTTPResponse]:
+        """The connection stays open until the block ends. Raises TrizoneError."""
+        __tracebackhide__ = True
+        url, headers = self._url, {"Content-Type": "application/json"}
+        if url.password is not None:
+            login = f"{unquote(url.username or '')}:{unquote(url.password)}"
+            headers["Authorization"] = f"Basic {b64encode(login.encode()).decode()}"
+        connection = (
+            HTTPSConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S, context=self._tls)
+            if self._tls
+            else HTTPConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S)
+        )
+        with closing(connection):
+            with self.reaching():
+                connection.connect()
+                connection.sock.settimeout(RESPONSE_TIMEOUT_S if body is not None else CONNECT_TIMEOUT_S)
+                connection.request(method, url.path.rstrip("/") + path, body, headers)
+                response = connection.getresponse()
+            with response:
+                yield response
+
+    @contextmanager
+    def reaching(self) -> Iterator[None]:
+        """Turn the errors of the connection into TrizoneError."""
+        __tracebackhide__ = True
+        try:
+            yield
+        except ssl.SSLCertVerificationError as error:
+            hint = "set AWS_CA_BUNDLE to the cluster's ca.pem"
+            raise InvalidUsage(f"cannot trust {self.name}: {error.verify_message}\nnext: {hint}") from None
+        except (OSError, HTTPException) as error:
+            raise TrizoneError(f"no response from {self.name}: {error}") from None
+
+
+class Control(Server):
+    """The control API of one cluster. Methods raise TrizoneError."""
+
+    def call(self, method: str, **arguments: object) -> dict[str, Any]:
+        __tracebackhide__ = True
+        with self._post(method, arguments) as response, self.reaching():
+            return dict(json.loads(response.read()))
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Wait until no other client uses the cluster, and keep them waiting until the block ends."""
+        __tracebackhide__ = True
+        with self._post("lock", {}):
+            yield
+
+    @contextmanager
+    def _post(self, method: str, arguments: Mapping[str, object]) -> Iterator[HTTPResponse]:
+        __tracebackhide__ = True
+        with self.request("POST", f"/v1/{method}", json.dumps(arguments, default=str).encode()) as response:
+            if not response.getheader("Trizone-Control-Version"):
+                raise InvalidUsage(f"{self.name} is not Trizone's control API. {WHERE_IT_IS}")
+            if response.status != 200:
+                with self.reaching():
+                    failure = json.loads(response.read())
+                raise error_of(response.status, failure)
+            yield response

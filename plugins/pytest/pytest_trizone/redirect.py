@@ -1,0 +1,175 @@
+"""Sends the requests of all botocore and aiobotocore DynamoDB clients in this process to the cluster during a test.
+
+Environment variables do not reach a client that already exists, so two private methods of each library are replaced:
+the one that chooses a request's URL, and the one that sends it. Everything between them is still the client's own, such
+as its event handlers, retries and timeouts. Other services are not redirected.
+
+Requests are signed as root, unless the cluster checks signatures and the client's credentials are meant for it.
+"""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Callable
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+import pytest
+from botocore import UNSIGNED  # type: ignore[import-untyped]
+from botocore.client import BaseClient  # type: ignore[import-untyped]
+from botocore.credentials import Credentials, RefreshableCredentials  # type: ignore[import-untyped]
+from botocore.endpoint import Endpoint  # type: ignore[import-untyped]
+from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
+from botocore.session import Session  # type: ignore[import-untyped]
+
+from pytest_trizone.addresses import Addresses
+from pytest_trizone.clients import installed
+
+SERVICES: Final = ("dynamodb", "dynamodbstreams")
+
+
+def _note_endpoint(client: Any, arguments: dict[str, Any]) -> Any:
+    # `meta.endpoint_url` is also the cluster's if the client has only found it in the environment.
+    client.meta.trizone_given_endpoint = (arguments.get("endpoint_url") or "").rstrip("/")
+    return client
+
+
+class Redirect:
+    """In force from its creation until it is closed."""
+
+    def __init__(
+        self, addresses: Addresses, uses_region: Callable[[str], None], knows_key: Callable[[str, str], bool]
+    ) -> None:
+        """`knows_key` says whether an access key and its session token belong to the cluster."""
+        self._addresses = addresses
+        self._uses_region = uses_region
+        self._knows_key = knows_key
+        self._lock = threading.Lock()
+        # Both are keyed by the Endpoint object of a client that was redirected.
+        self._configs: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+        # A client's own connections may use a proxy, and do not trust the cluster's certificate.
+        self._connections: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+        self._patches = pytest.MonkeyPatch()
+        try:
+            self._patch_botocore()
+            if installed("aiobotocore.session"):
+                self._patch_aiobotocore()
+        except BaseException:
+            self._patches.undo()
+            raise
+
+    def _patch_botocore(self) -> None:
+        create, resolve, send = Session.create_client, BaseClient._resolve_endpoint_ruleset, Endpoint._send
+        root = Credentials(*self._addresses.root_key)
+
+        def create_client(session: Any, *more: Any, **named: Any) -> Any:
+            return _note_endpoint(create(session, *more, **named), named)
+
+        def resolve_endpoint(
+            client: Any, operation_model: Any, params: Any, request_context: Any, *more: Any, **named: Any
+        ) -> Any:
+            resolved = self._route(client) or resolve(client, operation_model, params, request_context, *more, **named)
+            self._choose_credentials(client, request_context, root)
+            return resolved
+
+        def send_request(endpoint: Any, request: Any) -> Any:
+            if endpoint not in self._configs:
+                return send(endpoint, request)
+            return self._connections_of(endpoint).send(request)
+
+        self._patches.setattr(Endpoint, "_send", send_request)
+        self._patches.setattr(BaseClient, "_resolve_endpoint_ruleset", resolve_endpoint)
+        self._patches.setattr(Session, "create_client", create_client)
+
+    def _patch_aiobotocore(self) -> None:
+        session_type = installed("aiobotocore.session").AioSession
+        client_type = installed("aiobotocore.client").AioBaseClient
+        endpoint_type = installed("aiobotocore.endpoint").AioEndpoint
+        create, resolve, send = session_type._create_client, client_type._resolve_endpoint_ruleset, endpoint_type._send
+        root = installed("aiobotocore.credentials").AioCredentials(*self._addresses.root_key)
+
+        async def create_client(session: Any, *more: Any, **named: Any) -> Any:
+            return _note_endpoint(await create(session, *more, **named), named)
+
+        async def resolve_endpoint(
+            client: Any, operation_model: Any, params: Any, request_context: Any, *more: Any, **named: Any
+        ) -> Any:
+            resolved = self._route(client) or await resolve(
+                client, operation_model, params, request_context, *more, **named
+            )
+            self._choose_credentials(client, request_context, root)
+            return resolved
+
+        async def send_request(endpoint: Any, request: Any) -> Any:
+            config, own = self._configs.get(endpoint), endpoint.http_session
+            is_tls = request.url.startswith("https:")
+            if config is None or not (is_tls or own._proxy_config.proxy_url_for(request.url)):
+                return await send(endpoint, request)
+            # Connections belong to an event loop, which may end before the test does, so these are not kept.
+            verify, timeout = (
+                is_tls and (self._addresses.ca_file or True),
+                (config.connect_timeout, config.read_timeout),
+            )
+            async with type(own)(verify=verify, timeout=timeout) as connections:
+                response = await connections.send(request)
+                await response.content
+                return response
+
+        self._patches.setattr(endpoint_type, "_send", send_request)
+        self._patches.setattr(client_type, "_resolve_endpoint_ruleset", resolve_endpoint)
+        self._patches.setattr(session_type, "_create_client", create_client)
+
+    def _route(self, client: Any) -> tuple[str, dict[str, str], dict[str, str]] | None:
+        """A request's URL, further headers and properties. None if the client is for another service."""
+        if client.meta.service_model.service_name not in SERVICES:
+            return None
+        self._uses_region(client.meta.region_name)
+        self._configs[client._endpoint] = client.meta.config
+        endpoints, own = self._addresses.endpoints_of(client.meta.region_name), client.meta.endpoint_url
+        return own if own in endpoints else endpoints[0], {}, {}
+
+    def _choose_credentials(self, client: Any, request_context: dict[str, Any], root: Any) -> None:
+        is_redirected = client.meta.service_model.service_name in SERVICES
+        is_unsigned = client.meta.config.signature_version is UNSIGNED
+        if (is_redirected or (is_unsigned and self._names_cluster(client))) and not self._keeps_credentials(client):
+            # The client's own credentials may be missing, or would be refreshed by a call to AWS.
+            request_context.setdefault("signing", {})["request_credentials"] = root
+            # Only a signature tells the cluster the region, so an unsigned client needs one too.
+            request_context["auth_type"] = "v4"
+
+    def _names_cluster(self, client: Any) -> bool:
+        given = getattr(client.meta, "trizone_given_endpoint", "")
+        return any(given in endpoints for endpoints in self._addresses.endpoints.values())
+
+    def _keeps_credentials(self, client: Any) -> bool:
+        if not self._addresses.checks_signatures:
+            return False
+        if self._names_cluster(client):
+            return True
+        own = client._request_signer._credentials
+        # Even reading refreshable credentials can send a request to AWS.
+        if own is None or isinstance(own, RefreshableCredentials):
+            return False
+        key = own.access_key, own.token or ""
+        return key == (self._addresses.root_key[0], "") or self._knows_key(*key)
+
+    def _connections_of(self, endpoint: Any) -> Any:
+        with self._lock:
+            if endpoint not in self._connections:
+                config = self._configs[endpoint]
+                self._connections[endpoint] = URLLib3Session(
+                    verify=self._addresses.ca_file or True,
+                    timeout=(config.connect_timeout, config.read_timeout),
+                    max_pool_connections=config.max_pool_connections,
+                    # botocore sends headers and body separately, so Nagle's algorithm would add 40 ms to each request.
+                    socket_options=[(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)],
+                )
+            return self._connections[endpoint]
+
+    def close(self) -> None:
+        """Give the libraries their methods back."""
+        self._patches.undo()
+        with self._lock:
+            for connections in list(self._connections.values()):
+                connections.close()
