@@ -1,7 +1,7 @@
 """Decodes CBOR from clients with any supported version of cbor2.
 
-Before 6.2, cbor2 cannot restrict tags and map keys, so this module reads the containers and tags itself, and cbor2 reads
-only the scalars. That is slower, but Intel Macs have no wheel after 5.9.
+Before 6.2, cbor2 cannot restrict tags and map keys, so this module reads the containers and tags itself, and cbor2
+reads only the scalars. That is slower, but Intel Macs have no wheel after 5.9.
 """
 
 from __future__ import annotations
@@ -34,15 +34,18 @@ class _Pieces(io.BytesIO):
         return super().read(size)
 
 
-def decode(data: bytes, tags: Tags, levels: int) -> Any:
-    """The first item. `tags` must cover every tag in `data` except bignums. Raises cbor2.CBORDecodeError."""
+def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = False) -> Any:
+    """The first item. `tags` must cover every tag in `data` except bignums. Raises cbor2.CBORDecodeError.
+
+    Map keys whose hashes could be made to collide are refused, unless the caller has already checked them.
+    """
     if not _IS_RECENT:
         return walk(data, io.BytesIO(data), tags, levels)
+    strict = not keys_are_checked
     if len(data) <= _PIECE_BYTES:
-        return cbor2.loads(data, semantic_decoders=tags, max_depth=levels, strict_hashable_types=True)
-    pieces = _Pieces(data)
+        return cbor2.loads(data, semantic_decoders=tags, max_depth=levels, strict_hashable_types=strict)
     return cbor2.load(
-        pieces, semantic_decoders=tags, max_depth=levels, strict_hashable_types=True, read_size=_PIECE_BYTES
+        _Pieces(data), semantic_decoders=tags, max_depth=levels, strict_hashable_types=strict, read_size=_PIECE_BYTES
     )
 
 

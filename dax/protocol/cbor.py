@@ -127,6 +127,6 @@ def name_of(item: object, what: str) -> str:
 def _loads(data: bytes) -> Any:
     try:
         # One level for the array around a sequence, and one for the innermost item.
-        return decode(data, _TAG_DECODERS, NESTING_LEVELS_MAX + 2)
+        return decode(data, _TAG_DECODERS, NESTING_LEVELS_MAX + 2, keys_are_checked=True)
     except cbor2.CBORDecodeError as error:
         raise ProtocolError(f"invalid CBOR: {error}") from error
