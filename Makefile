@@ -76,9 +76,11 @@ test-slow: npm-packages test-programs
 npm-packages: $(TESTS)
 	@$(BIN)/python tests/support/npm_packages.py tests/access/simulator tests/clients/dynamodb_admin tests/clients/javascript tests/clients/javascript_dax tests/console/browser
 
-# Install OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is available.
+# Install OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is available,
+# and the packages of a project that pins aioboto3.
 test-programs: $(TESTS)
 	@$(BIN)/python tests/support/third_party_programs.py
+	@$(BIN)/python tests/support/built_wheels.py
 
 test-unit: $(TESTS)
 	$(PARALLEL) -m unit $(ARGS)

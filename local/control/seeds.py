@@ -25,11 +25,12 @@ def seed_in(paths: tuple[Path, ...], region: str) -> Seed | None:
     """Raises CommandError."""
     if not paths:
         return None
-    return _read(paths, region, tuple((file.path, file.path.stat().st_mtime_ns) for file in find_files(paths)))
+    states = [(file.path, file.path.stat()) for file in find_files(paths)]
+    return _read(paths, region, tuple((path, state.st_mtime_ns, state.st_size) for path, state in states))
 
 
 @lru_cache(SEEDS_CACHED_MAX)
-def _read(paths: tuple[Path, ...], region: str, _versions: tuple[tuple[Path, int], ...]) -> Seed:
+def _read(paths: tuple[Path, ...], region: str, _versions: tuple[tuple[Path, int, int], ...]) -> Seed:
     return read_seed(paths, region)
 
 

@@ -8,8 +8,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
-import sysconfig
 import urllib.request
 import zipfile
 from collections.abc import Iterator
@@ -18,6 +16,7 @@ from xml.etree import ElementTree
 
 import psutil
 import pytest
+from built_wheels import build, install
 
 from local.harness.clients import client_of, make_table
 from local.harness.cluster import processes_below
@@ -40,33 +39,6 @@ def run(command: list[str | Path], folder: Path) -> subprocess.CompletedProcess[
     return subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=120
     )
-
-
-def build(source: str | Path, folder: Path) -> Path:
-    """The wheel that `pip install` builds from a folder or a git URL."""
-    options = ["--quiet", "--disable-pip-version-check", "--no-index", "--no-deps", "--no-build-isolation"]
-    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, "--wheel-dir", folder, source], check=True)
-    (built,) = folder.iterdir()
-    return built
-
-
-def install(wheel: Path, folder: Path) -> Path:
-    """bin/ of a new environment with the wheel in it."""
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-    python = folder / "bin" / "python"
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
-    subprocess.run([*pip, "install", "--quiet", "--no-index", "--no-deps", wheel], check=True)
-    # What the wheel needs is taken from the environment of the tests. Their editable installation does not come with
-    # it: files of paths count in an environment's own folder only.
-    shown = subprocess.run(
-        [python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))"],
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    packages = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
-    (Path(shown.stdout.strip()) / "needed.pth").write_text("\n".join(sorted(packages)) + "\n")
-    return folder / "bin"
 
 
 @pytest.fixture(scope="module")
@@ -103,6 +75,8 @@ def test_the_wheel_owns_one_name_and_has_every_file(wheel: Path) -> None:
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and "__pycache__" not in path.parts and path.suffix != ".whl"
     }
+    plugin = ROOT / "plugins" / "pytest"
+    ours |= {str(path.relative_to(plugin)) for path in plugin.glob("pytest_trizone/*") if path.is_file()}
     is_compiled = bool(compiled.current_modules(ROOT))
     assert wheel.name.endswith("-py3-none-any.whl") is not is_compiled
     if is_compiled:

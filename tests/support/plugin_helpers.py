@@ -42,7 +42,7 @@ def options(**changes: Any) -> Options:
 
 @contextmanager
 def as_a_test(
-    shared: SharedCluster, seed: Sequence[Path] = (), note: Callable[[str], None] = print
+    shared: SharedCluster, seed: Sequence[Path] | None = (), note: Callable[[str], None] = print
 ) -> Iterator[Cluster]:
     """What the fixture does around one test."""
     with pytest.MonkeyPatch.context() as monkeypatch, shared.for_test(seed, monkeypatch, note) as cluster:

@@ -24,6 +24,7 @@ COVERED = {
     "chaos/*": ("chaos", "cli/chaos", "histories"),
     "load/*": ("load", "cli/load"),
     "pytest_plugin/*": ("plugins/pytest", "local/control", "local/temporary"),
+    "pytest_plugin/test_plugin_installed.py*": ("pyproject.toml", "trizone_server"),
     "console/*": ("server/admin", "tests/console"),
     "conformance/test_conformance_secure.py*": ("access", "router/access", "tests/conformance"),
     "conformance/test_conformance_dax.py*": ("dax", "tests/conformance"),

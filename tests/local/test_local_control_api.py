@@ -1,0 +1,167 @@
+"""The control API's guards, arguments, uploads and lock, with a real HTTP server but without a cluster."""
+
+from __future__ import annotations
+
+import json
+import socket
+from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from pytest_trizone.control import Control
+from pytest_trizone.errors import InvalidUsage
+
+from local.control import seeds
+from local.control.controller import METHODS
+from local.control.description import endpoints_of
+from local.control.http import BODY_BYTES_MAX, Application, ControlServer
+from local.control.serving import carry_out
+from local.errors import CommandError
+from local.folder import SHIPPED_CONFIG, read_settings
+
+pytestmark = pytest.mark.integration
+
+ROOT = {"Authorization": f"Basic {b64encode(b'key:se/cr:et').decode()}"}
+JSON = ROOT | {"Content-Type": "application/json; charset=utf-8"}
+
+
+@pytest.fixture(scope="module")
+def api():
+    calls = []
+
+    def call(method, arguments):
+        calls.append(method)
+        return HTTPStatus.OK, arguments
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    server = ControlServer(listener, Application(lambda *login: login == ("key", "se/cr:et"), call), None)
+    server.start()
+    port = listener.getsockname()[1]
+    yield SimpleNamespace(port=port, calls=calls, control=Control(f"http://key:se%2Fcr%3Aet@127.0.0.1:{port}/", ""))
+    server.stop()
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "headers", "status"),
+    [
+        ("POST", "/v1/reset", None, ROOT | {"Origin": "http://example.invalid"}, 403),
+        ("POST", "/v1/reset", None, ROOT | {"Origin": "null"}, 403),
+        ("GET", "/v1/reset", None, ROOT, 405),
+        ("POST", "/v1/reset", b"{}", ROOT | {"Content-Type": "text/plain"}, 415),
+        ("POST", "/v1/reset", b"{}", ROOT, 415),
+        ("POST", "/v1/reset", None, {}, 401),
+        ("POST", "/v1/lock", None, {"Authorization": "Basic \xff"}, 401),
+        ("POST", "/v2/reset", None, ROOT, 404),
+        ("POST", "/v1/reset", b"[]", JSON, 400),
+        ("POST", "/v1/reset", b"[" * 100_000, JSON, 400),
+        ("POST", "/v1/reset", None, JSON | {"Content-Length": str(BODY_BYTES_MAX + 1)}, 413),
+        ("POST", "/v1/reset", None, JSON | {"Transfer-Encoding": "chunked"}, 411),
+    ],
+    ids=lambda value: str(value)[:24],
+)
+def test_a_refused_request_has_no_effect(api, method, path, body, headers, status):
+    api.calls.clear()
+    with closing(HTTPConnection("127.0.0.1", api.port, timeout=30)) as connection:
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        assert (response.status, response.getheader("Trizone-Control-Version")) == (status, "1")
+        assert json.load(response)["error"]
+    assert api.calls == []
+
+
+def test_describe_learns_the_host_that_the_client_used(api):
+    assert api.control.call("describe", region="r") == {"host": "127.0.0.1", "region": "r"}
+
+
+def test_errors_do_not_show_the_password(api):
+    for url in (f"http://key:wrong-secret@127.0.0.1:{api.port}", "http://key:wrong-secret@host:port"):
+        with pytest.raises(InvalidUsage) as raised:
+            Control(url, "").call("reset")
+        assert "wrong-secret" not in str(raised.value)
+
+
+def test_the_lock_is_held_until_its_connection_is_closed(api):
+    inside = []
+
+    def take_turn(number):
+        with api.control.locked():
+            inside.append(number)
+            api.control.call("settle")
+            inside.append(number)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(take_turn, range(8)))
+    assert inside[::2] == inside[1::2]
+
+
+@pytest.mark.parametrize(
+    ("method", "arguments", "status", "text"),
+    [
+        ("close", {}, 404, "unknown method 'close'"),
+        ("kill", {}, 400, "node: missing"),
+        ("kill", {"node": 1}, 400, "node: input should be a valid string"),
+        ("heal", {"faults": 1}, 400, "faults: unexpected"),
+        ("heal", {"self": 1}, 400, "self"),
+        ("reset", {"region": "eu west"}, 400, "region: string should match"),
+        ("reset", {"seed": "tables.json"}, 400, "seed: input should be a valid list"),
+    ],
+)
+def test_wrong_arguments_are_named(method, arguments, status, text):
+    reply = carry_out(SimpleNamespace(reload=lambda: None), method, arguments)
+    assert (reply[0], text in reply[1]["error"]) == (status, True), reply
+
+
+def test_every_method_is_documented():
+    page = (Path(__file__).parents[2] / "docs" / "reference" / "control_api.md").read_text()
+    assert [method for method in METHODS if f"`{method}`" not in page] == []
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        ["/tables.json"],
+        [{"../a.json": ""}],
+        [{"/a.json": ""}],
+        [{"a\0": ""}],
+        [{"a": "?"}],
+        [{"a": "", "a/b": ""}],
+        [{}],
+    ],
+)
+def test_an_upload_names_no_path_outside_its_directory(tmp_path, seed):
+    for _ in range(2):
+        with pytest.raises(CommandError) as raised:
+            seeds.store(seed, tmp_path / "seed", takes_paths=False)
+        assert raised.value.exit_code == 2
+    assert {path.name for path in tmp_path.iterdir()} <= {"seed"}
+
+
+def test_only_the_latest_upload_is_kept_and_an_edited_file_is_read_again(tmp_path):
+    def table(name):
+        key = {"KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST"}
+        return json.dumps(
+            {"TableName": name, "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}], **key}
+        )
+
+    for name in ("first", "second"):
+        paths = seeds.store([{"d/t.json": b64encode(table(name).encode()).decode()}], tmp_path, takes_paths=False)
+    (file,) = tmp_path.rglob("t.json")
+    seed = seeds.seed_in(paths, "us-east-1")
+    assert seeds.seed_in(paths, "us-east-1") is seed
+    file.write_text(table("a-third"))
+    assert [one.name for one in seeds.seed_in(paths, "us-east-1").tables] == ["a-third"]
+
+
+def test_endpoints_are_those_that_the_client_can_reach():
+    local = read_settings(SHIPPED_CONFIG)
+    public = local.model_copy(update={"routers": (local.routers[0].model_copy(update={"listen_host": "::"}),)})
+    assert endpoints_of({"": local}, "db", ()) == {"": ["http://127.0.0.1:8000"]}
+    assert endpoints_of({"": public}, "db", ()) == {"": ["http://db:8000"]}
+    assert endpoints_of({"a": public, "b": public}, "db", ["x/", "y"]) == {"a": ["x"], "b": ["y"]}
+    with pytest.raises(CommandError, match="one URL for each router"):
+        endpoints_of({"": public}, "db", ["x", "y"])

@@ -1,0 +1,113 @@
+"""The built pytest-trizone in a project that pins aioboto3, with the built server in another environment."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from built_wheels import PIP, build, install, pinned_packages
+from plugin_helpers import ORDERS
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+ROOT = Path(__file__).parents[2]
+TESTS = """
+import asyncio, importlib.util
+import aioboto3, pytest
+
+async def add_one():
+    # As in production: this endpoint and these credentials are not the cluster's.
+    session = aioboto3.Session(aws_access_key_id="own", aws_secret_access_key="own", region_name="us-east-1")
+    async with session.resource("dynamodb", endpoint_url="http://127.0.0.1:1") as dynamodb:
+        table = await dynamodb.Table("orders")
+        change = {"UpdateExpression": "ADD n :one", "ExpressionAttributeValues": {":one": 1}}
+        return (await table.update_item(Key={"id": "a"}, ReturnValues="ALL_NEW", **change))["Attributes"]["n"]
+
+@pytest.mark.parametrize("_", range(4))
+def test_each_test_starts_from_the_seed(trizone_cluster, _):
+    assert importlib.util.find_spec("trizone_server") is None
+    assert [asyncio.run(add_one()) for _ in range(5)] == [11, 12, 13, 14, 15]
+
+def test_the_fixture_has_an_asynchronous_client(trizone_cluster):
+    async def names():
+        async with trizone_cluster.async_client() as client:
+            return (await client.list_tables())["TableNames"]
+
+    with trizone_cluster.kill_leader():
+        assert asyncio.run(names()) == trizone_cluster.client.list_tables()["TableNames"] == ["orders"]
+
+def test_failover(trizone_cluster):
+    with trizone_cluster.failover_after_write():
+        assert asyncio.run(add_one()) == 12
+"""
+
+
+@pytest.fixture(scope="module")
+def plugin(tmp_path_factory):
+    return build(ROOT / "plugins" / "pytest", tmp_path_factory.mktemp("wheel"))
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    return install(build(ROOT, tmp_path_factory.mktemp("wheel")), tmp_path_factory.mktemp("server"))
+
+
+@pytest.fixture(scope="module")
+def python(plugin, tmp_path_factory):
+    if not pinned_packages().exists():
+        pytest.skip("needs aioboto3: run `make test-programs`")
+    return install(plugin, tmp_path_factory.mktemp("project"), [pinned_packages()]) / "python"
+
+
+@pytest.fixture
+def project(tmp_path):
+    (tmp_path / "seed" / "orders").mkdir(parents=True)
+    (tmp_path / "seed" / "tables.json").write_text(json.dumps(ORDERS))
+    (tmp_path / "seed" / "orders" / "first.json").write_text('{"id": "a", "n": 10}')
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntrizone_seed = seed\n")
+    (tmp_path / "test_it.py").write_text(TESTS)
+    return tmp_path
+
+
+def run(command, project, path="/usr/bin:/bin", **variables):
+    environment = {name: value for name, value in os.environ.items() if name.startswith("TRIZONE_P")}
+    environment |= {"PATH": path, "TMPDIR": str(project), "AWS_EC2_METADATA_DISABLED": "true", **variables}
+    ended = subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=False)
+    return ended.stdout + ended.stderr
+
+
+def test_the_server_is_found_on_the_path(python, server, project):
+    output = run([python, "-m", "pytest", "-q"], project, f"{server}:/usr/bin:/bin")
+    assert "6 passed" in output, output
+    assert list(project.glob("trizone-temporary-*")) == []
+
+
+def test_two_workers_take_turns_on_a_running_secure_cluster(python, server, project):
+    command = f'TRIZONE_CONNECT="$TRIZONE_CONTROL_URL" {python} -m pytest -q -n 2 -o trizone_secure=true'
+    output = run([server / "trizone", "run", "--secure", "--", "sh", "-c", command], project)
+    assert "6 passed" in output, output
+
+
+def test_without_a_server_it_says_how_to_get_one(python, project):
+    output = run([python, "-m", "pytest", "-q"], project, path=str(project))
+    assert "6 errors" in output, output
+    assert all(way in output for way in ("pipx install", "uv tool install", "TRIZONE_CONNECT")), output
+
+
+def test_the_released_names_work_with_both_packages(plugin, server, tmp_path):
+    subprocess.run([*PIP, "install", "--no-index", "--no-deps", "--target", tmp_path / "site", plugin], check=True)
+    (tmp_path / "test_it.py").write_text(
+        "import pytest, pytest_trizone\n"
+        "from trizone_server.testing import Cluster, TrizoneError\n"
+        "def test_it(trizone_cluster):\n"
+        "    assert '/site/' in pytest_trizone.__file__ and isinstance(trizone_cluster, Cluster)\n"
+        "    with pytest.raises(TrizoneError):\n"
+        "        trizone_cluster.kill('n9')\n"
+    )
+    command = [server / Path(sys.executable).name, "-m", "pytest", "-q", "-W", "error", "test_it.py"]
+    output = run(command, tmp_path, PYTHONPATH="site")
+    assert "1 passed" in output, output

@@ -1,0 +1,98 @@
+"""The plugin and the control API on a cluster that is already running: the single container's, without a container."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from contextlib import closing
+from dataclasses import replace
+
+import psutil
+import pytest
+from plugin_helpers import ORDERS, as_a_test, count_of, increment, options
+from pytest_trizone import TrizoneError
+from pytest_trizone.control import Control
+from pytest_trizone.shared import SharedCluster
+
+from deploy.single.serving import READY_LINE
+from local.harness.settings import HOST
+from local.ports import PortClaims, free_ports
+from local.processes import module_command
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def container(tmp_path_factory):
+    """The options that connect to it."""
+    home = tmp_path_factory.mktemp("container")
+    with PortClaims() as claims:
+        port = free_ports(home, HOST, 4, (), claims.claim)
+        router = {"id": "r1", "az": "az-a", "listen_host": HOST, "http_port": port}
+        ports = {"grpc_port": port + 1, "metrics_port": port + 2}
+        (home / "own.yaml").write_text(json.dumps({"routers": [router | ports]}))
+        (home / "seed.json").write_text(json.dumps(ORDERS))
+        arguments = ("--config=own.yaml", "--seed=seed.json", f"--control-port={port + 3}")
+        environment = os.environ | {"TRIZONE_DATA": str(home / "state" / "data"), "TMPDIR": str(home)}
+        command = module_command("deploy.single", *arguments)
+        with subprocess.Popen(command, cwd=home, env=environment, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert any(READY_LINE in line for line in process.stdout)
+                yield options(connect=f"http://{HOST}:{port + 3}")
+                children = psutil.Process(process.pid).children(recursive=True)
+            finally:
+                process.terminate()
+                process.communicate()
+    assert (process.returncode, list(home.glob("trizone-temporary-*"))) == (0, [])
+    left = psutil.wait_procs(children, 30, lambda _: None)[1]
+    assert [child for child in left if child.status() != psutil.STATUS_ZOMBIE] == []
+
+
+@pytest.fixture(scope="module")
+def shared(container):
+    with closing(SharedCluster(container)) as one:
+        yield one
+
+
+def test_the_clusters_own_seed_is_the_default_and_others_are_uploaded(shared, tmp_path):
+    (tmp_path / "other.json").write_text(json.dumps(ORDERS | {"TableName": "other"}))
+    (tmp_path / "broken.json").write_text("{")
+    for seed, names in ((None, ["orders"]), ([tmp_path / "other.json"], ["other"]), ([], []), (None, ["orders"])):
+        with as_a_test(shared, seed) as cluster:
+            assert cluster.client.list_tables()["TableNames"] == names
+    with pytest.raises(TrizoneError, match=r"^broken\.json:1"), as_a_test(shared, [tmp_path / "broken.json"]):
+        pass
+    with (
+        pytest.raises(TrizoneError, match=r"missing\.json: cannot read"),
+        as_a_test(shared, [tmp_path / "missing.json"]),
+    ):
+        pass
+
+
+def test_it_survives_the_loss_of_every_process_and_a_split(container, shared):
+    with as_a_test(shared, None) as cluster:
+        cluster.split()
+    # This client crashes before it has healed anything.
+    for node in ("r1", "n1", "n2", "n3"):
+        Control(container.connect, "").call("kill", node=node)
+    with closing(SharedCluster(container)) as later, as_a_test(later, None) as cluster:
+        orders = cluster.resource.Table("orders")
+        with cluster.stale_reads():
+            increment(orders)
+            assert count_of(orders) == 0
+        assert count_of(orders) == 1
+
+
+def test_a_wrong_cluster_is_refused_before_a_test_runs(container, shared):
+    with as_a_test(shared) as cluster:
+        endpoint = cluster.endpoint
+    mistakes = {
+        "ask for partitions = 4, but the running cluster has partitions = 1": {"partitions": 4},
+        "ask for secure = True": {"secure": True},
+        "is not Trizone's control API.*8999": {"connect": endpoint},
+        "is not a router of the cluster": {"endpoints": (container.connect,)},
+    }
+    for message, changes in mistakes.items():
+        with pytest.raises(TrizoneError, match=message), as_a_test(SharedCluster(replace(container, **changes))):
+            pass

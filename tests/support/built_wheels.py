@@ -1,0 +1,62 @@
+"""Builds our wheels and installs them into new environments, without a network.
+
+Run as a script by `make test-programs`, it downloads the packages of a project that pins aioboto3.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import subprocess
+import sys
+import sysconfig
+import tempfile
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from npm_packages import cache_root
+
+PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
+PINNED = ("aioboto3==15.5.0", "pytest==8.3.5", "pytest-xdist==3.6.1")
+
+
+def build(source: str | Path, folder: Path) -> Path:
+    """The wheel that `pip install` builds from a folder or a git URL."""
+    options = ["--no-index", "--no-deps", "--no-build-isolation"]
+    subprocess.run([*PIP, "wheel", *options, "--wheel-dir", folder, source], check=True)
+    (built,) = folder.iterdir()
+    return built
+
+
+def install(wheel: Path, folder: Path, packages: Iterable[Path] = ()) -> Path:
+    """bin/ of a new environment with the wheel in it.
+
+    With `packages`, the wheel's requirements must be in these directories. Otherwise they are taken from the tests'
+    environment, without its editable installations: a .pth file counts only in an environment's own directory.
+    """
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    directories = packages or {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
+    (own,) = folder.glob("lib/python*/site-packages")
+    pip = [*PIP, "--python", folder / "bin" / "python", "install", "--no-index", wheel]
+    if not packages:
+        subprocess.run([*pip, "--no-deps"], check=True)
+    (own / "needed.pth").write_text("".join(f"{directory}\n" for directory in sorted(directories)))
+    if packages:
+        subprocess.run(pip, check=True)
+    return folder / "bin"
+
+
+def pinned_packages() -> Path:
+    """The directory with PINNED and what they need. It exists only when it is complete."""
+    digest = hashlib.sha256(repr((PINNED, sys.version_info[:2])).encode()).hexdigest()[:16]
+    return cache_root() / f"pinned-project-{digest}"
+
+
+if __name__ == "__main__" and not pinned_packages().exists():
+    cache_root().mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
+        target = Path(scratch, "packages")
+        subprocess.run([*PIP, "install", "--no-warn-conflicts", "--target", target, *PINNED], check=True)
+        # Another run may have been faster.
+        with suppress(OSError):
+            target.rename(pinned_packages())
