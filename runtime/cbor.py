@@ -40,7 +40,7 @@ def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = Fal
     Map keys whose hashes could be made to collide are refused, unless the caller has already checked them.
     """
     if not _IS_RECENT:
-        return walk(data, io.BytesIO(data), tags, levels)
+        return walk(data, tags, levels)
     strict = not keys_are_checked
     if len(data) <= _PIECE_BYTES:
         return cbor2.loads(data, semantic_decoders=tags, max_depth=levels, strict_hashable_types=strict)
@@ -49,33 +49,41 @@ def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = Fal
     )
 
 
-def walk(data: bytes, stream: io.BytesIO, tags: Tags, levels: int) -> Any:
-    """Like `decode`, for the item at the position of `stream`, which reads `data`."""
-    at = stream.tell()
-    if levels < 0 or data[at : at + 1] in (b"", _BREAK):
-        raise cbor2.CBORDecodeError("maximum nesting depth exceeded" if levels < 0 else "an item is missing")
-    major, info = divmod(data[at], 32)
-    if major not in (_ARRAY, _MAP, _TAG):
-        return cbor2.load(stream, read_size=1)
-    is_open = info == _INDEFINITE and major != _TAG
-    stream.seek(at + 1)
-    # The argument of a head is encoded like an unsigned integer.
-    argument = 0 if is_open else cbor2.loads(bytes([info]) + stream.read(1 << info - 24 if 24 <= info < 28 else 0))
-    if major == _TAG:
-        return _tagged(argument, walk(data, stream, tags, levels - 1), tags)
-    items: list[Any] = []
-    while not data.startswith(_BREAK, stream.tell()) if is_open else len(items) < argument * (1 + (major == _MAP)):
-        items.append(walk(data, stream, tags, levels - 1))
-    stream.seek(is_open, io.SEEK_CUR)
-    if major == _MAP and (len(items) % 2 or any(type(key) not in (str, int) for key in items[::2])):
-        raise cbor2.CBORDecodeError("a map key has no value, or is neither text nor an integer")
-    return dict(zip(items[::2], items[1::2], strict=True)) if major == _MAP else items
+def walk(data: bytes, tags: Tags, levels: int) -> Any:
+    """`decode` for any version of cbor2. It is not recursive, because `levels` may exceed Python's recursion limit."""
+    stream = io.BytesIO(data)
+    # The major type, the argument (-1 for an indefinite length) and the items so far of each open container or tag.
+    opened: list[tuple[int, int, list[Any]]] = [(_ARRAY, 1, [])]
+    while True:
+        major, argument, items = opened[-1]
+        count = 1 if major == _TAG else 2 * argument if major == _MAP else argument
+        initial = data[stream.tell() : stream.tell() + 1]
+        if len(items) == count or (count < 0 and initial == _BREAK and stream.read(1)):
+            opened.pop()
+            if not opened:
+                return items[0]
+            opened[-1][2].append(items if major == _ARRAY else _closed(major, argument, items, tags))
+        elif len(opened) > levels + 1:
+            raise cbor2.CBORDecodeError(f"maximum nesting depth ({levels}) exceeded")
+        elif initial in (b"", _BREAK):
+            raise cbor2.CBORDecodeError("an item is missing")
+        elif initial[0] >> 5 in (_ARRAY, _MAP, _TAG):
+            major, info = divmod(stream.read(1)[0], 32)
+            # The argument is encoded like an unsigned integer.
+            unsigned = bytes([info]) + stream.read(1 << (info - 24) if 24 <= info < 28 else 0)
+            opened.append((major, -1 if info == _INDEFINITE and major != _TAG else cbor2.loads(unsigned), []))
+        else:
+            items.append(cbor2.load(stream, read_size=1))
 
 
-def _tagged(tag: int, content: Any, tags: Tags) -> Any:
+def _closed(major: int, tag: int, items: list[Any], tags: Tags) -> Any:
+    if major == _MAP:
+        if len(items) % 2 or any(type(key) not in (str, int) for key in items[::2]):
+            raise cbor2.CBORDecodeError("a map key has no value, or is neither text nor an integer")
+        return dict(zip(items[::2], items[1::2], strict=True))
     try:
-        return tags[tag](content, False)
+        return tags[tag](items[0], False)
     except KeyError:
-        if tag not in (_BIGNUM, _NEGATIVE_BIGNUM) or type(content) is not bytes:
+        if tag not in (_BIGNUM, _NEGATIVE_BIGNUM) or type(items[0]) is not bytes:
             raise cbor2.CBORDecodeError(f"invalid content for tag {tag}") from None
-        return int.from_bytes(content) if tag == _BIGNUM else -1 - int.from_bytes(content)
+        return int.from_bytes(items[0]) if tag == _BIGNUM else -1 - int.from_bytes(items[0])
