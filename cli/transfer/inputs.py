@@ -17,8 +17,8 @@ from cli.transfer.options import Format, format_of
 from local.errors import EXIT_USAGE, CommandError
 from runtime.texts import encoding_of, printable
 from services.imports.batches import Batch, Batcher, Failed, Position, list_input
+from services.imports.entries import BINARY_MARK
 from services.imports.files import DAMAGE, Reader, unpacked
-from services.imports.ion_items import BINARY_MARK
 
 BATCH_RECORDS_MAX: Final = 2000
 BATCH_BYTES_MAX: Final = 4 << 20

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 EXCERPT_CHARACTERS_MAX: Final = 1000
+# The first bytes of binary Ion.
+BINARY_MARK: Final = b"\xe0\x01\x00\xea"
 
 
 class Place(NamedTuple):

@@ -12,8 +12,7 @@ from typing import IO, Final, NamedTuple, cast
 from archive.zstd import zstd
 from services.imports.checks import Put, Rules
 from services.imports.csv_items import CsvOptions, read_csv
-from services.imports.entries import Entry, Fault, Place, excerpt
-from services.imports.ion_items import BINARY_MARK, read_ion_binary, read_ion_text
+from services.imports.entries import BINARY_MARK, Entry, Fault, Place, excerpt
 from services.imports.json_items import read_json
 from services.imports.text import SKIPPED_BYTES_MAX, Encoding, NoRecordEnd, Text, Unreadable
 
@@ -75,6 +74,9 @@ class Reader(NamedTuple):
         head = content.read(len(BINARY_MARK))
         try:
             if self.input_format == "ION" and head == BINARY_MARK:
+                # Only Ion files pay for loading the library.
+                from services.imports.ion_items import read_ion_binary
+
                 yield from read_ion_binary(content)
             elif foreign := next((what for mark, what in _FOREIGN.items() if head.startswith(mark)), None):
                 yield Fault(Place(), f"the file is {foreign}; save it as {self.input_format}", ends_file=True)
@@ -88,7 +90,11 @@ class Reader(NamedTuple):
             if self.input_format == "CSV":
                 assert self.csv is not None
                 yield from read_csv(text, self.csv)
+            elif self.input_format == "ION":
+                from services.imports.ion_items import read_ion_text
+
+                yield from read_ion_text(text)
             else:
-                yield from (read_ion_text if self.input_format == "ION" else read_json)(text)
+                yield from read_json(text)
         except NoRecordEnd as error:
             yield Fault(Place(text.place.line), str(error), ends_file=True)

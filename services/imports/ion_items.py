@@ -11,11 +11,10 @@ from contextlib import suppress
 from typing import IO, Final
 
 from dynamo.limits import ITEM_BYTES_MAX
-from services.imports.entries import Entry, Fault, Place
+from services.imports.entries import BINARY_MARK, Entry, Fault, Place
 from services.imports.ion_values import NotIon, entry_of, parse_binary, parse_text
 from services.imports.text import TOO_LONG, NoRecordEnd, Text, Unreadable
 
-BINARY_MARK: Final = b"\xe0\x01\x00\xea"
 VALUE_BYTES_MAX: Final = 3 * ITEM_BYTES_MAX // 2
 _GROUP_BYTES: Final = 1 << 16
 _LENGTH_BYTES_MAX: Final = 9
