@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from cli.inspection.findings import Finding, good, problem, warning
@@ -33,8 +34,8 @@ def check_installation() -> Iterator[Finding]:
         canonicalize_name(distribution.metadata["Name"]): distribution.version
         for distribution in importlib.metadata.distributions()
     }
-    pins = exact_versions(LOCK.read_text(encoding="utf-8").splitlines()) if LOCK.exists() else {}
-    yield package_finding(needed_packages(), pins, installed)
+    lock = LOCK.read_text(encoding="utf-8").splitlines() if LOCK.exists() else []
+    yield package_finding(importlib.metadata.requires(DISTRIBUTION) or [], lock, installed)
     try:
         check_engine()
         yield good("engine", f"pysyncobj {installed.get('pysyncobj')} is the version that Trizone was tested with")
@@ -68,39 +69,29 @@ def python_finding(version: tuple[int, ...], optimised: bool) -> Finding:
     return good("python", f"{text}, built with profile-guided optimisation")
 
 
-def needed_packages() -> dict[str, str]:
-    """What the distribution needs to run, by name; with the exact version where it asks for one."""
-    return exact_versions(importlib.metadata.requires(DISTRIBUTION) or [])
-
-
-def exact_versions(lines: Iterable[str]) -> dict[str, str]:
-    """By package, the only version that a requirement for this Python allows; empty where it allows several."""
-    found = {}
+def allowed_versions(lines: Iterable[str]) -> dict[str, SpecifierSet]:
+    """By package, the versions that these requirements allow for this Python and platform."""
+    found: dict[str, SpecifierSet] = {}
     for requirement in map(Requirement, lines):
         if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
-            exact = [one.version for one in requirement.specifier if one.operator == "=="]
-            found[str(canonicalize_name(requirement.name))] = exact[0] if exact else ""
+            name = canonicalize_name(requirement.name)
+            found[name] = found.get(name, SpecifierSet()) & requirement.specifier
     return found
 
 
-def package_finding(needed: Mapping[str, str], pins: Mapping[str, str], installed: Mapping[str, str]) -> Finding:
-    """Whether packages are there, and of the versions that this one was tested with (`pins`; none: not known)."""
+def package_finding(requirements: Iterable[str], lock: Iterable[str], installed: Mapping[str, str]) -> Finding:
+    """Whether the installed versions meet the requirements, and which ones differ from the lock file."""
+    needed, pins = allowed_versions(requirements), allowed_versions(lock)
     missing = [name for name in needed if name not in installed]
     if missing:
         return problem("packages", f"not installed: {', '.join(missing)}", _AGAIN)
     wrong = [
-        f"{name} {installed[name]} instead of {exact}"
-        for name, exact in needed.items()
-        if exact not in ("", installed[name])
+        f"{name} {installed[name]} instead of {allowed}"
+        for name, allowed in needed.items()
+        if not allowed.contains(installed[name], prereleases=True)
     ]
     if wrong:
         return problem("packages", f"wrong versions installed: {', '.join(wrong)}", _AGAIN)
-    other = [f"{name} {installed[name]} ({pin})" for name, pin in pins.items() if installed.get(name, pin) != pin]
-    if other:
-        return warning("packages", f"versions differ from requirements.lock: {', '.join(other)}", _AGAIN)
-    said = (
-        "all versions match requirements.lock"
-        if pins
-        else "all installed; versions were not compared because requirements.lock is missing"
-    )
-    return good("packages", said)
+    other = [f"{name} {installed[name]}" for name in needed if name in pins and installed[name] not in pins[name]]
+    differences = f"; these differ from requirements.lock: {', '.join(other)}" if other else ""
+    return good("packages", f"all versions are supported{differences}")

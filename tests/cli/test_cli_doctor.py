@@ -30,15 +30,11 @@ STOPPED = {"name": "n1", "node": "n1", "state": "stopped", "bytes": 5, "findings
         (installation.python_finding((3, 11, 2), False), Level.WARNING, "without profile-guided"),
         (installation.python_finding((3, 14, 2), True), Level.OK, "3.14.2"),
         (installation.python_finding((3, 15, 0), True), Level.PROBLEM, "needs 3.11 to 3.14"),
-        (
-            installation.package_finding({"a": "1"}, {"b": "2"}, {"a": "1", "b": "2"}),
-            Level.OK,
-            "match requirements.lock",
-        ),
-        (installation.package_finding({"a": "1"}, {}, {"a": "1"}), Level.OK, "not compared"),
-        (installation.package_finding({"a": ""}, {}, {}), Level.PROBLEM, "not installed: a"),
-        (installation.package_finding({"a": "1"}, {}, {"a": "2"}), Level.PROBLEM, "a 2 instead of 1"),
-        (installation.package_finding({"a": ""}, {"a": "1", "gone": "1"}, {"a": "2"}), Level.WARNING, "a 2 (1)"),
+        (installation.package_finding(["a>=1"], [], {"a": "2rc1"}), Level.OK, "all versions are supported"),
+        (installation.package_finding(["a>=1"], ["a==1", "b==1"], {"a": "2", "b": "2"}), Level.OK, "lock: a 2"),
+        (installation.package_finding(["a"], [], {}), Level.PROBLEM, "not installed: a"),
+        (installation.package_finding(["a==1"], [], {"a": "2"}), Level.PROBLEM, "a 2 instead of ==1"),
+        (installation.package_finding(["a>=3"], [], {"a": "2"}), Level.PROBLEM, "a 2 instead of >=3"),
         (machine.open_files_finding(256), Level.PROBLEM, "256"),
         (machine.open_files_finding(4096), Level.WARNING, "4096"),
         (machine.open_files_finding(1 << 20), Level.OK, "1048576"),
@@ -67,8 +63,8 @@ def test_what_is_good_and_what_is_not(finding: Finding, level: Level, said: str)
 
 
 def test_versions_are_those_for_this_python() -> None:
-    lines = ["A_b==1; python_version < '3'", "a-b==2; python_version >= '3'", "c>=1", "d==1; extra == 'dev'", "e==3"]
-    assert installation.exact_versions(lines) == {"a-b": "2", "c": "", "e": "3"}
+    lines = ["A_b==1; python_version < '3'", "a-b==2; python_version >= '3'", "c>=1", "d==1; extra == 'dev'", "c<3"]
+    assert installation.allowed_versions(lines) == {"a-b": "==2", "c": ">=1,<3"}
 
 
 def test_taken_ports() -> None:
