@@ -1,23 +1,22 @@
 """Check that every package in requirements.lock has a wheel for each supported platform and Python version.
 
-Run by `make wheels-check`. pip lists the files, so its configuration selects the package index. No wheel is downloaded.
+Run by `make wheels-check`. It reads the file lists of the package index that pip is configured with.
 """
 
 from __future__ import annotations
 
 import re
-import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 from packaging import tags
 from packaging.requirements import Requirement
-from packaging.utils import parse_wheel_filename
+from packaging.utils import canonicalize_name, parse_wheel_filename
+from pip._internal.commands import create_command
 
 LOCK: Final = Path(__file__).parents[1] / "requirements.lock"
 MINORS: Final = (11, 12, 13, 14)
@@ -32,7 +31,7 @@ PLATFORMS: Final = {
     ("win32", "AMD64"): ["win_amd64"],
 }
 # These install from source without a compiler.
-_FROM_SOURCE: Final = ("amazon.ion==0.13.0", "pysyncobj==0.3.17")
+_FROM_SOURCE: Final = ("amazon-dax-client==2.1.0", "amazon.ion==0.13.0", "pysyncobj==0.3.17")
 
 
 def applies(requirement: Requirement, system: str, machine: str, minor: int) -> bool:
@@ -42,11 +41,11 @@ def applies(requirement: Requirement, system: str, machine: str, minor: int) -> 
 
 
 def missing_wheels(pins: Sequence[Requirement], listings: Mapping[str, str]) -> Iterator[str]:
-    """A message for each pin and target without a wheel. `listings` has a text with each package's wheel URLs."""
+    """A message for each pin and target without a wheel. `listings` has each package's page of the index."""
     for pin in pins:
         exact = f"{pin.name}{pin.specifier}"
         version = re.escape(exact.partition("==")[2])
-        names = re.findall(rf"/([\w.]+-{version}-[\w.-]+\.whl)", unquote(listings[pin.name]))
+        names = re.findall(rf"[/>]([\w.]+-{version}-[\w.-]+\.whl)", unquote(listings[pin.name]))
         offered = {tag for name in names for tag in parse_wheel_filename(name)[3]}
         for ((system, machine), platforms), minor in product(PLATFORMS.items(), MINORS):
             native = tags.cpython_tags((3, minor), [f"cp3{minor}"], platforms)
@@ -55,24 +54,25 @@ def missing_wheels(pins: Sequence[Requirement], listings: Mapping[str, str]) -> 
                 yield f"{exact} has no wheel for Python 3.{minor} on {system} {machine}"
 
 
-def _listing(name: str) -> str:
-    # At this verbosity pip logs every file, including those for other platforms.
-    command = [sys.executable, "-m", "pip", "index", "versions", "--pre", "-vv", name]
-    listed = subprocess.run(command, capture_output=True, text=True, check=False)
-    if listed.returncode:
-        raise SystemExit(f"pip cannot list the files of {name}:\n{listed.stderr}")
-    return listed.stdout
+def _listings(names: Iterable[str]) -> dict[str, str]:
+    # pip has no public interface to its settings, and `pip index` takes minutes to evaluate every file.
+    command: Any = create_command("download")
+    options, _ = command.parse_args([])
+    with command.main_context():
+        get = command.get_default_session(options).get
+        pages = {name: get(f"{options.index_url.rstrip('/')}/{canonicalize_name(name)}/") for name in names}
+    for page in pages.values():
+        page.raise_for_status()
+    return {name: page.text for name, page in pages.items()}
 
 
 def main() -> None:
     """Exit with status 1 if a wheel is missing."""
     pins = [Requirement(line) for line in LOCK.read_text(encoding="utf-8").splitlines()]
-    names = sorted({pin.name for pin in pins})
-    with ThreadPoolExecutor(4) as pool:
-        listings = dict(zip(names, pool.map(_listing, names), strict=True))
+    listings = _listings({pin.name for pin in pins})
     if missing := list(missing_wheels(pins, listings)):
         raise SystemExit("\n".join(missing))
-    sys.stdout.write(f"all {len(names)} packages install without a compiler on {len(PLATFORMS)} platforms\n")
+    sys.stdout.write(f"all {len(listings)} packages install without a compiler on {len(PLATFORMS)} platforms\n")
 
 
 if __name__ == "__main__":
