@@ -15,6 +15,10 @@ from pathlib import Path
 NAME = "trizone"
 # The default of `--data`.
 DATA_VARIABLE = "TRIZONE_DATA"
+INSTALL_SDK = (
+    "add it to Trizone's environment from a clone, with `pipx inject trizone-server ./client`,"
+    " `uv tool install . --with ./client` or `pip install ./client`"
+)
 
 
 def spelling(called_as: str, folder: Path, on_path: str | None) -> str:

@@ -29,7 +29,7 @@ from cli.streams.view import (
 from local.credentials import ca_file_of, credentials_of
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
+from local.invocation import INSTALL_SDK, TRIZONE
 from local.processes import wait_for_end
 from local.signals import StopRequests
 from local.stream_api import StreamsApi
@@ -77,9 +77,7 @@ def tail(
     try:
         from trizone import Client, Credentials, errors
     except ImportError as error:
-        raise CommandError(
-            f"the Trizone SDK is not installed ({error})", hint="run `pip install ./client` in a clone of Trizone"
-        ) from error
+        raise CommandError(f"the Trizone SDK is not installed ({error})", hint=INSTALL_SDK) from error
     line = json_line if as_json else human_line
     settings = folder.settings()
     key, ca_file = credentials_of(settings), ca_file_of(settings)

@@ -12,6 +12,7 @@ from typing import Any
 
 from load.drivers.base import ON_RETRIED, Access, CallFailed, DriverUnavailable
 from load.throttling import throttling_reason
+from local.invocation import INSTALL_SDK
 
 MODULE = "trizone"
 # The errors with which a router promises that nothing happened, although their status is one of the server's.
@@ -36,7 +37,7 @@ class SdkDriver:
         try:
             module = importlib.import_module(MODULE)
         except ImportError as error:
-            reason = f"the Trizone SDK is not installed ({error}); run `pip install ./client` or use --via http"
+            reason = f"the Trizone SDK is not installed ({error}); use --via http, or {INSTALL_SDK}"
             raise DriverUnavailable(reason) from error
         # Only the arguments that are needed, so that an older SDK still works with an open cluster.
         options: dict[str, object] = {"ca_file": access.ca_file} if access.ca_file else {}

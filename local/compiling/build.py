@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib.machinery import EXTENSION_SUFFIXES
+from importlib.util import find_spec
 from pathlib import Path
 
 from local.compiling.packages import DISTRIBUTION, declared_requirements, missing_packages
@@ -121,7 +122,12 @@ class _Build:
         options = ["--quiet", "--disable-pip-version-check", "--no-input", "--target", self._packages]
         constraints = ["--constraint", self._root / "requirements.lock"]
         hint = f"install the `build` extra of {DISTRIBUTION} yourself, then try again"
-        self._run("pip", [sys.executable, "-P", "-m", "pip", "install", *options, *constraints, *missing], hint)
+        python = sys.executable
+        if find_spec("pip") is None:
+            # `uv tool` and pipx can install Trizone into an environment without pip.
+            self._run("venv", [python, "-P", "-m", "venv", self._work / "pip"], hint)
+            python = str(self._work / "pip" / "bin" / "python")
+        self._run("pip", [python, "-P", "-m", "pip", "install", *options, *constraints, *missing], hint)
 
     def _compile(self, extension: Extension, source: str) -> None:
         flags = [f"-I{sysconfig.get_path('include')}", *extension.flags, *_FLAGS]

@@ -61,6 +61,19 @@ def test_extensions_are_published_only_if_they_can_be_imported(tree):
     assert [path.name for path in (tree / "extensions").iterdir()] == [".lock"]
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("local/compiling")
+@needs_compiler
+def test_packages_are_looked_for_even_if_the_installation_has_no_pip(tree):
+    """The environments of `uv tool` have none. The package does not exist, so that nothing is downloaded."""
+    (tree / "trizone_server-0.dist-info").mkdir()
+    (tree / "trizone_server-0.dist-info/METADATA").write_text("Requires-Dist: absent; extra == 'build'\n")
+    (tree / "requirements.lock").touch()
+    (tree / "sitecustomize.py").write_text(f"import sys\nif sys.prefix == {sys.prefix!r}: sys.modules['pip'] = None\n")
+    ended = compile_in(tree, PYTHONPATH=str(tree), PIP_NO_INDEX="1")
+    assert "No matching distribution found for absent" in ended.stderr
+
+
 def breaking_compiler(folder: Path) -> str:
     """It succeeds, and writes empty files."""
     script = folder / "cc"

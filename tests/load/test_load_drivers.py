@@ -88,5 +88,5 @@ def test_an_answer_that_is_no_success_has_a_code(status: int, body: bytes, code:
 
 def test_without_the_sdk_it_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sdk, "MODULE", "trizone_that_is_not_installed")
-    with pytest.raises(DriverUnavailable, match=r"pip install \./client"):
+    with pytest.raises(DriverUnavailable, match=r"pipx inject trizone-server \./client.*pip install \./client"):
         asyncio.run(make_driver("sdk", ["127.0.0.1:8100"], region="us-east-1", sign=False))
