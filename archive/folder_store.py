@@ -54,14 +54,14 @@ class FolderStore:
         root: Path,
         seen_file: Path | None = None,
         disk_usage: DiskUsage | None = None,
-        path_exists: Callable[[Path], bool] = os.path.lexists,
+        names_in: Callable[[Path], list[str]] = os.listdir,
     ) -> None:
         """`seen_file` tells later processes that the folder was there, or they would make one below a mount point.
 
         With `disk_usage`, a put raises StoreUnavailable instead of using the disk's reserve.
         """
         self._disk_usage = disk_usage
-        self._path_exists = path_exists
+        self._names_in = names_in
         self._seen_file = seen_file
         self._root = root
         self._was_seen = False
@@ -162,8 +162,8 @@ class FolderStore:
         with self._translated(), self._unless_missing():
             for part in Path(name).parts:
                 # On a disk that respects case, the second spelling rarely exists, so the folder is not read.
-                if part != part.swapcase() and all(self._path_exists(folder / one) for one in (part, part.swapcase())):
-                    spellings = [one for one in os.listdir(folder) if one.casefold() == part.casefold()]
+                if part != part.swapcase() and all(os.path.lexists(folder / one) for one in (part, part.swapcase())):
+                    spellings = [one for one in self._names_in(folder) if one.casefold() == part.casefold()]
                     if spellings and part not in spellings:
                         return str((folder / spellings[0]).relative_to(self._root))
                 folder /= part

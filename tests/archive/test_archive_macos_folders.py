@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -29,13 +30,13 @@ def test_finder_files_are_not_objects(tmp_path: Path) -> None:
 
 @pytest.fixture
 def caseless(tmp_path: Path) -> FolderStore:
-    """A store with the object `Exports/Day1/a`, on a disk that finds a path in any case."""
-
-    def path_exists(path: Path) -> bool:
-        return str(path).lower() in {str(one).lower() for one in tmp_path.rglob("*")}
-
-    store = FolderStore(tmp_path, path_exists=path_exists)
+    """A store with the object `Exports/Day1/a`. Links that are never listed imitate a disk that ignores case."""
+    store = FolderStore(tmp_path, names_in=lambda folder: [p.name for p in folder.iterdir() if not p.is_symlink()])
     store.put("Exports/Day1/a", b"first")
+    for path in list(tmp_path.rglob("*")):
+        for spelling in (path.name.lower(), path.name.upper(), path.name.swapcase()):
+            with suppress(FileExistsError):
+                path.with_name(spelling).symlink_to(path)
     return store
 
 
@@ -46,7 +47,13 @@ def caseless(tmp_path: Path) -> FolderStore:
 def test_a_name_that_differs_only_in_case_is_refused(caseless: FolderStore, name: str, other: str) -> None:
     with pytest.raises(BadName, match=f"'{name}' collides with '{other}', because the disk .* ignores case"):
         caseless.put(name, b"second")
-    assert (names_in(caseless), caseless.get("Exports/Day1/a")) == (["Exports/Day1/a"], b"first")
+    assert caseless.get("Exports/Day1/a") == b"first"
+
+
+def test_another_spelling_neither_lists_nor_deletes_an_object(caseless: FolderStore, tmp_path: Path) -> None:
+    caseless.delete("exports/Day1/a")
+    assert names_in(caseless, "exports/") == []
+    assert (tmp_path / "Exports/Day1/a").exists()
 
 
 def test_the_same_spelling_can_be_replaced_listed_and_deleted(caseless: FolderStore) -> None:

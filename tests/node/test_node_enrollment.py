@@ -98,6 +98,11 @@ def test_a_member_restarts_from_its_directory_alone(seed: Seed, tmp_path: Path) 
     assert (again.node, again.settings, again.folder) == (first.node, first.settings, tmp_path / "store")
 
 
+def test_a_directory_that_finder_has_shown_counts_as_empty(seed: Seed, tmp_path: Path) -> None:
+    (tmp_path / ".DS_Store").touch()
+    assert start(seed, tmp_path).node.id == "n4"
+
+
 def test_a_member_with_an_empty_store_does_not_start(seed: Seed, tmp_path: Path) -> None:
     start(seed, tmp_path).enrollment.reach("member")
     with pytest.raises(SystemExit) as stopped:

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { diagnoseATable } from "./capacity.mjs";
-import { ask, audit, page, say, session, shot, url } from "./person.mjs";
+import { ask, audit, expectRefusals, page, say, session, shot, url } from "./person.mjs";
 import { workWithATable } from "./tables.mjs";
 
 const leaderOf = (partition) => page.locator(`[data-partition="${partition}"] .leader`);
@@ -78,6 +78,16 @@ async function breakByKeyboard() {
   say(`cut off and healed ${zone}`);
 }
 
+// On Linux the router needs no token, so only a wrong one shows that the page has sent it.
+async function followALinkWithAToken() {
+  expectRefusals(401);
+  await page.goto(`${url}#fault-token=wrong`);
+  await page.waitForURL(url);
+  await page.getByRole("button", { name: "Heal all" }).click();
+  await page.getByText("Authentication failed").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
+}
+
 async function browseItems() {
   await page.getByRole("link", { name: "Data" }).click();
   await page.getByRole("link", { name: "Music" }).click();
@@ -126,4 +136,4 @@ async function lookOnAPhoneInTheDark() {
   say("narrow and dark");
 }
 
-await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, lookOnAPhoneInTheDark);
+await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, followALinkWithAToken, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, lookOnAPhoneInTheDark);
