@@ -149,8 +149,10 @@ def show_trigger(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as
     row = operator.find(trigger)
     with suppress(LookupError):
         function = operator.names.function(row["function"])
+        # Before 2.14, pydantic ignores `exclude` for this model.
+        row |= {key: value for key, value in function.model_dump().items() if key != "name"}
         # The values of variables may be secrets.
-        row |= function.model_dump(exclude={"name"}) | {"env": sorted(function.env)}
+        row["env"] = sorted(function.env)
     if as_json:
         typer.echo(json.dumps(row, indent=2))
         return
