@@ -64,7 +64,7 @@ def python_finding(version: tuple[int, ...], optimised: bool) -> Finding:
         return warning(
             "python",
             f"{text} was built without profile-guided optimisation, which makes Trizone about a sixth slower",
-            "make clean setup PYTHON=/usr/bin/python3 (distribution packages are built with this optimisation)",
+            "use the Python of a Linux distribution, Homebrew or python.org: make clean setup PYTHON=/path/to/python3",
         )
     return good("python", f"{text}, built with profile-guided optimisation")
 
