@@ -13,11 +13,11 @@ import selectors
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from io import FileIO
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -153,18 +153,18 @@ def start(
     """
     if held:
         command = [*_GATE, *command]
-    # In a session of its own, it does not get the terminal's Ctrl-C, so the supervisor can stop the processes in order.
-    popen: Callable[..., subprocess.Popen[bytes]]
-    popen = TiedProcess if die_with_parent else partial(subprocess.Popen[bytes], start_new_session=True)
     with open_log(log_path) as log:
-        return popen(
-            command,
-            stdin=subprocess.PIPE if held else subprocess.DEVNULL,
-            stdout=log,
-            stderr=subprocess.STDOUT,
-            pass_fds=pass_fds,
-            env={**os.environ, **(environment or {}), "PYTHONUNBUFFERED": "1"},
-        )
+        options: dict[str, Any] = {
+            "stdin": subprocess.PIPE if held else subprocess.DEVNULL,
+            "stdout": log,
+            "stderr": subprocess.STDOUT,
+            "pass_fds": pass_fds,
+            "env": {**os.environ, **(environment or {}), "PYTHONUNBUFFERED": "1"},
+        }
+        if die_with_parent:
+            return TiedProcess(command, **options)
+        # A Ctrl-C in the terminal reaches only the supervisor, which stops the processes in order.
+        return subprocess.Popen(command, start_new_session=True, **options)
 
 
 def open_log(path: Path) -> FileIO:
