@@ -1,9 +1,9 @@
 """Reads one item with and without the DAX cache, and shows a stale read after a write that bypassed the cache.
 
-It needs a cluster started with `trizone up --dax`, and AWS's DAX client, which `make up` does not install:
+It needs a cluster started with `trizone up --dax`, and AWS's DAX client:
 
-    .venv/bin/python -m pip install amazon-dax-client
-    .venv/bin/python examples/cached_reads.py [--endpoint http://127.0.0.1:8000]
+    python -m pip install amazon-dax-client
+    python examples/cached_reads.py [--endpoint http://127.0.0.1:8000]
 
 For a secure cluster, run `eval "$(trizone env)"` first. The example creates a table and deletes it at the end.
 """

@@ -3,7 +3,7 @@
 Use it to salvage data when most replicas are lost (docs/guides/operating.md), or to migrate to a new cluster. Reads are
 eventually consistent, so one live node out of three is enough. Writes that did not reach that node are not copied.
 
-    .venv/bin/python examples/copy_tables.py http://127.0.0.1:8000 http://127.0.0.1:8001
+    python examples/copy_tables.py http://127.0.0.1:8000 http://127.0.0.1:8001
 """
 
 from __future__ import annotations

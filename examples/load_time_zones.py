@@ -1,13 +1,13 @@
 """Loads a real data set into a table with boto3, and then reads, updates and deletes items.
 
-Run it against a cluster started with `make up`. It uses nothing from this repository except the data file, so it
+Run it against a cluster started with `trizone up`. It uses nothing from this repository except the data file, so it
 behaves like any other program that uses an AWS SDK.
 
 time_zones.csv lists the UTC offsets of 312 time zones from 2015 to 2030, with the second at which each takes effect. It
 includes scheduled future changes. make_time_zones.py generated it from release 2025b of the IANA time zone database,
 which is in the public domain.
 
-    .venv/bin/python examples/load_time_zones.py [--endpoint http://127.0.0.1:8000] [--keep]
+    python examples/load_time_zones.py [--endpoint http://127.0.0.1:8000] [--keep]
 
 The exit status is 0 if every response was correct, and 1 otherwise.
 """
@@ -212,7 +212,7 @@ def main() -> int:
             print(error, file=sys.stderr)
         return 1
     except BotoCoreError as error:
-        print(f"{error}\nIs the cluster running? Start it with: make up", file=sys.stderr)
+        print(f"{error}\nIs the cluster running? Start it with: trizone up", file=sys.stderr)
         return 1
     tour.summary()
     return 1 if tour.failures else 0

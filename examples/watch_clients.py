@@ -4,7 +4,7 @@ Run it against a cluster while you inject faults (docs/guides/lose_an_az.md). It
 it behaves like any other program that uses an AWS SDK. The client never retries, so an increment that is counted twice
 indicates a bug in the cluster.
 
-    .venv/bin/python examples/watch_clients.py az-a=http://127.0.0.1:8000 az-b=http://127.0.0.1:8001
+    python examples/watch_clients.py az-a=http://127.0.0.1:8000 az-b=http://127.0.0.1:8001
 
 Press Ctrl-C to stop. The program then reads every counter and compares it with the acknowledged increments. The exit
 status is 0 if each of them was applied exactly once, and 1 otherwise.

@@ -17,6 +17,7 @@ from typing import ClassVar
 
 import psutil
 from page_steps import (
+    PROJECT_TERMINAL,
     Commands,
     Interrupt,
     PageFault,
@@ -85,6 +86,8 @@ class Reader:
     def __init__(self, folder: Path, is_over: threading.Event, variables: Mapping[str, str]) -> None:
         """Once `is_over`, the reader stops before the next step. `variables` are added to its clean environment."""
         self._folder = folder / "trizone"
+        self._project = folder / "project"
+        self._project.mkdir()
         self._is_over = is_over
         self._ports = Ports(folder)
         self._terminals: dict[str, Terminal] = {}
@@ -92,13 +95,13 @@ class Reader:
         home.mkdir()
         self._environment = {
             "HOME": str(home),
-            "PATH": "/usr/local/bin:/usr/bin:/bin",
+            # Stands in for what the pages have the reader install: trizone, aws, and a Python with boto3 and pytest.
+            "PATH": f"{Path(sys.prefix) / 'bin'}:/usr/local/bin:/usr/bin:/bin",
             "LANG": "C.UTF-8",
             # Plain text, as wide as the terminal: without a type of terminal rich does not ask for its size.
             "TERM": "dumb",
             "COLUMNS": str(COLUMNS),
             "LINES": str(ROWS),
-            "VIRTUAL_ENV_DISABLE_PROMPT": "1",
             **variables,
         }
         self._clone()
@@ -130,7 +133,8 @@ class Reader:
                     raise PageFault(f"{step.line}: stopped here, for the tests are over")
                 match step:
                     case SavedFile():
-                        (self._folder / step.name).write_text(self._ports.to_free(step.text), encoding="utf-8")
+                        file = self._directory_of(step.terminal) / step.name
+                        file.write_text(self._ports.to_free(step.text), encoding="utf-8")
                     case Interrupt():
                         self._interrupt(step)
                     case Watch():
@@ -140,9 +144,12 @@ class Reader:
         except PageFault as fault:
             raise PageFault(f"{page}:{fault}") from None
 
+    def _directory_of(self, terminal: str) -> Path:
+        return self._project if terminal == PROJECT_TERMINAL else self._folder
+
     def _terminal(self, name: str) -> Terminal:
         if name not in self._terminals:
-            self._terminals[name] = Terminal(self._folder, self._environment)
+            self._terminals[name] = Terminal(self._directory_of(name), self._environment)
         return self._terminals[name]
 
     def _interrupt(self, step: Interrupt) -> None:
@@ -200,7 +207,7 @@ class Reader:
     def leave(self) -> list[str]:
         """Close all terminals and end what still runs; what that was."""
         sessions = {terminal.session for terminal in self._terminals.values()}
-        left = {process.pid: process for process in processes_below(self._folder)}
+        left = {process.pid: process for place in (self._folder, self._project) for process in processes_below(place)}
         for process in psutil.process_iter(["pid"]):
             if process.pid not in sessions and _session_of(process.pid) in sessions:
                 left[process.pid] = process

@@ -10,6 +10,7 @@ The conventions, invisible or plain to a reader:
 | a block ```` ```sh ```` | lines for the page's terminal, each of which must succeed |
 | `# exit status 254` at the end of a command | it must end so |
 | ```` ```sh terminal=2 ```` | for another terminal: the text says so |
+| `terminal=project` on commands or a saved file | in the reader's own project, an empty directory, not in the clone |
 | ```` ```sh stays ```` | the last command stays in the foreground; the output shown says when it is ready |
 | ```` ```text ```` after it | the whole output; `...` stands for what varies, alone on a line for any lines |
 | ```` ```text terminal=2 ```` | what the reader sees sooner or later in that terminal, where a command stays |
@@ -35,6 +36,7 @@ NOT_RUN = "Not run by the tests: "
 # Stands for what varies; alone on a line, for any lines.
 ANY = "..."
 FIRST_TERMINAL = "1"
+PROJECT_TERMINAL = "project"
 
 
 class PageFault(Exception):
@@ -83,9 +85,10 @@ class Watch:
 
 @dataclass(frozen=True, slots=True)
 class SavedFile:
-    """A file that the reader makes."""
+    """A file that the reader makes in the directory of a terminal."""
 
     line: int
+    terminal: str
     name: str
     text: str
 
@@ -112,17 +115,18 @@ def _is_output(block: Block) -> bool:
 def _steps(block: Block, shown: tuple[str, ...] | None) -> list[Step]:
     if block.language in SHOWN:
         return [] if _is_output(block) else [Watch(block.line, block.options["terminal"], block.lines)]
+    terminal = block.options.get("terminal", FIRST_TERMINAL)
     if block.language in SHELL:
         stays = "stays" in block.options
         if stays and not shown:
             raise PageFault(f"{block.line}: nothing is shown that tells when the command is ready")
-        return [Commands(block.line, block.options.get("terminal", FIRST_TERMINAL), block.lines, shown, stays)]
+        return [Commands(block.line, terminal, block.lines, shown, stays)]
     name = FILE_NAME.match(block.lines[0]) if block.lines else None
     if name is None:
         if block.language in PROGRAMS:
             raise PageFault(f"{block.line}: a program without a file name, and without a reason why it is not run")
         return []
-    return [SavedFile(block.line, name["name"], "\n".join(block.lines) + "\n")]
+    return [SavedFile(block.line, terminal, name["name"], "\n".join(block.lines) + "\n")]
 
 
 def _blocks_and_interrupts(text: str) -> list[Block | Interrupt]:

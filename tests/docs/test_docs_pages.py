@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 # Each line is one reader, in a clone of its own: a page after another goes on where that one ended.
 READERS = [
     ("README.md", "docs/guides/quickstart.md"),
-    ("docs/guides/lose_an_az.md", "docs/guides/scaling.md", "docs/guides/splits.md"),
+    ("docs/guides/lose_an_az.md", "docs/guides/scaling.md", "docs/guides/splits.md", "docs/guides/regions.md"),
     ("docs/guides/streams.md", "docs/guides/backups.md", "docs/guides/import.md", "docs/guides/cloudwatch.md"),
     ("docs/guides/operating.md", "docs/guides/encryption.md", "docs/guides/capacity.md"),
     ("docs/guides/monitoring.md", "docs/guides/breaking.md", "docs/guides/containers.md"),

@@ -45,7 +45,7 @@ def sources() -> str:
 @cache
 def plugin_names() -> frozenset[str]:
     """The pytest plugin's fixture and options, which look like metrics."""
-    text = "\n".join(path.read_text() for path in (ROOT / "trizone_server" / "testing").glob("*.py"))
+    text = "\n".join(path.read_text() for path in (ROOT / "plugins" / "pytest").rglob("*.py"))
     return frozenset(re.findall(r"\btrizone_\w+", text))
 
 

@@ -42,3 +42,12 @@ def test_ctrl_c_ends_what_stays_and_the_terminal_goes_on(tmp_path: Path) -> None
     )
     with a_reader(tmp_path) as reader:
         reader.follow(str(page))
+
+
+def test_the_project_of_a_reader_has_only_what_the_page_saves_there(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text(
+        "```python terminal=project\n# mine.py\n```\n\n```sh terminal=project\nls -A\n```\n\n```text\nmine.py\n```\n"
+    )
+    with a_reader(tmp_path) as reader:
+        reader.follow(str(page))

@@ -52,7 +52,7 @@ docker compose up
 def test_a_page_is_read_as_the_steps_of_its_reader() -> None:
     assert steps_of(PAGE) == [
         Commands(4, "1", ("echo one \\", "    two   # exit status 3"), ("one two",), False),
-        SavedFile(13, "song.py", "# song.py\nprint(1)\n"),
+        SavedFile(13, "1", "song.py", "# song.py\nprint(1)\n"),
         Commands(18, "2", ("sleep 100",), ("...",), True),
         Watch(26, "2", ("ready",)),
         Interrupt(31, "2"),

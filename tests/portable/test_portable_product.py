@@ -101,7 +101,6 @@ def test_the_fixed_example_passes(mac, tmp_path):
 def test_the_commands_of_the_readme_work(mac, tmp_path):
     with a_reader(tmp_path, variables=mac.variables) as reader:
         reader.follow("README.md")
-        # It continues with the README's cluster, and stops it.
         reader.follow("docs/guides/quickstart.md")
     assert {"node", "router"} <= mac.started_modules()
 

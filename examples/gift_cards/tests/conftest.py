@@ -1,4 +1,4 @@
-"""The application under test. The `trizone_cluster` fixture comes with the trizone-server package."""
+"""The application under test. The `trizone_cluster` fixture comes with the pytest-trizone package."""
 
 import pytest
 from gift_cards import GiftCards

@@ -1,0 +1,41 @@
+"""The README stays short, and the pages describe only ways of installing that work in a user's project."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.unit
+
+ROOT = Path(__file__).parents[2]
+README_LINES_MAX = 120
+PAGES = [
+    *(ROOT / name for name in ("README.md", "client/README.md", "docs/README.md", "docs/troubleshooting.md")),
+    *ROOT.glob("docs/guides/*.md"),
+    *ROOT.glob("docs/reference/*.md"),
+    *ROOT.glob("examples/*.py"),
+    *ROOT.glob("examples/*/README.md"),
+    *ROOT.glob("plugins/*/README.md"),
+]
+
+
+def lines_with(pattern: str) -> list[str]:
+    texts = {page.relative_to(ROOT): page.read_text(encoding="utf-8") for page in PAGES}
+    return [f"{page}: {found}" for page, text in texts.items() for found in re.findall(pattern, text, re.MULTILINE)]
+
+
+def test_the_readme_is_short() -> None:
+    assert len((ROOT / "README.md").read_text(encoding="utf-8").splitlines()) <= README_LINES_MAX
+
+
+def test_no_page_runs_a_command_from_the_environment_of_a_clone() -> None:
+    """Its editable install shadows a user's packages, such as `services` and `cli`."""
+    assert lines_with(r"^ *(?:\. |source )?\.venv/bin/.*") == []
+
+
+def test_no_page_installs_trizone_by_a_bare_name() -> None:
+    """It is in no registry, so the name could be somebody else's package."""
+    name = r"(?:pytest-trizone|trizone(?:-server|-test)?)"
+    assert lines_with(rf"(?:pipx?|npm|uv|uv tool) (?:install|add) (?:[^\s`#]+ )*?{name}(?=[\s`]|$)") == []
