@@ -361,6 +361,7 @@ ctypes.CDLL(None).syscall({"x86_64": 60, "aarch64": 93}[platform.machine()], 0)
 """
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="uses a Linux system call and /proc")
 def test_a_zombie_with_a_living_thread_has_not_ended() -> None:
     child = subprocess.Popen(
         [sys.executable, "-c", FIRST_THREAD_ENDS], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
