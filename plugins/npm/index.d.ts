@@ -1,0 +1,97 @@
+/// <reference lib="esnext.disposable" />
+
+/** Paths are relative to the project's root. */
+export interface Options {
+  /** Files or directories with the tables and items that each test starts with. */
+  seed?: string | string[];
+  /** The region of the seed, and of clients that name none. */
+  region?: string;
+  /** Two to eight regions, each of which gets a cluster of its own. */
+  regions?: string[];
+  partitions?: number;
+  durability?: "sync" | "os";
+  dax?: boolean;
+  /** Turns on TLS, signature checks and encryption. */
+  secure?: boolean;
+  /** A cluster.yaml with further settings. */
+  config?: string;
+  /** The control URL of a running cluster. Default: TRIZONE_CONNECT. */
+  connect?: string;
+  /** That cluster's routers, if their ports are mapped. Default: TRIZONE_CONNECT_ENDPOINTS. */
+  connectEndpoints?: string | string[];
+  /** Whether tables are deleted before each test (the default), or only before each file. */
+  reset?: "test" | "file";
+}
+
+/** In force until it is healed or disposed of, or the test ends. */
+export interface Fault extends AsyncDisposable {
+  /** The node, zone, region or table. That of `failoverAfterWrite` is empty until the fault is healed. */
+  readonly target: string;
+  /** Ends the fault, and waits until the cluster has recovered. */
+  heal(): Promise<void>;
+}
+
+type Scope = { table?: string; region?: string };
+
+/** A fault is in force on every process when its promise resolves. */
+export interface Cluster {
+  readonly region: string;
+  readonly regions: string[];
+  readonly nodes: string[];
+  readonly zones: string[];
+  readonly dataDirectory: string;
+  readonly endpoint: string;
+  endpointFor(region: string): string;
+  /** The argument for a client of the AWS SDK. */
+  clientConfig(region?: string): {
+    endpoint: string;
+    region: string;
+    credentials: { accessKeyId: string; secretAccessKey: string };
+  };
+
+  /** Kills a node such as `n2`, or the router `r1`. Healing restarts it. */
+  kill(node: string, region?: string): Promise<Fault>;
+  /** Kills the leader, and waits for a new one. */
+  killLeader(region?: string): Promise<Fault>;
+  /** Applies the next write, but loses its response. Disposing of it fails if nothing was written. */
+  failoverAfterWrite(): Promise<Fault>;
+  cutZone(zone: string, region?: string): Promise<Fault>;
+  /** Stops the replication of global tables to and from a region. */
+  cutRegion(region: string): Promise<Fault>;
+  /** Kills every process of a region. Requires the option `regions`. */
+  loseRegion(region: string): Promise<Fault>;
+  /** Refuses requests beyond the capacity. The table starts with `left` units, and gains none if `frozen`. */
+  throttle(options?: Scope & { left?: number; frozen?: boolean; index?: string }): Promise<Fault>;
+  /** Hides new writes from eventually consistent reads. */
+  staleReads(seconds?: number): Promise<Fault>;
+  delayIndexes(seconds?: number): Promise<Fault>;
+  delayStreams(seconds?: number): Promise<Fault>;
+
+  leader(region?: string): Promise<string>;
+  /** Starts a process that is down, or all of them. */
+  restart(node?: string, region?: string): Promise<void>;
+  /** Splits a partition, and returns the number of the new one. */
+  split(options?: Scope & { partition?: number; key?: string | number | bigint | Uint8Array }): Promise<number>;
+  /** Deletes the items whose time to live has passed, and returns their number. */
+  expireItems(): Promise<number>;
+  /** Waits until all writes have reached the replicas, indexes and regions. */
+  settle(): Promise<void>;
+  /** Ends all faults that these methods have injected. */
+  heal(): Promise<void>;
+  /** Also ends the faults of the `trizone` command. */
+  repair(): Promise<void>;
+  /** Deletes all tables, and loads this seed or else the configured one. */
+  reset(seed?: string | string[]): Promise<void>;
+  knowsKey(accessKey: string, token?: string): Promise<boolean>;
+}
+
+/** The cluster of this worker. */
+export const cluster: Cluster;
+
+export class TrizoneError extends Error {
+  /** What went wrong. `message` also contains the hint. */
+  readonly error: string;
+  readonly hint: string;
+  /** The control API's HTTP status, or 0 if there was no response. */
+  readonly status: number;
+}

@@ -1,0 +1,72 @@
+// Validates the options, and completes them from the environment. Errors never quote a value, which may be a secret.
+
+const path = require("node:path");
+const { TrizoneError } = require("./errors.js");
+
+/** @typedef {import("../index").Options} Options */
+/** @typedef {ReturnType<typeof settingsOf>} Settings */
+/** @typedef {[string, (value: any) => boolean]} Rule */
+
+/** @param {unknown} value */
+const isText = (value) => typeof value === "string" && value !== "";
+/** @param {unknown} value */
+const isTexts = (value) => isText(value) || (Array.isArray(value) && value.every(isText));
+/** @param {unknown} value */
+const isRegion = (value) => typeof value === "string" && /^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/i.test(value);
+
+/** @type {Record<string, Rule>} */
+const RULES = {
+  seed: ["a path or a list of paths", isTexts],
+  region: ["a region name", isRegion],
+  regions: ["a list of at least two region names", (v) => Array.isArray(v) && v.length > 1 && v.every(isRegion)],
+  partitions: ["a whole number of at least 1", (v) => Number.isInteger(v) && v >= 1],
+  durability: ['"sync" or "os"', (v) => v === "sync" || v === "os"],
+  dax: ["true or false", (v) => typeof v === "boolean"],
+  secure: ["true or false", (v) => typeof v === "boolean"],
+  config: ["a path", isText],
+  connect: ["a URL", isText],
+  connectEndpoints: ["a URL or a list of URLs", isTexts],
+  reset: ['"test" or "file"', (v) => v === "test" || v === "file"],
+};
+
+/** @param {Options} options */
+function checkOptions(options) {
+  const hint = `the options are ${Object.keys(RULES).join(", ")}`;
+  if (typeof options !== "object" || !options || Array.isArray(options)) {
+    throw new TrizoneError("the options must be an object", hint);
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(RULES, name)) throw new TrizoneError(`unknown option ${name}`, hint);
+    const [expected, isValid] = RULES[name];
+    if (value !== undefined && !isValid(value)) throw new TrizoneError(`the option ${name} must be ${expected}`);
+  }
+  if (options.region && options.regions && !options.regions.includes(options.region)) {
+    throw new TrizoneError(`the option region must be one of regions (${options.regions.join(", ")})`);
+  }
+}
+
+/** @param {Options} options @param {string} root @param {NodeJS.ProcessEnv} env */
+function settingsOf(options, root, env) {
+  checkOptions(options);
+  const { seed, partitions, durability, dax, secure, config, reset = "test" } = options;
+  const connect = options.connect ?? env.TRIZONE_CONNECT;
+  const listed = options.connectEndpoints ?? env.TRIZONE_CONNECT_ENDPOINTS ?? "";
+  const endpoints = String(listed).match(/[^\s,]+/g) ?? undefined;
+  if (connect && config) {
+    throw new TrizoneError("the option config cannot change a running cluster", "start that cluster with the file");
+  }
+  if (endpoints && !connect) {
+    throw new TrizoneError("connectEndpoints and TRIZONE_CONNECT_ENDPOINTS need connect or TRIZONE_CONNECT");
+  }
+  const region = options.region ?? options.regions?.[0] ?? (env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined);
+  // A cluster loads its seed into its first region.
+  const regions = options.regions && [region, ...options.regions.filter((name) => name !== region)];
+  const needs = { regions, partitions, durability, dax, secure };
+  const flags = Object.entries({ ...needs, config: config && path.resolve(root, config) })
+    .filter(([, value]) => value)
+    .map(([name, value]) => (value === true ? `--${name}` : `--${name}=${value}`));
+  const caFiles = [env.AWS_CA_BUNDLE, env.NODE_EXTRA_CA_CERTS];
+  return { root, seed, reset, connect, endpoints, region, needs, flags, caFile: caFiles.find(Boolean) };
+}
+
+module.exports = { checkOptions, settingsOf };

@@ -1,0 +1,135 @@
+// One test file's use of a cluster: what happens before its imports, around each test, and at its end.
+
+const path = require("node:path");
+const { Control } = require("./control.js");
+const { TrizoneError } = require("./errors.js");
+const { forward, setEnvironment, trust } = require("./redirect.js");
+const { readSeed } = require("./seed.js");
+
+/**
+ * @typedef {object} Description
+ * @property {string} cluster_id
+ * @property {string} region
+ * @property {Record<string, string[]>} endpoints
+ * @property {Record<string, string>} zones
+ * @property {string} data_directory
+ * @property {Record<string, string | null>} environment
+ */
+
+class Session {
+  /** Whether a fault may be in force. */
+  hasFaults = false;
+  control = /** @type {InstanceType<typeof Control>} */ ({});
+  description = /** @type {Description} */ ({});
+  /** @type {(() => void)[]} */
+  #undo = [];
+  #unlock = () => {};
+  /** @type {Promise<object[]> | undefined} */
+  #upload;
+  #settings;
+  #address;
+  #environments;
+
+  /**
+   * @param {import("./options.js").Settings} settings
+   * @param {(flags: string[], isBroken: boolean) => Promise<import("./server.js").Address>} address of an own cluster
+   * @param {NodeJS.ProcessEnv[]} environments
+   */
+  constructor(settings, address, environments) {
+    this.#settings = settings;
+    this.#address = address;
+    this.#environments = environments;
+  }
+
+  async open() {
+    try {
+      await this.#attach(false).then(() => this.reset(), (error) => this.#replace(error));
+      if (!this.#settings.connect) return;
+      const { endpoints, cluster_id, region } = this.description;
+      await this.control.checkEndpoint((endpoints[region] ?? endpoints[""])[0], cluster_id);
+    } catch (error) {
+      this.restore();
+      throw error;
+    }
+  }
+
+  /** @param {boolean | undefined} isConcurrent */
+  async beforeTest(isConcurrent) {
+    if (this.#settings.reset === "file") return;
+    if (isConcurrent) {
+      throw new TrizoneError("concurrent tests would delete each other's tables", 'set the option reset to "file"');
+    }
+    await this.reset();
+  }
+
+  /** @param {boolean | undefined} isConcurrent */
+  async afterTest(isConcurrent) {
+    if (!this.hasFaults || isConcurrent) return;
+    await this.control.call("heal").catch((error) => {
+      // Otherwise, the next reset repairs or replaces the cluster.
+      if (this.#settings.reset === "file") throw error;
+    });
+    this.hasFaults = false;
+  }
+
+  /** Leaves a running cluster without faults for its next user. */
+  async close() {
+    await Promise.resolve(this.#settings.connect && this.control.call("repair")).finally(this.#unlock);
+  }
+
+  /** Undoes all changes to this process. */
+  restore() {
+    this.#unlock();
+    for (const undo of this.#undo.splice(0).reverse()) undo();
+  }
+
+  /** @param {string | string[]} [seed] */
+  async reset(seed) {
+    await this.#load(seed).catch((error) => this.#replace(error, seed));
+  }
+
+  /** @param {string | string[]} [other] a seed that replaces the one in the options */
+  async #load(other) {
+    const { root, seed: configured, connect } = this.#settings;
+    const given = other ?? configured;
+    const paths = given === undefined ? undefined : [given].flat().map((file) => path.resolve(root, file));
+    const seed = paths && connect ? await (other ? readSeed(paths) : (this.#upload ??= readSeed(paths))) : paths;
+    await this.control.call("reset", { seed, region: this.description.region });
+    this.hasFaults = false;
+  }
+
+  /** Replaces an own cluster that is beyond repair. @param {any} error @param {string | string[]} [seed] */
+  async #replace(error, seed) {
+    const isBroken = this.control.origin && error instanceof TrizoneError && [0, 503].includes(error.status);
+    if (this.#settings.connect || !isBroken) throw error;
+    const previous = this.#routers();
+    await this.#attach(true);
+    await Promise.all(previous.map((router, index) => forward(router, this.#routers()[index])));
+    await this.#load(seed);
+  }
+
+  /** @param {boolean} isBroken */
+  async #attach(isBroken) {
+    const { connect, caFile, flags, region, needs, endpoints } = this.#settings;
+    this.#unlock();
+    const address = connect ? { control_url: connect, ca_file: caFile } : await this.#address(flags, isBroken);
+    this.control = new Control(address.control_url, address.ca_file);
+    // An own cluster is locked too, in case a framework gives two workers the same number.
+    this.#unlock = await this.control.lock();
+    this.description = await this.control.call("describe", { region, endpoints, ...needs });
+    const variables = { ...this.description.environment };
+    if (connect) {
+      // These paths are on the cluster's machine.
+      for (const name of ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"]) variables[name] &&= caFile ?? null;
+    }
+    const hosts = this.#routers().map((router) => router.hostname);
+    for (const env of this.#environments) this.#undo.push(setEnvironment(env, variables, hosts));
+    if (this.control.ca) this.#undo.push(trust(this.control.ca));
+  }
+
+  #routers() {
+    return Object.values(this.description.endpoints ?? {}).flatMap((urls) => urls.map((url) => new URL(url)));
+  }
+}
+
+module.exports = { Session };

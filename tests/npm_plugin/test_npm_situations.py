@@ -1,0 +1,163 @@
+"""The package trizone-test with its other options, other pools, wrong input, and runs that are interrupted."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from npm_project import WAIT_S, Project, running_cluster
+
+from local.harness.waiting import wait_until
+from local.seed.files import find_files
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+
+TOOLS = pytest.mark.parametrize("tool", ["vitest", "jest"])
+
+
+@pytest.fixture(scope="module")
+def secure() -> Iterator[dict[str, str]]:
+    with running_cluster("--secure", "--seed", str(Path(__file__).parent / "project" / "seed")) as variables:
+        yield variables
+
+
+def connecting(variables: dict[str, str]) -> dict[str, str]:
+    return {"TRIZONE_CONNECT": variables["TRIZONE_CONTROL_URL"], "AWS_CA_BUNDLE": variables["AWS_CA_BUNDLE"]}
+
+
+def errors_of(project: Project, cases: list[dict[str, object]], **variables: str) -> list[str]:
+    """Why jest's environment refuses each set of options, with everything that a reporter could print of the error."""
+    code = f"""
+        const Environment = require("trizone-test/jest");
+        (async () => {{
+          for (const testEnvironmentOptions of {json.dumps(cases)}) {{
+            try {{
+              const projectConfig = {{ rootDir: ".", testEnvironmentOptions, globals: {{}}, fakeTimers: {{}} }};
+              const environment = new Environment({{ projectConfig }}, {{}});
+              await environment.setup().finally(() => environment.teardown());
+              console.log('"accepted"');
+            }} catch (error) {{
+              console.log(JSON.stringify(require("node:util").inspect(error)));
+            }}
+          }}
+        }})();
+    """
+    return [json.loads(line) for line in project.evaluate(code, **variables).splitlines()]
+
+
+@TOOLS
+def test_the_methods_work_and_a_split_cluster_is_replaced(project: Project, tool: str) -> None:
+    with socket.socket() as proxy:
+        proxy.bind(("127.0.0.1", 0))
+        variables = {"HTTP_PROXY": f"http://127.0.0.1:{proxy.getsockname()[1]}", "AWS_PROFILE": "production"}
+        assert "5 passed" in project.run(tool, "more/methods", no_proxy="inner.test", **variables)
+
+
+@TOOLS
+def test_tables_last_for_a_file_if_asked(project: Project, secure: dict[str, str], tool: str) -> None:
+    assert "4 passed" in project.run(tool, "more/file", options={"reset": "file"}, **connecting(secure))
+
+
+@TOOLS
+def test_concurrent_tests_are_not_reset(project: Project, secure: dict[str, str], tool: str) -> None:
+    output = project.run(tool, "more/file", "-t", "concurrent", status=1, **connecting(secure))
+    assert "concurrent tests would delete each other's tables" in output
+
+
+def test_secure_regions_work_in_a_thread(project: Project) -> None:
+    options = {"secure": True, "regions": ["us-east-1", "us-west-2"], "region": "us-west-2"}
+    assert "1 passed" in project.run("vitest", "--pool=threads", "more/regions", options=options)
+
+
+def test_a_vitest_worker_without_isolation_resets_in_every_file(project: Project, secure: dict[str, str]) -> None:
+    assert "5 passed" in project.run("vitest", "--no-isolate", "--maxWorkers=1", "common", **connecting(secure))
+
+
+def test_each_jest_worker_has_a_cluster(project: Project) -> None:
+    assert "5 passed" in project.run("jest", "--maxWorkers=2", "common", PARALLEL="1")
+    assert len(set(project.clusters())) == 2
+
+
+@TOOLS
+@pytest.mark.parametrize("ending", ["ctrl-c", "kill"])
+def test_an_interrupted_run_leaves_nothing(project: Project, tool: str, ending: str) -> None:
+    with project.start(tool, "more/waiting") as run:
+        [data] = wait_until(project.clusters, timeout_s=WAIT_S, what="the test to start")
+        assert project.temporary in Path(data).parents
+        if ending == "ctrl-c":
+            os.killpg(run.pid, signal.SIGINT)
+        else:
+            run.kill()
+        project.wait_until_clean()
+
+
+def test_wrong_options_are_refused_by_name(project: Project) -> None:
+    cases: dict[str, dict[str, object]] = {
+        "unknown option seeds": {"seeds": []},
+        "option seed must be": {"seed": [1]},
+        "option regions must be": {"regions": ["us-east-1"]},
+        "option region must be one of": {"region": "a", "regions": ["b", "c"]},
+        "option partitions must be": {"partitions": "2"},
+        "option reset must be": {"reset": "suite"},
+        "option config cannot": {"config": "cluster.yaml", "connect": "http://127.0.0.1:0"},
+        "need connect": {"connectEndpoints": "http://127.0.0.1:0"},
+        "missing.yaml not found": {"config": "missing.yaml"},
+    }
+    for expected, error in zip(cases, errors_of(project, list(cases.values())), strict=True):
+        assert expected in error
+    assert "unknown option seeds" in project.run("vitest", options={"seeds": []}, status=1)
+
+
+@TOOLS
+def test_without_a_server_the_error_says_how_to_get_one(project: Project, tmp_path: Path, tool: str) -> None:
+    (tmp_path / "node").symlink_to(shutil.which("node") or "node")
+    output = project.run(tool, "common/first", status=1, PATH=str(tmp_path))
+    assert all(text in output for text in ("trizone is not on the PATH", "pipx install", "TRIZONE_CONNECT="))
+
+
+def test_a_wrong_connection_is_explained_without_its_secret(project: Project, secure: dict[str, str]) -> None:
+    url, router = secure["TRIZONE_CONTROL_URL"], secure["AWS_ENDPOINT_URL"]
+    control = url.rpartition("@")[2]
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        cases: dict[str, dict[str, object]] = {
+            "is not Trizone's control API": {"connect": router.replace("//", "//key:SECRET1@")},
+            "ECONNREFUSED": {"connect": f"http://key:SECRET1@127.0.0.1:{closed.getsockname()[1]}"},
+            "must be http://HOST:PORT": {"connect": f"key:SECRET1@{control}"},
+            "root user's credentials": {"connect": f"https://key:SECRET1@{control}"},
+            "partitions = 2": {"connect": url, "partitions": 2},
+            "is not a router of the cluster": {"connect": url, "connectEndpoints": f"https://{control}"},
+            "for each router, which is 1, not 2": {"connect": url, "connectEndpoints": f"{router}, {router}"},
+            "missing.json: cannot read the seed": {"connect": url, "seed": "missing.json"},
+            "accepted": {"connect": url, "connectEndpoints": [router], "secure": True},
+        }
+        errors = errors_of(project, list(cases.values()), NODE_EXTRA_CA_CERTS=secure["AWS_CA_BUNDLE"])
+    for expected, error in zip(cases, errors, strict=True):
+        assert expected in error
+        assert "SECRET1" not in error
+        assert secure["AWS_SECRET_ACCESS_KEY"] not in error
+    assert "AWS_CA_BUNDLE must name" in errors_of(project, [{"connect": url}])[0]
+
+
+def test_without_a_seed_a_running_cluster_loads_its_own(project: Project, secure: dict[str, str]) -> None:
+    shutil.rmtree(project.path / "seed")
+    configuration = {"testEnvironment": "trizone-test/jest", "testRegex": "first.test.cjs$", "testTimeout": 60_000}
+    arguments = ("--config", json.dumps(configuration), "-t", "only the seed")
+    assert "1 passed" in project.run("jest", *arguments, **connecting(secure))
+
+
+def test_an_upload_has_the_files_that_the_server_would_read(project: Project) -> None:
+    names = ["a.JSON", "b/c.csv.gz", ".d.json", ".e/f.json", "g.txt", "h/cdk.out", "h/i.template.json", "h/tree.json"]
+    for name in [*names, "h/asset.1/package.json", "h/assembly-j/k.template.json"]:
+        (project.path / "data" / name).parent.mkdir(parents=True, exist_ok=True)
+        (project.path / "data" / name).touch()
+    code = """require("./node_modules/trizone-test/lib/seed.js").readSeed(["data"])
+        .then(([files]) => console.log(Object.keys(files).join("\\n")))"""
+    read = {str(file.path.relative_to(project.path)) for file in find_files([project.path / "data"])}
+    assert set(project.evaluate(code).split()) == read | {"data/h/cdk.out"}
