@@ -21,7 +21,7 @@ from cli.start_options import (
     TemporarySecureOption,
 )
 from local.control.access import control_variables
-from local.control.listening import control_process
+from local.control.listening import control_process, listen
 from local.start.options import FREE_PORT, StartOptions
 from local.start.running import Running
 from local.temporary.cluster import temporary_cluster
@@ -70,7 +70,10 @@ def run(
     )
     # Taken first, because libraries may add variables of their own.
     inherited = dict(os.environ)
-    with temporary_cluster(options, _only_warnings, "run") as cluster, control_process(cluster.folder, control_port):
+    with (
+        temporary_cluster(options, _only_warnings, "run") as cluster,
+        control_process(cluster.folder, listen(cluster.folder, control_port)),
+    ):
         settings = cluster.folder.first_cluster().settings()
         router = settings.routers[0]
         if not quiet:

@@ -17,7 +17,7 @@ from cli.options import DataOption, DaxOption, SecureOption
 from cli.start_options import ControlPortOption, DurabilityOption, PartitionsOption, RegionsOption, SeedOption
 from local.compiling.background import compiling, stop_compiling
 from local.control.access import control_address
-from local.control.listening import control_process, watch
+from local.control.listening import control_process, listen, watch
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
@@ -107,10 +107,14 @@ def up(
         raise CommandError("--control-port requires --temporary", hint=hint, exit_code=EXIT_USAGE)
     with (
         _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster,
-        control_process(cluster.folder, control_port, detach=detach) if temporary else nullcontext(),
+        _controlled(cluster.folder, control_port, detach=detach) if temporary else nullcontext(),
         _compiling(cluster.folder, options),
     ):
         _supervise(cluster, detach=detach)
+
+
+def _controlled(folder: ClusterFolder, port: int, *, detach: bool) -> AbstractContextManager[None]:
+    return control_process(folder, listen(folder, port), detach=detach)
 
 
 def _compiling(folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[None]:

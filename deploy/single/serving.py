@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -19,7 +20,7 @@ from deploy.single.flags import CONTROL_PORT, Launch
 from deploy.single.health import ready_file
 from deploy.single.settings import like_dynamodb_local, opened, with_file_values, with_root_key
 from local.control.access import control_address
-from local.control.listening import control_process, watch
+from local.control.listening import control_process, listen, watch
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.invocation import DATA_VARIABLE, TRIZONE
@@ -57,12 +58,12 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
     with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster, ExitStack() as stack:
         link.unlink(missing_ok=True)
         link.symlink_to(cluster.folder.path)
+        # Before the routers' ports, so that a client that has waited for those finds this one open too.
+        control = None if launch.db_path else stack.enter_context(_control_port(cluster.folder, launch, first))
         say("moving the routers to their public ports")
         clusters = _open(cluster, first, launch.options, say)
-        if launch.db_path is None:
-            is_default_free = is_free(next(iter(clusters.values())).routers[0].bind_host, CONTROL_PORT)
-            port = launch.control_port or (CONTROL_PORT if is_default_free else FREE_PORT)
-            stack.enter_context(control_process(cluster.folder, port))
+        if control is not None:
+            stack.enter_context(control_process(cluster.folder, control))
             say(f"the control API for tests is on port {control_address(cluster.folder).rpartition(':')[2]}")
         routers = [(one.scheme, router) for one in clusters.values() for router in one.routers]
         write_whole(ready, "".join(f"{scheme} {one.http_host} {one.http_port}\n" for scheme, one in routers))
@@ -73,6 +74,11 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
         finally:
             ready.unlink(missing_ok=True)
         say("stopping")
+
+
+def _control_port(folder: ClusterFolder, launch: Launch, first: RouterSettings) -> socket.socket:
+    host = first.listen_host or ("::" if has_ipv6() else "0.0.0.0")
+    return listen(folder, launch.control_port or (CONTROL_PORT if is_free(host, CONTROL_PORT) else FREE_PORT), host)
 
 
 def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) -> AbstractContextManager[Running]:

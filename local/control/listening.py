@@ -24,10 +24,10 @@ BACKLOG = 256
 USED_FILE = "used"
 
 
-def listen(folder: ClusterFolder, port: int) -> socket.socket:
-    """Listen on the first router's host, and record the address. Raises CommandError."""
+def listen(folder: ClusterFolder, port: int, host: str = "") -> socket.socket:
+    """Listen, by default on the first router's host, and record the address. Raises CommandError."""
     settings = folder.first_cluster().settings()
-    host, public = settings.routers[0].bind_host, settings.routers[0].http_host
+    host, public = host or settings.routers[0].bind_host, settings.routers[0].http_host
     if settings.security.access_file and not settings.security.certificates and not is_loopback(host):
         # The root user's secret would cross the network in clear text.
         host = public = "127.0.0.1"
@@ -45,10 +45,10 @@ def listen(folder: ClusterFolder, port: int) -> socket.socket:
 
 
 @contextmanager
-def control_process(folder: ClusterFolder, port: int, *, detach: bool = False) -> Iterator[None]:
-    """Serve the API until the block ends, or with `detach` until the cluster is deleted. Raises CommandError."""
+def control_process(folder: ClusterFolder, listener: socket.socket, *, detach: bool = False) -> Iterator[None]:
+    """Serve the API until the block ends, or with `detach` until the cluster is deleted."""
     directory = control_directory(folder)
-    with listen(folder, port) as listener:
+    with listener:
         command = module_command("local.control", str(folder.path), str(listener.fileno()))
         child = start(command, directory / "control.log", die_with_parent=not detach, pass_fds=[listener.fileno()])
     if record := identify("control", child.pid):

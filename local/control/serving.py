@@ -56,7 +56,8 @@ def reply_to(error: CommandError | Refused | Unanswered | OSError) -> Reply:
 
 @cache
 def _checked(method: str) -> Callable[..., Json | None]:
-    return validate_call(config=ConfigDict(strict=True))(getattr(Controller, method))
+    function: Callable[..., Json | None] = getattr(Controller, method)
+    return validate_call(config=ConfigDict(strict=True))(function)
 
 
 def carry_out(controller: Controller, method: str, arguments: Json) -> Reply:

@@ -33,7 +33,7 @@ ACTIONS = {
     "console", "certs create", "certs renew", "certs client", "dax flush", "dax ttl", "run", "compile",
 }  # fmt: skip
 # Their output is JSON already.
-JSON_BY_ITSELF = {"logs", "policy record"}
+JSON_BY_ITSELF = {"logs", "policy record", "test-cluster"}
 # What can be called on any running cluster and does no harm.
 HARMLESS = {
     "encryption status",

@@ -19,6 +19,7 @@ import trizone
 
 from deploy.single.health import problem
 from deploy.single.serving import READY_LINE
+from local.control.access import control_address
 from local.folder import ClusterFolder
 from local.harness.clients import client_of
 from local.harness.settings import HOST
@@ -79,7 +80,7 @@ def is_open(port: int) -> bool:
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
     with PortClaims() as claims:
-        yield free_ports(tmp_path, HOST, 3, (), claims.claim)
+        yield free_ports(tmp_path, HOST, 4, (), claims.claim)
 
 
 @pytest.mark.cluster
@@ -95,6 +96,7 @@ def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> 
             urllib.request.urlopen(endpoint, timeout=30)
         caught.value.close()
         assert ClusterFolder(link).settings().durability == "sync"
+        assert control_address(ClusterFolder(link)) == ""
     assert "refused" in problem(str(link))
     with started(tmp_path, port, "-sharedDb", "-dbPath", ".") as process:
         read_until(process, READY_LINE)
@@ -108,9 +110,10 @@ def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> 
 @pytest.mark.cluster
 @pytest.mark.fast
 def test_the_port_opens_after_the_seed_and_a_stop_deletes_the_data(tmp_path: Path, port: int) -> None:
-    with started(tmp_path, port) as process:
+    with started(tmp_path, port, f"--control-port={port + 3}") as process:
         read_until(process, "router r1 is serving")
         wait_until(lambda: is_open(port), timeout_s=60, what="the port to open")
+        assert is_open(port + 3)
         assert client_of(f"http://{HOST}:{port}", retries=True).list_tables()["TableNames"] == ["Songs"]
         assert client_of(f"http://{HOST}:{port}", region="eu-west-1").list_tables()["TableNames"] == []
         folder = ClusterFolder(tmp_path / "state" / "data")

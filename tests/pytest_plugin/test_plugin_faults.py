@@ -305,6 +305,7 @@ def test_every_dynamodb_client_reaches_the_cluster_during_a_test(shared: SharedC
         assert subprocess.check_output([sys.executable, "-c", script], text=True) == "['orders']\n"
     assert ["trizone_region = eu-west-1" in note for note in notes] == [True]
     assert (dict(os.environ), boto3.DEFAULT_SESSION) == (environment, session)
+    assert early_streams._get_credentials().access_key == "own"
     with pytest.raises(EndpointConnectionError, match=closed_port):
         early_streams.list_streams()
 

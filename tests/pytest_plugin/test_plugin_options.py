@@ -61,7 +61,7 @@ def test_an_older_pytest_knows_the_types_of_all_options(version: tuple[int | str
 
 
 def test_options_are_read_as_an_older_pytest_returns_them() -> None:
-    unset = read_options(config(partitions="", dax=[]), {})
+    unset = read_options(config(partitions=[], dax=[]), {})
     assert (unset.partitions, unset.dax) == (None, False)
     assert read_options(config(partitions="4"), {}).partitions == 4
 

@@ -58,6 +58,7 @@ ACTIONS = {
     "/api/dax-flush": "trizone:FlushDax",
     "/api/dax-ttls": "trizone:UpdateDaxTtls",
     "/api/faults": "trizone:InjectFault",
+    "/api/hold-write": "trizone:InjectFault",
     "/api/key-hash": "trizone:SplitPartition",
     "/api/keys": "trizone:DescribeHotKeys",
     "/api/links": "trizone:UpdateRegionLink",

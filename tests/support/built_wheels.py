@@ -17,7 +17,8 @@ from pathlib import Path
 from npm_packages import cache_root
 
 PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
-PINNED = ("aioboto3==15.5.0", "pytest==8.3.5", "pytest-xdist==3.6.1")
+# This aioboto3 brings botocore 1.34, the oldest that the plugin supports. The other tests use a recent one.
+PINNED = ("aioboto3==12.3.0", "pytest==8.3.5", "pytest-xdist==3.6.1")
 
 
 def build(source: str | Path, folder: Path) -> Path:

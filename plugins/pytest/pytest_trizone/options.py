@@ -79,7 +79,8 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         raise InvalidUsage(f"trizone_region: {region} is not one of trizone_regions ({', '.join(regions)})")
     if values["durability"] not in ("", "sync", "os"):
         raise InvalidUsage(f"trizone_durability must be sync or os, not {values['durability']!r}")
-    partitions = "" if values["partitions"] is None else str(values["partitions"])
+    # Before pytest 8, an option that is not set is an empty list.
+    partitions = "" if values["partitions"] in (None, []) else str(values["partitions"])
     if partitions and not (partitions.isdecimal() and int(partitions) >= 1):
         raise InvalidUsage(f"trizone_partitions must be at least 1, not {partitions}")
     connect = environment.get("TRIZONE_CONNECT") or values["connect"]

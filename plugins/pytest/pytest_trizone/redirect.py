@@ -132,9 +132,14 @@ class Redirect:
     def _choose_credentials(self, client: Any, request_context: dict[str, Any], root: Any) -> None:
         is_redirected = client.meta.service_model.service_name in SERVICES
         is_unsigned = client.meta.config.signature_version is UNSIGNED
-        if (is_redirected or (is_unsigned and self._names_cluster(client))) and not self._keeps_credentials(client):
-            # The client's own credentials may be missing, or would be refreshed by a call to AWS.
-            request_context.setdefault("signing", {})["request_credentials"] = root
+        if not is_redirected and not (is_unsigned and self._names_cluster(client)):
+            return
+        signer = client._request_signer
+        with self._lock:
+            if signer._credentials is not root and not self._keeps_credentials(client):
+                # The client's own credentials may be missing, or would be refreshed by a call to AWS.
+                self._patches.setattr(signer, "_credentials", root)
+        if signer._credentials is root:
             # Only a signature tells the cluster the region, so an unsigned client needs one too.
             request_context["auth_type"] = "v4"
 
