@@ -260,11 +260,13 @@ class Controller:
         self._apply()
         self.settle()
         for number in [number for number in self._failover_errors if fault in (None, number)]:
-            raise CommandError(f"the failover did not happen: {self._failover_errors.pop(number)}")
+            message = f"the failover did not happen: {self._failover_errors.pop(number)}"
+            raise CommandError(message, hint="heal the other faults before the write")
 
     def target(self, *, fault: int) -> Json:
         if fault not in self._targets:
-            raise CommandError(f"there is no fault {fault} since the last repair", exit_code=EXIT_USAGE)
+            hint = "use the id that the fault's method has returned"
+            raise CommandError(f"there is no fault {fault} since the last repair", hint=hint, exit_code=EXIT_USAGE)
         return {"target": self._targets[fault]}
 
     def restart(self, *, node: str | None = None, region: str | None = None) -> None:

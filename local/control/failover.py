@@ -75,7 +75,8 @@ class Failover:
                 api = self._apis.pop(router, None) or cluster.api_of(router[1])
                 state = api.post("hold-write", {"command": command, "token": cluster.folder.fault_token()})["state"]
             except Refused as error:
-                raise CommandError(f"router {router[1]} cannot hold back a write: {error}") from error
+                message = f"router {router[1]} cannot hold back a write: {error}"
+                raise CommandError(message, hint="check the logs in $TRIZONE_DATA") from error
             self._apis[router] = api
             return str(state)
         return ""

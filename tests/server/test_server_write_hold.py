@@ -1,0 +1,51 @@
+"""A router that holds back a write for the control API, driven through its admin endpoint."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from server.admin.replies import Refusal
+from server.admin.write_hold import WriteHoldBridge
+
+pytestmark = pytest.mark.unit
+
+
+def request(server, operation):
+    target = b"DynamoDB_20120810." + operation
+    return SimpleNamespace(target=target, body=b"{}", encoded=None, connection=SimpleNamespace(server=server))
+
+
+def test_one_write_runs_and_everything_leaves_in_order_on_release():
+    events = []
+    server = SimpleNamespace(hold=None, enqueue=events.append, answered=events.append)
+
+    async def scenario():
+        bridge = WriteHoldBridge(None, 30, [server], "token")
+
+        async def command(name):
+            return json.loads(await asyncio.to_thread(bridge.command, {"command": name, "token": "token"}))["state"]
+
+        assert await command("arm") == "armed"
+        read, first, second = (request(server, name) for name in (b"GetItem", b"PutItem", b"DeleteItem"))
+        assert [server.hold.holds_request(one) for one in (read, first, second)] == [False, True, True]
+        assert [await command(name) for name in ("arm", "run", "run")] == ["held", "running", "running"]
+        first.encoded = b"HTTP/1.1 500 "
+        assert [server.hold.holds_response(one) for one in (read, first)] == [False, True]
+        assert (await command("arm"), events) == ("lost", [first])
+        assert (await command("release"), events, server.hold) == ("off", [first, first, second], None)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(("own", "given"), [("token", "other"), ("token", None), ("", "")])
+def test_it_requires_the_fault_token_and_so_fault_injection(own, given):
+    async def scenario():
+        with pytest.raises(Refusal) as raised:
+            WriteHoldBridge(None, 0.01, [], own).command({"command": "arm", "token": given})
+        assert raised.value.status == 401
+
+    asyncio.run(scenario())
