@@ -18,7 +18,7 @@ import yaml
 
 from deploy.single.flags import CONTROL_PORT, Launch
 from deploy.single.health import ready_file
-from deploy.single.settings import like_dynamodb_local, opened, with_file_values, with_root_key
+from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values, with_root_key
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
 from local.errors import EXIT_USAGE, CommandError
@@ -78,7 +78,8 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
 
 def _control_port(folder: ClusterFolder, launch: Launch, first: RouterSettings) -> socket.socket:
     host = first.listen_host or ("::" if has_ipv6() else "0.0.0.0")
-    return listen(folder, launch.control_port or (CONTROL_PORT if is_free(host, CONTROL_PORT) else FREE_PORT), host)
+    count = sum(len(one.settings().routers) for one in folder.regions().values() or [folder])
+    return listen(folder, launch.control_port or default_control_port(first, count, is_free(host, CONTROL_PORT)), host)
 
 
 def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) -> AbstractContextManager[Running]:

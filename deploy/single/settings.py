@@ -7,10 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from deploy.single.flags import CONTROL_PORT
 from local.errors import CommandError
 from local.region_layout import connected, ports_of
 from local.resolve import IsFree
-from local.start.options import StartOptions
+from local.start.options import FREE_PORT, StartOptions
 from topology.dynamodb_local_settings import DynamoDbLocalSettings
 from topology.settings import ClusterSettings, RouterSettings
 
@@ -36,6 +37,13 @@ def with_root_key(settings: ClusterSettings, default: Path) -> ClusterSettings:
     """Name a root key file, unless the settings already do."""
     security = settings.security.model_copy(update={"root_key_file": settings.security.root_key_file or str(default)})
     return settings.model_copy(update={"security": security})
+
+
+def default_control_port(first: RouterSettings, router_count: int, is_unused: bool) -> int:
+    """CONTROL_PORT, unless it is in use or `opened` will move a router to it."""
+    starts = first.http_port, first.grpc_port, first.metrics_port
+    is_needed = any(start <= CONTROL_PORT < start + router_count for start in starts)
+    return CONTROL_PORT if is_unused and not is_needed else FREE_PORT
 
 
 def opened(

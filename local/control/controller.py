@@ -120,6 +120,8 @@ class Controller:
     def reset(self, *, seed: list[str | dict[str, str]] | None = None, region: RegionName | None = None) -> None:
         """Repair the clusters, delete all tables and load the seed. Nothing is changed if the seed is invalid."""
         region, uploads = self._seed_region(region), control_directory(self._folder) / "seed"
+        # `trizone reset` still needs the current seed if this one is invalid.
+        seeds.keep_only(self._remembered[0] if self._remembered else (), uploads)
         try:
             paths = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
             loaded = seeds.seed_in(paths, region)

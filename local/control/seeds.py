@@ -35,7 +35,7 @@ def _read(paths: tuple[Path, ...], region: str, _versions: tuple[tuple[Path, int
 
 
 def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -> tuple[Path, ...]:
-    """The seed's paths, after its uploads have replaced the previous ones in `directory`. Raises CommandError."""
+    """The seed's paths, after its uploads have been written below `directory`. Raises CommandError."""
     uploads = [one for one in seed if not isinstance(one, str)]
     if len(uploads) < len(seed) and not takes_paths:
         raise _refusal("this cluster does not read seeds from paths", "send the files' names and content")
@@ -43,8 +43,8 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
         raise _refusal(f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
     home = directory / sha256(json.dumps(seed).encode()).hexdigest()[:16]
     if uploads and not home.exists():
-        shutil.rmtree(directory, ignore_errors=True)
         # An upload that fails must not be taken for a complete one by the next request.
+        shutil.rmtree(directory / "partial", ignore_errors=True)
         for number, upload in enumerate(seed):
             if not isinstance(upload, str):
                 _write(upload, directory / "partial" / str(number))
@@ -54,6 +54,13 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
         for number, one in enumerate(seed)
         for path in ([Path(one)] if isinstance(one, str) else sorted((home / str(number)).iterdir()))
     )
+
+
+def keep_only(paths: Sequence[Path], directory: Path) -> None:
+    """Delete the uploads in `directory` that these paths do not belong to."""
+    for home in directory.glob("*"):
+        if not any(path.is_relative_to(home) for path in paths):
+            shutil.rmtree(home, ignore_errors=True)
 
 
 def _write(upload: Upload, directory: Path) -> None:

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from deploy.single.flags import parse, usage
-from deploy.single.settings import like_dynamodb_local, opened, with_file_values
+from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values
 from local.errors import EXIT_USAGE, CommandError
+from local.folder import SHIPPED_CONFIG, read_settings
 from local.region_layout import connected
 from local.resolve import with_ports
 from local.start.options import StartOptions
@@ -122,3 +123,12 @@ def test_only_the_http_port_must_be_available() -> None:
     assert ports(opened({"": CLOSED}, first, "::", lambda _host, port: port != 7211)[""]) == (8100, 20001, 20002)
     with pytest.raises(CommandError, match="port 8100 is not available"):
         opened({"": CLOSED}, first, "::", lambda _host, port: port != 8100)
+
+
+@pytest.mark.parametrize(
+    ("http_port", "routers", "is_unused", "expected"),
+    [(8000, 1, True, 8999), (8000, 1, False, 0), (8999, 1, True, 0), (8998, 1, True, 8999), (8998, 2, True, 0)],
+)
+def test_the_control_api_leaves_its_default_port_to_others(http_port, routers, is_unused, expected):
+    first = read_settings(SHIPPED_CONFIG).routers[0].model_copy(update={"http_port": http_port})
+    assert default_control_port(first, routers, is_unused) == expected

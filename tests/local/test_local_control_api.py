@@ -141,7 +141,7 @@ def test_an_upload_names_no_path_outside_its_directory(tmp_path, seed):
     assert {path.name for path in tmp_path.iterdir()} <= {"seed"}
 
 
-def test_only_the_latest_upload_is_kept_and_an_edited_file_is_read_again(tmp_path):
+def test_the_latest_valid_upload_is_kept_and_an_edited_file_is_read_again(tmp_path):
     def table(name):
         key = {"KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST"}
         return json.dumps(
@@ -150,6 +150,9 @@ def test_only_the_latest_upload_is_kept_and_an_edited_file_is_read_again(tmp_pat
 
     for name in ("first", "second"):
         paths = seeds.store([{"d/t.json": b64encode(table(name).encode()).decode()}], tmp_path, takes_paths=False)
+    with pytest.raises(CommandError):
+        seeds.store([{"t.json": "!!"}], tmp_path, takes_paths=False)
+    seeds.keep_only(paths, tmp_path)
     (file,) = tmp_path.rglob("t.json")
     seed = seeds.seed_in(paths, "us-east-1")
     assert seeds.seed_in(paths, "us-east-1") is seed

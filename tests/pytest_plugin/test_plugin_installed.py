@@ -111,3 +111,9 @@ def test_the_released_names_work_with_both_packages(plugin, server, tmp_path):
     command = [server / Path(sys.executable).name, "-m", "pytest", "-q", "-W", "error", "test_it.py"]
     output = run(command, tmp_path, PYTHONPATH="site")
     assert "1 passed" in output, output
+
+
+def test_the_server_alone_provides_the_types(server, tmp_path):
+    program = "from trizone_server.testing import Cluster\ndef f(cluster: Cluster) -> None: cluster.nonsense()"
+    output = run([sys.executable, "-m", "mypy", "--python-executable", server / "python", "-c", program], tmp_path)
+    assert '"Cluster" has no attribute "nonsense"' in output, output

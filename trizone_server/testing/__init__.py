@@ -9,6 +9,7 @@ from importlib import import_module
 from importlib.machinery import PathFinder
 from importlib.util import find_spec, module_from_spec
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 _NAME = "pytest_trizone"
 _SERVER = Path(__file__).parents[1]
@@ -21,7 +22,11 @@ if _NAME not in sys.modules and find_spec(_NAME) is None:
     sys.modules[_NAME] = module_from_spec(_spec)
     _spec.loader.exec_module(sys.modules[_NAME])
 
-from pytest_trizone import Cluster, Fault, TrizoneError  # noqa: E402
+if TYPE_CHECKING:
+    # Type checkers find the wheel's copy under this name, because the plugin's own imports are relative.
+    from trizone_server.pytest_trizone import Cluster, Fault, TrizoneError  # type: ignore[import-untyped]
+else:
+    from pytest_trizone import Cluster, Fault, TrizoneError
 
 for _module in ("cluster", "errors", "plugin"):
     sys.modules[f"{__name__}.{_module}"] = globals()[_module] = import_module(f"{_NAME}.{_module}")

@@ -6,8 +6,8 @@ import threading
 from importlib import import_module
 from typing import Any
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.errors import InvalidUsage
+from .addresses import Addresses
+from .errors import InvalidUsage
 
 
 def installed(module: str) -> Any:

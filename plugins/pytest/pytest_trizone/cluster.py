@@ -9,9 +9,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.control import Control
-from pytest_trizone.errors import InvalidUsage, TrizoneError
+from .addresses import Addresses
+from .control import Control
+from .errors import InvalidUsage, TrizoneError
 
 if TYPE_CHECKING:
     from typing import Self

@@ -11,7 +11,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
-from pytest_trizone.errors import InvalidUsage, TrizoneError, error_of
+from .errors import InvalidUsage, TrizoneError, error_of
 
 CONNECT_TIMEOUT_S: Final = 10.0
 # The server has shorter limits for each of its steps, with better error messages.

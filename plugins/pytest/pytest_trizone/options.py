@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 
 import pytest
 
-from pytest_trizone.errors import InvalidUsage
+from .errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
 MARKER: Final = "trizone(seed=PATHS): load these files instead of those in trizone_seed; [] loads none"

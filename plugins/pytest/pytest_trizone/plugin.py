@@ -11,9 +11,9 @@ from contextlib import closing
 
 import pytest
 
-from pytest_trizone.cluster import Cluster
-from pytest_trizone.options import MARKER, add_options, read_options, seed_paths
-from pytest_trizone.shared import SharedCluster
+from .cluster import Cluster
+from .options import MARKER, add_options, read_options, seed_paths
+from .shared import SharedCluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -23,8 +23,8 @@ from botocore.endpoint import Endpoint  # type: ignore[import-untyped]
 from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
 from botocore.session import Session  # type: ignore[import-untyped]
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.clients import installed
+from .addresses import Addresses
+from .clients import installed
 
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
 

@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.control import WHERE_IT_IS, Control, Server
-from pytest_trizone.errors import InvalidUsage, TrizoneError
-from pytest_trizone.options import Options
+from .addresses import Addresses
+from .control import WHERE_IT_IS, Control, Server
+from .errors import InvalidUsage, TrizoneError
+from .options import Options
 
 # In Base64, this still fits into a request.
 SEED_BYTES_MAX: Final = 47 << 20

@@ -17,10 +17,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.control import Control
-from pytest_trizone.errors import InvalidUsage, TrizoneError, error_of
-from pytest_trizone.options import Options
+from .addresses import Addresses
+from .control import Control
+from .errors import InvalidUsage, TrizoneError, error_of
+from .options import Options
 
 # The server has shorter limits for each of its steps, with better error messages.
 START_TIMEOUT_S: Final = 300.0

@@ -15,14 +15,14 @@ from typing import Final
 
 import pytest
 
-from pytest_trizone.addresses import Addresses
-from pytest_trizone.clients import Clients
-from pytest_trizone.cluster import Cluster
-from pytest_trizone.control import Control
-from pytest_trizone.errors import InvalidUsage, TrizoneError
-from pytest_trizone.options import Options
-from pytest_trizone.running import RunningCluster
-from pytest_trizone.server import OwnCluster
+from .addresses import Addresses
+from .clients import Clients
+from .cluster import Cluster
+from .control import Control
+from .errors import InvalidUsage, TrizoneError
+from .options import Options
+from .running import RunningCluster
+from .server import OwnCluster
 
 KEYS_CACHED_MAX: Final = 256
 
@@ -119,7 +119,7 @@ class SharedCluster:
 
 @contextmanager
 def _redirected(connection: _Connection, cluster: Cluster, note: Callable[[str], None]) -> Iterator[None]:
-    from pytest_trizone.redirect import Redirect
+    from .redirect import Redirect
 
     expected = set(cluster.regions)
 
