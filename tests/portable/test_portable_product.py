@@ -15,10 +15,9 @@ from portable_mode import TIMEOUT_S
 from local.harness.waiting import wait_until
 from local.processes import identify
 
-pytestmark = pytest.mark.cluster
-
 ROOT = Path(__file__).parents[2]
-ROTATING = pytest.mark.rotating("runtime/system", "tests/support/like_macos", "tests/support/portable_mode.py")
+COVERED = "runtime/system", "tests/support/like_macos", "tests/support/portable_mode.py", "local/temporary"
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating(*COVERED)]
 # Leaves a child whose environment is unreadable, and prints each signal that it gets. SIGTERM ends it with status 7.
 LISTENER = """
 import signal, subprocess, sys
@@ -96,7 +95,6 @@ def test_the_fixed_example_passes(mac, tmp_path):
     assert list(mac.temporary.glob("trizone-*")) == []
 
 
-@ROTATING
 @pytest.mark.timeout(600)
 def test_the_commands_of_the_readme_work(mac, tmp_path):
     with a_reader(tmp_path, variables=mac.variables) as reader:
@@ -105,7 +103,6 @@ def test_the_commands_of_the_readme_work(mac, tmp_path):
     assert {"node", "router"} <= mac.started_modules()
 
 
-@ROTATING
 def test_a_chaos_run_fills_a_disk(mac, tmp_path):
     (tmp_path / "full.yaml").write_text(DISK_FULL)
     print(mac.output_of("-m", "trizone_server", "chaos", "run", "full.yaml", "--report", "report", cwd=tmp_path))

@@ -25,7 +25,7 @@ COVERED = {
     "load/*": ("load", "cli/load"),
     "pytest_plugin/*": ("plugins/pytest", "local/control", "local/temporary"),
     "pytest_plugin/test_plugin_installed.py*": ("pyproject.toml", "trizone_server"),
-    "npm_plugin/test_npm_situations.py*": ("plugins/npm", "local/control", "tests/npm_plugin"),
+    "npm_plugin/*": ("plugins/npm", "local/control", "tests/npm_plugin"),
     "console/*": ("server/admin", "tests/console"),
     "conformance/test_conformance_secure.py*": ("access", "router/access", "tests/conformance"),
     "conformance/test_conformance_dax.py*": ("dax", "tests/conformance"),
