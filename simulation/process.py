@@ -176,8 +176,10 @@ class Process(Life):
             self.run(lambda: self._turn(callback))
 
     def _turn(self, callback: Callable[[], None]) -> None:
+        turns_before = self.machine.metrics.turns
         callback()
-        if self.is_alive:
+        # The host also schedules range reads this way. They can run while a snapshot's switch is still in the batch.
+        if self.is_alive and self.machine.metrics.turns != turns_before:
             self.machine.checks.turn_ended(self.node_id, self.host, self.machine.store)
 
     def sync_in_thread(self, _sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:

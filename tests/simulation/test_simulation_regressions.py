@@ -250,3 +250,17 @@ def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_c
     operator.finish(cluster.world)
     assert (operator.losses, operator.drains) == (0, 1)
     assert list(cluster.newest_catalog().former_nodes) == [gone[0].id]
+
+
+def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:
+    """A range read can run between a snapshot's last chunk and the turn that writes the switch to it."""
+    cluster = start_cluster()
+    cluster.settle()
+    process, checked = cluster.machines["n1"].process, []
+    # This makes the next check look at every replica.
+    cluster.checks.process_starts("n1")
+    cluster.checks.on_state = checked.append
+    process.run(lambda: process._turn(process.host._read_ranges))
+    assert checked == []
+    process.run(lambda: process._turn(process.host._turns._turn))
+    assert len(checked) == len(process.host.replicas)
