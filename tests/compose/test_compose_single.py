@@ -7,11 +7,14 @@ import os
 import secrets
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from plugin_helpers import as_a_test, options
+from pytest_trizone.shared import SharedCluster
 
 from deploy.docker import compose_command, docker, run
 from deploy.image import SINGLE, ensure_image
@@ -123,3 +126,17 @@ def test_a_seeded_service_can_be_broken_reset_and_restarted(up: Up, port: int, t
     assert len(shell(container, "ls -d /tmp/trizone-*").split()) == 1
     docker("stop", container)
     assert state_of(container)["ExitCode"] == 0
+
+
+def test_the_pytest_plugin_controls_it_through_mapped_ports(up: Up, port: int, tmp_path: Path) -> None:
+    (tmp_path / "seed.json").write_text(json.dumps(TABLE))
+    up(ports=[f"{HOST}:{port}:8000", f"{HOST}:{port + 1}:8999"])
+    connect = options(connect=f"http://{HOST}:{port + 1}", endpoints=(f"http://{HOST}:{port}",))
+    with closing(SharedCluster(connect)) as shared:
+        for _ in range(2):
+            with as_a_test(shared, [tmp_path / "seed.json"]) as cluster:
+                add = {"UpdateExpression": "ADD n :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
+                with cluster.failover_after_write():
+                    response = cluster.client.update_item(TableName="Songs", Key=KEY, ReturnValues="ALL_NEW", **add)
+                assert response["Attributes"]["n"] == {"N": "2"}
+                cluster.kill("r1")
