@@ -45,3 +45,7 @@ class Seed:
     paths: tuple[Path, ...] = ()
     # The value of AWS::Region, if a template used it. The files must be read again for another region.
     region: str = ""
+    # The environment variables that the tables depend on.
+    variables: dict[str, str] = field(default_factory=dict)
+    # The files and directories that the seed's files refer to, with their versions (local.seed.inputs).
+    references: dict[Path, tuple[int, int] | None] = field(default_factory=dict)

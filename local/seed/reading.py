@@ -5,7 +5,8 @@ Tables are read first and items second, so the order of the files does not matte
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import Any, Final
 from local.credentials import DEFAULT_REGION
 from local.seed.definitions import Definition, is_table, read_table
 from local.seed.files import SeedFile, Syntax, find_files, json_records, opened, refusal_of, syntax_of, yaml_records
+from local.seed.inputs import Inputs
 from local.seed.items import Budget, TableItems
 from local.seed.model import Seed
 from local.seed.nodes import Node, refusal
@@ -31,34 +33,40 @@ _RESPONSE_MEMBERS: Final = {"ConsumedCapacity", "ResponseMetadata", "$metadata"}
 _WRITE_REQUESTS: Final = ({"PutRequest"}, {"DeleteRequest"})
 
 
-def read_seed(paths: Sequence[Path], region: str = "", *, budget: Budget | None = None) -> Seed:
+def read_seed(
+    paths: Sequence[Path],
+    region: str = "",
+    parameters: Mapping[str, str] | None = None,
+    *,
+    environment: Mapping[str, str] = os.environ,
+    upload: Path | None = None,
+    budget: Budget | None = None,
+) -> Seed:
     """The seed in these files and directories. Raises CommandError with file, line and cause.
 
-    `region` is the value of AWS::Region in templates, by default the region of the environment.
+    `region` is the value of AWS::Region in templates, by default the region of the environment. See `Inputs`.
     """
-    reader = _SeedReader(region or environment_region() or DEFAULT_REGION, budget or Budget())
+    inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
+    reader = _SeedReader(inputs, budget or Budget())
     files = {file: syntax_of(file) for file in find_files(paths)}
     item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
+    inputs.check_parameters()
     reader.choose_default_table(item_files)
     for file in item_files:
         reader.read_items(file, files[file])
     if paths and not reader.tables:
         raise refusal(str(paths[0]), "the seed defines no table", f"add {_DEFINITIONS}")
     tables = tuple(table.table() for table in reader.tables.values())
-    return Seed(tables, tuple(path.absolute() for path in paths), reader.used_region)
+    absolute = tuple(path.absolute() for path in paths)
+    return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files)
 
 
 class _SeedReader:
-    def __init__(self, region: str, budget: Budget) -> None:
+    def __init__(self, inputs: Inputs, budget: Budget) -> None:
         self.tables: dict[str, TableItems] = {}
-        self.used_region = ""
-        self._region = region
+        self._inputs = inputs
         self._budget = budget
         self._default: TableItems | None = None
-
-    def _use_region(self) -> str:
-        self.used_region = self._region
-        return self._region
 
     def read_tables(self, file: SeedFile, syntax: Syntax) -> bool:
         """Add the tables of a file. Returns false if it is a file of items instead."""
@@ -87,7 +95,7 @@ class _SeedReader:
     def _definitions(self, record: Node) -> Iterable[Definition]:
         members = record.value if isinstance(record.value, dict) else {}
         if is_template(members):
-            return read_template(record, self._use_region)
+            return read_template(record, self._inputs)
         if is_model(members):
             return read_model(record)
         if is_table(members):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED
 from local.seed.definitions import Definition, check_names, define, region_name
+from local.seed.inputs import Inputs
 from local.seed.intrinsics import Evaluator, Unresolved
 from local.seed.model import Replicas
 from local.seed.nodes import Node
@@ -47,9 +48,9 @@ def is_template(record: dict[str, Any]) -> bool:
     return "AWSTemplateFormatVersion" in record or any(isinstance(kind, str) and "::" in kind for kind in types)
 
 
-def read_template(template: Node, region: Callable[[], str]) -> Iterator[Definition]:
-    """The tables whose conditions hold. `region` is called if they depend on the region. Raises CommandError."""
-    tables = _Tables(template, region)
+def read_template(template: Node, inputs: Inputs) -> Iterator[Definition]:
+    """The tables whose conditions hold. Raises CommandError."""
+    tables = _Tables(template, inputs)
     readers = {
         "AWS::DynamoDB::Table": tables.table,
         "AWS::DynamoDB::GlobalTable": tables.global_table,
@@ -69,10 +70,10 @@ def read_template(template: Node, region: Callable[[], str]) -> Iterator[Definit
 
 
 class _Tables:
-    def __init__(self, template: Node, region: Callable[[], str]) -> None:
-        self.values = Evaluator(template, region)
+    def __init__(self, template: Node, inputs: Inputs) -> None:
+        self.values = Evaluator(template, inputs.region)
         self._template = template
-        self._region = region
+        self._region = inputs.region
 
     def table(self, properties: Node, logical_id: str) -> Definition:
         if (source := self._at(properties, "ImportSourceSpecification")).value is not None:
