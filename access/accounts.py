@@ -16,7 +16,7 @@ from typing import Any, Final
 from access.callers import ROOT, Principal
 from access.documents import invalid_file, read_document
 from access.policy import InvalidPolicy, Kind, Policy, parse_policy
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from topology.yaml_lines import Document, Path, Problem, render_path
 
 SESSION_S_MIN: Final = 900
@@ -55,13 +55,13 @@ class Role:
 
     @property
     def arn(self) -> str:
-        return f"arn:aws:iam::{ACCOUNT_ID}:role/{self.name}"
+        return f"arn:aws:iam::{own_account()}:role/{self.name}"
 
     def session(self, name: str, session_policy: Policy | None = None, tags: Mapping[str, str] = _NO_TAGS) -> Principal:
         """A session tag replaces the role's tag of that name, whatever its case."""
         replaced = {key.lower() for key in tags}
         return Principal(
-            arn=f"arn:aws:sts::{ACCOUNT_ID}:assumed-role/{self.name}/{name}",
+            arn=f"arn:aws:sts::{own_account()}:assumed-role/{self.name}/{name}",
             user_id=f"{_unique_id('AROA', self.name)}:{name}",
             role_arn=self.arn,
             tags={key: value for key, value in self.tags.items() if key.lower() not in replaced} | dict(tags),
@@ -86,7 +86,7 @@ class Accounts:
 
 
 def user_principal(name: str, policies: tuple[Policy, ...], tags: Mapping[str, str]) -> Principal:
-    arn = f"arn:aws:iam::{ACCOUNT_ID}:user/{name}"
+    arn = f"arn:aws:iam::{own_account()}:user/{name}"
     return Principal(arn, _unique_id("AIDA", name), user_name=name, tags=tags, policies=policies)
 
 
@@ -120,7 +120,7 @@ root:
 #     Statement:
 #       - Effect: Allow
 #         Action: [dynamodb:GetItem, dynamodb:Query]
-#         Resource: arn:aws:dynamodb:*:{ACCOUNT_ID}:table/orders
+#         Resource: arn:aws:dynamodb:*:{own_account()}:table/orders
 
 # users:
 #   alice:
@@ -136,7 +136,7 @@ root:
 #       Statement:
 #         - Effect: Allow
 #           Principal:
-#             AWS: arn:aws:iam::{ACCOUNT_ID}:user/alice
+#             AWS: arn:aws:iam::{own_account()}:user/alice
 #           Action: sts:AssumeRole
 #     policies: [read-orders]
 """

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from access.callers import Need
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 
 _KEY_USE: Final = ("Encrypt", "ReEncryptFrom", "ReEncryptTo", "GenerateDataKey", "GenerateDataKeyWithoutPlaintext")
 _ALARMS: Final = ("DescribeAlarms", "PutMetricAlarm", "DeleteAlarms")
@@ -25,7 +25,7 @@ def with_aws_only_needs(needs: Iterable[Need]) -> list[Need]:
 
 
 def _companions(need: Need) -> Iterator[Need]:
-    place = f"{''.join(need.resource.split(':')[3:4])}:{ACCOUNT_ID}"
+    place = f"{''.join(need.resource.split(':')[3:4])}:{own_account()}"
     match need.action:
         case "kms:CreateGrant":
             # Only a request that gives a table its key needs a grant.

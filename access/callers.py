@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account, root_arn
 
 if TYPE_CHECKING:
     from access.policy import Policy
     from access.recording import Recording
     from access.sessions import Grant
-
-ROOT_ARN: Final = f"arn:aws:iam::{ACCOUNT_ID}:root"
 
 # Condition keys in lower case, with their values. An absent key is left out.
 Context = Mapping[str, tuple[str, ...]]
@@ -35,7 +34,7 @@ class Principal:
 
     @property
     def is_root(self) -> bool:
-        return self.arn == ROOT_ARN
+        return self is ROOT
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +66,27 @@ class Caller:
     decisions: dict[object, object] = field(default_factory=dict)
 
 
-ROOT: Final = Principal(ROOT_ARN, ACCOUNT_ID)
+class _Root(Principal):
+    """The root user. It is created before the process knows its account."""
+
+    user_name = role_arn = ""
+    tags = MappingProxyType({})
+    policies = ()
+    session_policy = None
+
+    def __init__(self) -> None:
+        pass
+
+    @property
+    def arn(self) -> str:
+        return root_arn()
+
+    @property
+    def user_id(self) -> str:
+        return own_account()
+
+
+ROOT: Final[Principal] = _Root()
 # The cluster's own jobs, and every client of a cluster without an access file. Its needs are never computed.
 UNRESTRICTED: Final = Caller(ROOT, is_checked=False)
 # A request whose signature has not been checked yet. No policy allows it anything.

@@ -8,10 +8,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from access.callers import ROOT_ARN, Context, Need, Principal
+from access.callers import Context, Need, Principal
 from access.conditions import Condition
 from access.policy import Policy, Statement
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account, root_arn
 
 # How closely a statement names the principal.
 _UNNAMED: Final = 0
@@ -90,7 +90,7 @@ def principal_key(principal: Principal, key: str) -> tuple[str, ...] | None:
         case "aws:principalarn":
             return (principal.role_arn or principal.arn,)
         case "aws:principalaccount":
-            return (ACCOUNT_ID,)
+            return (own_account(),)
         case "aws:principaltype":
             return ("Account" if principal.is_root else "AssumedRole" if principal.role_arn else "User",)
         case "aws:principalisawsservice":
@@ -169,7 +169,7 @@ class _Evaluation:
         elif "*" in named or self._principal.role_arn in named:
             closeness = _GROUP
         else:
-            closeness = _ACCOUNT if ROOT_ARN in named else _UNNAMED
+            closeness = _ACCOUNT if root_arn() in named else _UNNAMED
         if not statement.is_not_principal:
             return closeness
         # Listing the account in NotPrincipal does not exempt all of its users from a denial.
@@ -204,7 +204,7 @@ class _Evaluation:
         if values is None:
             values = self._need.context.get(key) or self._context.get(key)
         if values is None and key == "aws:resourceaccount":
-            return ("".join(self._need.resource.split(":")[4:5]) or ACCOUNT_ID,)
+            return ("".join(self._need.resource.split(":")[4:5]) or own_account(),)
         return values or ()
 
     def _not_allowed(self, policy_type: str) -> Decision:

@@ -17,7 +17,7 @@ from access.callers import Context, Need, Principal
 from access.evaluation import evaluate
 from access.patterns import Patterns, no_keys
 from access.policy import VERSION, Policy, Statement, parse_policy
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 
 Json = dict[str, Any]
 
@@ -64,7 +64,7 @@ def relocate(needs: Iterable[Need], *, account: str = "", region: str = "") -> l
         resource = need.resource
         if arn := _ARN.fullmatch(resource):
             resource = f"{arn[1]}:{arn[2] and (region or arn[2])}:{arn[3] and (account or arn[3])}:{arn[4]}"
-        owners = [key for key in _OWNER_KEYS if account and need.context.get(key) == (ACCOUNT_ID,)]
+        owners = [key for key in _OWNER_KEYS if account and need.context.get(key) == (own_account(),)]
         moved.append(replace(need, resource=resource, context={**need.context, **dict.fromkeys(owners, (account,))}))
     return moved
 

@@ -10,7 +10,7 @@ from dax.control.calls import Control, Handler, checked_description, invalid_val
 from dax.control.group_api import existing_group
 from dax.control.nodes import Replies
 from dax.control.parameters import Configuration, change_configuration, read_configuration
-from dynamo.arns import ACCOUNT_ID, cache_arn
+from dynamo.arns import cache_arn, own_account
 from dynamo.errors import DynamoError
 from services.jobs.client import Json
 from topology.addresses import split_address
@@ -46,7 +46,7 @@ def _description(settings: ClusterSettings, region: str, configuration: Configur
     optional = {
         "Description": configuration.description,
         "PreferredMaintenanceWindow": configuration.maintenance_window,
-        "IamRoleArn": dax.role and f"arn:aws:iam::{ACCOUNT_ID}:role/{dax.role}",
+        "IamRoleArn": dax.role and f"arn:aws:iam::{own_account()}:role/{dax.role}",
     }
     return {
         "ClusterName": dax.name,

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from local.errors import CommandError
 from local.seed.nodes import Node
 from runtime.spelling import did_you_mean
@@ -22,7 +22,6 @@ STEPS_MAX: Final = 500_000
 TEXT_CHARACTERS_MAX: Final = 1 << 14
 _VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
 _PSEUDO_PARAMETERS: Final = {
-    "AWS::AccountId": ACCOUNT_ID,
     "AWS::NoValue": None,
     "AWS::Partition": "aws",
     "AWS::StackName": STACK_NAME,
@@ -131,6 +130,8 @@ class Evaluator:
     def _reference(self, name: str, node: Node) -> Any:
         if name == "AWS::Region":
             return self._region()
+        if name == "AWS::AccountId":
+            return own_account()
         if name in _PSEUDO_PARAMETERS:
             return _PSEUDO_PARAMETERS[name]
         parameters = self._template["Parameters"]

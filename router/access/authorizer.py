@@ -15,7 +15,7 @@ from access.callers import UNRESTRICTED, Caller, Context, Need
 from access.evaluation import Decision, denial_message, evaluate
 from access.keys import SYMMETRIC_KEY, VIA_DYNAMODB, clock_keys, route_keys
 from access.policy import InvalidPolicy, Policy
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import own_account, table_arn
 from dynamo.errors import DynamoError, invalid_parameter, kms_refusal, service_unavailable
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.wording import reworded
@@ -286,9 +286,9 @@ class Authorizer:
             **VIA_DYNAMODB,
             **SYMMETRIC_KEY,
             "kms:viaservice": (f"dynamodb.{region}.amazonaws.com",),
-            "kms:calleraccount": (ACCOUNT_ID,),
+            "kms:calleraccount": (own_account(),),
             "kms:encryptioncontext:aws:dynamodb:tablename": (table_name,),
-            "kms:encryptioncontext:aws:dynamodb:subscriberid": (ACCOUNT_ID,),
+            "kms:encryptioncontext:aws:dynamodb:subscriberid": (own_account(),),
             "kms:encryptioncontextkeys": ("aws:dynamodb:tableName", "aws:dynamodb:subscriberId"),
         }
         if action == "kms:Decrypt":

@@ -11,7 +11,7 @@ import orjson
 
 from access.callers import Context
 from access.policy import UNREADABLE, InvalidPolicy, Policy, parse_policy
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import own_account, table_arn
 from router.access.needs import resource_tag_keys
 from router.operations.resource_policy import SETTING
 from router.operations.resources import Resource
@@ -20,7 +20,7 @@ from topology.tables import TableInfo
 
 POLICIES_CACHED_MAX: Final = 512
 _ARN: Final = re.compile(
-    rf"arn:aws:dynamodb:(?P<region>[^:]*):{ACCOUNT_ID}:table/(?P<name>[^/*]+)(?:/index/.*|/stream/(?P<label>.*))?",
+    r"arn:aws:dynamodb:(?P<region>[^:]*):(?P<account>[^:]*):table/(?P<name>[^/*]+)(?:/index/.*|/stream/(?P<label>.*))?",
     re.DOTALL,
 )
 
@@ -41,7 +41,7 @@ class Facts:
 def facts_of(copy: CatalogCopy, arn: str) -> Facts:
     """Other resources, such as backups, have neither a policy nor tags."""
     parts = _ARN.fullmatch(arn)
-    if parts is None:
+    if parts is None or parts["account"] != own_account():
         return Facts()
     if parts["label"] is None:
         table = copy.tables.find(parts["region"], parts["name"])

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from access.callers import NOBODY, Context
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import own_account, table_arn
 from dynamo.errors import validation
 from router.access import rules_items, rules_replicas
 from router.access.needs import Json, Requirement, Rule, Scope, request_tag_keys, requirements, tag_name_keys
@@ -102,7 +102,7 @@ def _get_records(scope: Scope, request: Json) -> Iterator[Requirement]:
 def _enable_kinesis(scope: Scope, request: Json) -> Iterator[Requirement]:
     yield Requirement(scope.action, scope.target(request["TableName"]).arn, uses_items=True)
     # Records are sent to the stream of that name at `kinesis.endpoint`, whatever account and partition the ARN names.
-    stream = _KINESIS_ARN.sub(rf"arn:aws:kinesis:\g<region>:{ACCOUNT_ID}:", request["StreamArn"], count=1)
+    stream = _KINESIS_ARN.sub(rf"arn:aws:kinesis:\g<region>:{own_account()}:", request["StreamArn"], count=1)
     yield Requirement("kinesis:DescribeStream", stream)
     yield Requirement("kinesis:PutRecords", stream)
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from access.callers import Caller, Context
 from access.evaluation import principal_key
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from router.access.needs import Json, Requirement
 
 _S3: Final = "arn:aws:s3:::"
@@ -21,7 +21,7 @@ _VARIABLE: Final = re.compile(r"\$\{\s*(?P<key>[^{},]*?)\s*(?:,\s*'(?P<default>[
 
 def owner_keys(bucket: Json) -> dict[str, tuple[str, ...]]:
     """A bucket belongs to the cluster's account unless the request has S3BucketOwner."""
-    return dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), (bucket.get("S3BucketOwner", ACCOUNT_ID),))
+    return dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), (bucket.get("S3BucketOwner", own_account()),))
 
 
 def reading_objects(caller: Caller, source: Json) -> Iterator[Requirement]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import own_account, table_arn
 from router.access.needs import Json, Requirement, Rule, Scope, Target
 from topology.members import replicas_of
 
@@ -76,7 +76,7 @@ def _update_table(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _global_table(scope: Scope, request: Json) -> Iterator[Requirement]:
-    yield Requirement(scope.action, f"arn:aws:dynamodb::{ACCOUNT_ID}:global-table/{request['GlobalTableName']}")
+    yield Requirement(scope.action, f"arn:aws:dynamodb::{own_account()}:global-table/{request['GlobalTableName']}")
 
 
 def _change_global_table(scope: Scope, request: Json) -> Iterator[Requirement]:

@@ -21,7 +21,7 @@ from access.policy import InvalidPolicy, Policy, parse_policy
 from access.session_tags import RequestedTags, constraint_error, read_tags
 from access.sessions import Grant, issue
 from access.signing import Credentials
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError
 from router.access.gate import Gate
 from router.access.needs import request_tag_keys, resource_tag_keys
@@ -96,7 +96,7 @@ class Sts:
                 result: Mapping[str, object] = {
                     "Arn": principal.arn,
                     "UserId": principal.user_id,
-                    "Account": ACCOUNT_ID,
+                    "Account": own_account(),
                 }
             elif action == "AssumeRole":
                 result = self._assume_role(_checked(form), caller, region)
@@ -120,7 +120,10 @@ class Sts:
         expires_ms = now_ms + duration_s * 1000
         if (gate := self._gate) is None:
             credentials = Credentials("ASIA" + "LOCAL" * 3 + "0", "local", "local")
-            user_arn, user_id = f"arn:aws:sts::{ACCOUNT_ID}:assumed-role/{name}/{session_name}", f"AROA:{session_name}"
+            user_arn, user_id = (
+                f"arn:aws:sts::{own_account()}:assumed-role/{name}/{session_name}",
+                f"AROA:{session_name}",
+            )
         else:
             accounts = gate.version.accounts
             role = _trusting(accounts.roles.get(name), needs, caller, region, now_ms)

@@ -11,12 +11,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from dynamo.arns import ACCOUNT_ID, account_of
+from dynamo.arns import account_of, own_account
 from dynamo.errors import DynamoError, invalid_parameter, resource_not_found, validation
 from router.operations.call import Call, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.streams.partitions import find_stream
-from router.operations.tables import ONE_ACCOUNT, denied, find_any
+from router.operations.tables import denied, find_any, one_account
 from topology.tables import TableInfo
 
 STREAM_SETTINGS: Final = "StreamSettings"
@@ -105,9 +105,9 @@ def check_policy_arn(arn: str) -> None:
         )
     if not kind:
         raise invalid_parameter(f"Provided Arn is not a DynamoDB resource arn: {arn}")
-    if account_of(arn) not in ("", ACCOUNT_ID):
+    if account_of(arn) not in ("", own_account()):
         raise validation(
-            f"This action is only supported by accounts that match the resource owner’s account. {ONE_ACCOUNT}"
+            f"This action is only supported by accounts that match the resource owner’s account. {one_account()}"
         )
 
 

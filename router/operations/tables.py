@@ -6,16 +6,17 @@ did; an ARN of another account never names a table of ours.
 
 from __future__ import annotations
 
-from typing import Final
-
-from dynamo.arns import ACCOUNT_ID, account_of, canonical_arn
+from dynamo.arns import account_of, canonical_arn, own_account, root_arn
 from dynamo.errors import DynamoError, kms_refusal, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services, operation_of
 from topology.tables import SYSTEM_REGION as SYSTEM_REGION
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb
 
-ONE_ACCOUNT: Final = f"Trizone has only one account: use {ACCOUNT_ID} in ARNs"
+
+def one_account() -> str:
+    """The advice for a request that names another account."""
+    return f"Trizone has only one account: use {own_account()} in ARNs, or create the cluster with --account-id"
 
 
 def split_table_name(given: str, region: str) -> tuple[str, str]:
@@ -38,12 +39,12 @@ def own_arn(call: Call, arn: str) -> str:
 
     An application that tests cross-account access must not silently reach a local resource of the same name.
     """
-    if account_of(arn) not in ("", ACCOUNT_ID):
+    if account_of(arn) not in ("", own_account()):
         action = f"dynamodb:{operation_of(call)}"
         raise DynamoError(
             "AccessDeniedException",
-            f"User: arn:aws:iam::{ACCOUNT_ID}:root is not authorized to perform: {action} on resource: {arn} "
-            f"because no resource-based policy allows the {action} action. {ONE_ACCOUNT}",
+            f"User: {root_arn()} is not authorized to perform: {action} on resource: {arn} "
+            f"because no resource-based policy allows the {action} action. {one_account()}",
         )
     return canonical_arn(arn)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from services.auto_scaling.targets import CONFIGURATION, NAMESPACE, Activity, Target
 from services.jobs.client import Json
 
 POLICY_TYPE: Final = "TargetTrackingScaling"
 _SERVICE_ROLE: Final = (
-    f"arn:aws:iam::{ACCOUNT_ID}:role/aws-service-role/dynamodb.application-autoscaling.amazonaws.com/"
+    "role/aws-service-role/dynamodb.application-autoscaling.amazonaws.com/"
     "AWSServiceRoleForApplicationAutoScaling_DynamoDBTable"
 )
 _SUSPENSIONS: Final = ("DynamicScalingInSuspended", "DynamicScalingOutSuspended", "ScheduledScalingSuspended")
@@ -25,7 +25,7 @@ def describe_target(target: Target) -> Json:
     return _identity(target) | {
         "MinCapacity": target.stored["MinimumUnits"],
         "MaxCapacity": target.stored["MaximumUnits"],
-        "RoleARN": target.stored.get("AutoScalingRoleArn", _SERVICE_ROLE),
+        "RoleARN": target.stored.get("AutoScalingRoleArn", f"arn:aws:iam::{own_account()}:{_SERVICE_ROLE}"),
         "CreationTime": target.created_ms / 1000,
         "SuspendedState": dict.fromkeys(_SUSPENSIONS, False) | target.stored.get("SuspendedState", {}),
         "ScalableTargetARN": target.arn,
@@ -34,7 +34,7 @@ def describe_target(target: Target) -> Json:
 
 def policy_arn(target: Target, policy: Json) -> str:
     return (
-        f"arn:aws:autoscaling:{target.table.region}:{ACCOUNT_ID}:scalingPolicy:{target.uuid_of(target.created_ms)}:"
+        f"arn:aws:autoscaling:{target.table.region}:{own_account()}:scalingPolicy:{target.uuid_of(target.created_ms)}:"
         f"resource/{NAMESPACE}/{target.address.resource_id}:policyName/{policy['PolicyName']}"
     )
 

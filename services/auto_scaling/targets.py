@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 from uuid import NAMESPACE_URL, UUID, uuid5
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.indexes import IndexDefinition, IndexState
 from router.operations.table_description import index_settings
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES
@@ -104,7 +104,7 @@ class Target:
 
 
 def target_arn(region: str, target_id: str) -> str:
-    return f"arn:aws:application-autoscaling:{region}:{ACCOUNT_ID}:scalable-target/{target_id}"
+    return f"arn:aws:application-autoscaling:{region}:{own_account()}:scalable-target/{target_id}"
 
 
 def parse_address(resource_id: str, dimension: str) -> Address | None:

@@ -8,7 +8,7 @@ from functools import cache, partial
 from typing import Final
 
 from access.callers import Caller, Need
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError
 from dynamo.requests.model import cloudwatch_input_shape
 from router.http import cloudwatch
@@ -84,7 +84,7 @@ async def _run(
     request = await cluster.offload(parse_request, operation, body)
     resource = "*"
     if "RuleName" in request:
-        resource = f"arn:aws:cloudwatch:{region}:{ACCOUNT_ID}:insight-rule/{request['RuleName']}"
+        resource = f"arn:aws:cloudwatch:{region}:{own_account()}:insight-rule/{request['RuleName']}"
     cluster.authorizer.require(caller, [Need(f"cloudwatch:{operation}", resource)], region)
     await cluster.confirm()
     async with turns:

@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from access.callers import Caller
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError, validation
 from services.capacity.minutes import MINUTE_S
 from services.cloudwatch.errors import invalid_next_token
@@ -43,7 +43,7 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
         stat, periods = query["MetricStat"], {}
         if reader.is_exhausted:
             response.setdefault("NextToken", token_of((number, end_ms if is_descending else window.start_ms)))
-        if number >= first and "NextToken" not in response and query.get("AccountId", ACCOUNT_ID) == ACCOUNT_ID:
+        if number >= first and "NextToken" not in response and query.get("AccountId", own_account()) == own_account():
             periods = await reader.periods(stat["Metric"], stat.get("Unit"), window)
         times_ms = sorted(periods, reverse=is_descending)
         if number == first:
@@ -69,8 +69,8 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
 def _messages_about(query: Json, level: int) -> list[Json]:
     """What Trizone cannot do for a query. An error would also fail the other queries of a dashboard."""
     reasons = {"MetricNotAvailable": why_unavailable(query["MetricStat"]["Metric"], level)}
-    if query.get("AccountId", ACCOUNT_ID) != ACCOUNT_ID:
-        reasons["MetricNotAvailable"] = f"Trizone has only one account, {ACCOUNT_ID}."
+    if query.get("AccountId", own_account()) != own_account():
+        reasons["MetricNotAvailable"] = f"Trizone has only one account, {own_account()}."
     if "${" in query.get("Label", ""):
         reasons["LabelNotExpanded"] = "Trizone does not expand dynamic labels, so LabelOptions has no effect either."
     return [{"Code": code, "Value": reason} for code, reason in reasons.items() if reason]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from access.callers import Caller
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from services.capacity.minutes import HOUR_MS
 from services.capacity.tallies import account_table
 from services.cloudwatch.errors import invalid_combination, invalid_value
@@ -60,7 +60,7 @@ async def list_metrics(cluster: Cluster, _caller: Caller, region: str, request: 
     start_ms = now_ms - (_RECENT_MS if "RecentlyActive" in request else _LISTED_MS)
     reader = MetricReader(cluster, region, start_ms, now_ms + 1)
     namespaces = [one for one in NAMESPACES if one == request.get("Namespace", one)]
-    is_ours = namespaces and request.get("OwningAccount", ACCOUNT_ID) == ACCOUNT_ID
+    is_ours = namespaces and request.get("OwningAccount", own_account()) == own_account()
     filters = request.get("Dimensions", ())
     of_resource = [one for one in filters if one["Name"] in RESOURCE_DIMENSIONS]
     resources = [
@@ -104,7 +104,7 @@ def _matches(filters: Sequence[Json], dimensions: dict[str, str]) -> bool:
 def _page(request: Json, listed: list[Json], position: tuple[str, ...] | None) -> Json:
     response: Json = {"Metrics": listed}
     if request.get("IncludeLinkedAccounts"):
-        response["OwningAccounts"] = [ACCOUNT_ID] * len(listed)
+        response["OwningAccounts"] = [own_account()] * len(listed)
     if position is not None:
         response["NextToken"] = token_of(position)
     return response

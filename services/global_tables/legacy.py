@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.requests.replica_updates import actions_of
 from router.operations.call import Call
@@ -230,7 +230,7 @@ def _description(table: TableInfo, status: str = "") -> Json:
     return {
         "GlobalTableDescription": {
             "GlobalTableName": table.name,
-            "GlobalTableArn": f"arn:aws:dynamodb::{ACCOUNT_ID}:global-table/{table.name}",
+            "GlobalTableArn": f"arn:aws:dynamodb::{own_account()}:global-table/{table.name}",
             "GlobalTableStatus": status or found,
             "CreationDateTime": group.created_at_ms / 1000,
             "ReplicationGroup": list(replicas.values()),

@@ -9,7 +9,7 @@ import re
 from functools import partial
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import own_account, table_arn
 from dynamo.errors import resource_in_use, resource_not_found, validation
 from dynamo.indexes import IndexState
 from dynamo.limits import WRITE_UNIT_BYTES
@@ -87,7 +87,7 @@ def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
     if any(index.state in (IndexState.CREATING, IndexState.BACKFILLING) for index in table.indexes):
         raise resource_in_use(f"An index of table {table.name} is being created")
     asked |= {
-        "BulkOperationArn": f"arn:aws:dynamodb:{table.region}:{ACCOUNT_ID}:bulk-operation/{job_id}",
+        "BulkOperationArn": f"arn:aws:dynamodb:{table.region}:{own_account()}:bulk-operation/{job_id}",
         "TableDetails": [{"TableName": name, "TableId": table.uuid}],
         "StartTime": claim.now_ms / 1000,
     }

@@ -13,7 +13,7 @@ from typing import Final
 import orjson
 
 from archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.records import record_json
 from services.imports.batches import Batch, Position, modified
 from services.imports.checks import Put
@@ -33,7 +33,7 @@ class Output:
     def __init__(self, cluster: Cluster, lease: Lease, bucket: ObjectStore) -> None:
         asked = lease.job.spec["asked"]
         prefix = asked["OutputS3Configuration"].get("S3KeyPrefix", "").rstrip("/")
-        self._root = f"{prefix}{'/' if prefix else ''}AWSDynamoDB/BulkOperation/{ACCOUNT_ID}:{lease.job.id}"
+        self._root = f"{prefix}{'/' if prefix else ''}AWSDynamoDB/BulkOperation/{own_account()}:{lease.job.id}"
         self._source: str = asked["InputS3Configuration"]["S3Bucket"]
         self._offload = cluster.offload
         self._lease = lease

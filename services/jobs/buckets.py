@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from archive.stores import BucketOptions
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import validation
 from services.jobs.client import Json
 from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
@@ -36,5 +36,5 @@ def bucket_options(bucket: Json) -> BucketOptions:
     owner = bucket.get("S3BucketOwner", "")
     # The cluster's own account means "the caller's bucket", and no S3 server knows that number.
     return BucketOptions(
-        "" if owner == ACCOUNT_ID else owner, _S3_ALGORITHMS[sse_algorithm(bucket)], bucket.get("S3SseKmsKeyId", "")
+        "" if owner == own_account() else owner, _S3_ALGORITHMS[sse_algorithm(bucket)], bucket.get("S3SseKmsKeyId", "")
     )

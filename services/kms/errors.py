@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import root_arn
 from services.kms.port import KmsRefused
 
 
@@ -37,7 +37,7 @@ def incorrect_key() -> KmsRefused:
 
 def reserved_for_dynamodb(arn: str) -> KmsRefused:
     message = (
-        f"User: arn:aws:iam::{ACCOUNT_ID}:root is not authorized to perform this operation on resource: {arn} "
+        f"User: {root_arn()} is not authorized to perform this operation on resource: {arn} "
         "because only DynamoDB can use or change its AWS managed key"
     )
     return KmsRefused("AccessDeniedException", message)

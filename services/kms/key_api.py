@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError
 from runtime.logs import get_logger
 from services.jobs.agreed_time import latest_time_ms
@@ -32,7 +32,7 @@ _WINDOW_DAYS_MAX: Final = 30
 
 def _metadata(key: Key) -> Json:
     metadata = {
-        "AWSAccountId": ACCOUNT_ID,
+        "AWSAccountId": own_account(),
         "KeyId": key.id,
         "Arn": key.arn,
         "CreationDate": key.created_ms / 1000,
@@ -196,7 +196,7 @@ async def list_key_rotations(cluster: Cluster, region: str, request: Json) -> Js
 async def get_key_policy(cluster: Cluster, region: str, request: Json) -> Json:
     key = await _find(cluster, region, request)
     key_requests.check_policy_name(request)
-    return {"Policy": key.policy or key_requests.DEFAULT_POLICY, "PolicyName": key_requests.POLICY_NAME}
+    return {"Policy": key.policy or key_requests.default_policy(), "PolicyName": key_requests.POLICY_NAME}
 
 
 async def put_key_policy(cluster: Cluster, region: str, request: Json) -> Json:

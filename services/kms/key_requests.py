@@ -8,7 +8,7 @@ from typing import Final
 
 import orjson
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import root_arn
 from services.jobs.client import Json
 from services.kms import errors, names
 from services.kms.port import KmsRefused
@@ -16,21 +16,6 @@ from services.kms.port import KmsRefused
 POLICY_NAME: Final = "default"
 POLICY_BYTES_MAX: Final = 32 * 1024
 TAGS_MAX: Final = 50
-DEFAULT_POLICY: Final = orjson.dumps(
-    {
-        "Version": "2012-10-17",
-        "Id": "key-default-1",
-        "Statement": [
-            {
-                "Sid": "Enable IAM User Permissions",
-                "Effect": "Allow",
-                "Principal": {"AWS": f"arn:aws:iam::{ACCOUNT_ID}:root"},
-                "Action": "kms:*",
-                "Resource": "*",
-            }
-        ],
-    }
-).decode()
 # The only value that each of these members may have; None if the member must be absent.
 _SUPPORTED: Final = {
     "KeySpec": "SYMMETRIC_DEFAULT",
@@ -41,6 +26,18 @@ _SUPPORTED: Final = {
     "CustomKeyStoreId": None,
     "XksKeyId": None,
 }
+
+
+def default_policy() -> str:
+    """The policy of a key that was created without one."""
+    statement = {
+        "Sid": "Enable IAM User Permissions",
+        "Effect": "Allow",
+        "Principal": {"AWS": root_arn()},
+        "Action": "kms:*",
+        "Resource": "*",
+    }
+    return orjson.dumps({"Version": "2012-10-17", "Id": "key-default-1", "Statement": [statement]}).decode()
 
 
 def check_key_type(request: Json) -> None:

@@ -7,7 +7,7 @@ import uuid
 from hashlib import sha256
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from services.kms.port import KmsRefused
 
 ALIAS_PREFIX: Final = "alias/"
@@ -17,11 +17,11 @@ _ARN: Final = re.compile(r"arn:aws[a-z-]*:kms:(?P<region>[a-z0-9-]{1,32}):(?P<ac
 
 
 def key_arn(region: str, key_id: str) -> str:
-    return f"arn:aws:kms:{region}:{ACCOUNT_ID}:key/{key_id}"
+    return f"arn:aws:kms:{region}:{own_account()}:key/{key_id}"
 
 
 def alias_arn(region: str, name: str) -> str:
-    return f"arn:aws:kms:{region}:{ACCOUNT_ID}:{name}"
+    return f"arn:aws:kms:{region}:{own_account()}:{name}"
 
 
 def is_alias(name: str) -> bool:
@@ -62,7 +62,7 @@ def local_name(region: str, reference: str) -> str:
         found = _parse(reference)
         if found["region"] != region:
             raise KmsRefused("NotFoundException", f"Invalid arn {found['region']}")
-        if found["account"] != ACCOUNT_ID:
+        if found["account"] != own_account():
             raise KmsRefused("NotFoundException", f"Key '{reference}' does not exist")
         name = found["resource"].removeprefix("key/")
     if not is_alias(name) and not _KEY_ID.fullmatch(name):

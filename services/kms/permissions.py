@@ -8,9 +8,9 @@ from typing import Final
 
 import orjson
 
-from access.callers import ROOT_ARN, UNRESTRICTED, Caller, Context, Need
+from access.callers import UNRESTRICTED, Caller, Context, Need
 from access.keys import SYMMETRIC_KEY, key_names
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account, root_arn
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_keys, tag_name_keys
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
@@ -75,7 +75,7 @@ def key_policy_warning(subject: str, text: str) -> str:
 
 def _is_default(statement: Json) -> bool:
     """Whether it has the effect of the default policy's only statement."""
-    account = ({"AWS": ACCOUNT_ID}, {"AWS": ROOT_ARN}, {"AWS": [ROOT_ARN]})
+    account = ({"AWS": own_account()}, {"AWS": root_arn()}, {"AWS": [root_arn()]})
     is_everything = statement.get("Action") in ("kms:*", ["kms:*"]) and not statement.get("Condition")
     return is_everything and statement.get("Effect") == "Allow" and statement.get("Principal") in account
 
@@ -159,7 +159,7 @@ class _Needs:
         return key.arn
 
     def _add(self, action: str, resource: str, keys: Context) -> None:
-        self.found.append(Need(f"kms:{action}", resource, {**keys, "kms:calleraccount": (ACCOUNT_ID,)}))
+        self.found.append(Need(f"kms:{action}", resource, {**keys, "kms:calleraccount": (own_account(),)}))
 
 
 def _text(value: object) -> str:

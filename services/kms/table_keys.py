@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from access.callers import Caller
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError, kms_refusal, service_unavailable
 from dynamo.requests.encryption import AWS_MANAGED_ALIAS, requested_key, specification_of
 from router import limits
@@ -33,7 +33,7 @@ MESSAGE_CHARACTERS_MAX: Final = 512
 
 def encryption_context(table_name: str) -> dict[str, str]:
     """The context of a table's data key."""
-    return {"aws:dynamodb:tableName": table_name, "aws:dynamodb:subscriberId": ACCOUNT_ID}
+    return {"aws:dynamodb:tableName": table_name, "aws:dynamodb:subscriberId": own_account()}
 
 
 @contextmanager

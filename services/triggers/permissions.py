@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from access.callers import UNRESTRICTED, Caller, Need
-from dynamo.arns import ACCOUNT_ID, canonical_arn
+from dynamo.arns import canonical_arn, own_account
 from dynamo.errors import DynamoError
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_name_keys
 from services.jobs.client import Json
@@ -59,7 +59,7 @@ def needs_of(operation: str, region: str, request: Json, stored: Json) -> Iterat
         functions.append(specs.function_arn(request["FunctionName"], region))
     # Whatever account, version or alias an ARN names, it means this cluster's function of that name.
     for name in dict.fromkeys(name for one in functions for name in (specs.qualified_name(one), name_in(one))):
-        arn = f"arn:aws:lambda:{region}:{ACCOUNT_ID}:function:{name}"
+        arn = f"arn:aws:lambda:{region}:{own_account()}:function:{name}"
         yield Need(f"lambda:{operation}", resource, keys | {"lambda:functionarn": (arn,)})
     if not functions:
         yield Need(f"lambda:{operation}", resource, keys)

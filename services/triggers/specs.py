@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import own_account
 from dynamo.errors import DynamoError
 from dynamo.filters import compile_pattern
 from services.jobs.client import Json
@@ -60,7 +60,7 @@ def function_arn(given: str, region: str) -> str:
     parts = _FUNCTION.fullmatch(given)
     if parts is None or parts["region"] not in (None, region):
         raise invalid(f"The function must be in region {region}")
-    return f"arn:aws:lambda:{region}:{parts['account'] or ACCOUNT_ID}:function:{parts['name']}"
+    return f"arn:aws:lambda:{region}:{parts['account'] or own_account()}:function:{parts['name']}"
 
 
 def qualified_name(function_arn: str) -> str:
@@ -69,7 +69,7 @@ def qualified_name(function_arn: str) -> str:
 
 
 def mapping_arn(region: str, job_id: str) -> str:
-    return f"arn:aws:lambda:{region}:{ACCOUNT_ID}:event-source-mapping:{job_id}"
+    return f"arn:aws:lambda:{region}:{own_account()}:event-source-mapping:{job_id}"
 
 
 def mapping_id_in(request: Json) -> str:
@@ -120,8 +120,8 @@ def _check_source(arn: str, request: Json) -> None:
     stream = _STREAM.fullmatch(arn)
     if stream is None:
         raise invalid("Unrecognized event source, must be a DynamoDB stream.")
-    if stream["account"] != ACCOUNT_ID:
-        raise invalid(f"Streams of other accounts are not supported by Trizone: its only account is {ACCOUNT_ID}.")
+    if stream["account"] != own_account():
+        raise invalid(f"Streams of other accounts are not supported by Trizone: its only account is {own_account()}.")
 
 
 def _check(spec: Json) -> None:

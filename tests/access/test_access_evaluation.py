@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from access.accounts import Role, user_principal
-from access.callers import NOBODY, ROOT, ROOT_ARN, Need, Principal
+from access.callers import NOBODY, ROOT, Need, Principal
 from access.evaluation import Decision, denial_message, evaluate, evaluate_trust
 from access.policy import UNREADABLE, InvalidPolicy, Kind, Policy, load_policy, parse_policy
-from dynamo.arns import ACCOUNT_ID, table_arn
+from dynamo.arns import DEFAULT_ACCOUNT, table_arn
 
 pytestmark = pytest.mark.unit
 
@@ -215,11 +215,11 @@ def cause(principal: Principal, decision: Decision) -> str:
         (having(ALICE, statement(NotAction="dynamodb:Get*")), None, NO_IDENTITY),
         (having(ALICE, statement(), statement("Deny")), None, "with an explicit deny in an identity-based policy"),
         (ALICE, attached(Principal={"AWS": ALICE.arn}), ""),
-        (ALICE, attached(Principal={"AWS": ACCOUNT_ID}), NO_IDENTITY),
+        (ALICE, attached(Principal={"AWS": DEFAULT_ACCOUNT}), NO_IDENTITY),
         (ALICE, attached(Principal={"Service": "lambda.amazonaws.com"}), NO_IDENTITY),
-        (ADMIN, attached("Deny", Principal={"AWS": ROOT_ARN}), RESOURCE_DENIES),
+        (ADMIN, attached("Deny", Principal={"AWS": ROOT.arn}), RESOURCE_DENIES),
         (ADMIN, attached("Deny", NotPrincipal={"AWS": ALICE.arn}), ""),
-        (ADMIN, attached("Deny", NotPrincipal={"AWS": ROOT_ARN}), RESOURCE_DENIES),
+        (ADMIN, attached("Deny", NotPrincipal={"AWS": ROOT.arn}), RESOURCE_DENIES),
         (ROOT, UNREADABLE, RESOURCE_DENIES),
         (SESSION, attached(Principal={"AWS": SESSION.role_arn}), ""),
         (having(LIMITED, statement()), None, NO_SESSION),
@@ -251,8 +251,8 @@ def test_only_the_root_may_always_delete_a_resource_policy() -> None:
     ("principal", "trusted", "is_allowed"),
     [
         (ALICE, ALICE.arn, True),
-        (ALICE, ROOT_ARN, False),
-        (ADMIN, ROOT_ARN, True),
+        (ALICE, ROOT.arn, False),
+        (ADMIN, ROOT.arn, True),
         (ADMIN, SESSION.role_arn, False),
         (ROOT, ALICE.arn, False),
         (LIMITED, SESSION.arn, False),
@@ -327,7 +327,7 @@ def test_a_policy_lists_its_keys_and_variables() -> None:
         ("identity", {"Resource": ORDERS + "${username}"}, "a variable must name a condition key"),
         ("identity", {"Resource": ORDERS.replace(":aws:", ":asw:")}, "the partition must be aws"),
         ("resource", {}, "exactly one of Principal and NotPrincipal"),
-        ("resource", {"Principal": {"AWS": f"arn:aws:iam::{ACCOUNT_ID}:user/*"}}, "without wildcards"),
+        ("resource", {"Principal": {"AWS": f"arn:aws:iam::{DEFAULT_ACCOUNT}:user/*"}}, "without wildcards"),
         ("trust", {"Principal": "*"}, "Resource: not allowed here"),
     ],
 )

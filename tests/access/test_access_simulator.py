@@ -18,10 +18,10 @@ from typing import Any
 import pytest
 
 from access.accounts import Role, user_principal
-from access.callers import ROOT_ARN, Need
+from access.callers import ROOT, Need
 from access.evaluation import evaluate, evaluate_trust, principal_key
 from access.policy import UNREADABLE, parse_policy
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import DEFAULT_ACCOUNT
 
 # It starts a process, and its packages are installed only for the slow tier.
 pytestmark = pytest.mark.cluster
@@ -32,11 +32,11 @@ SOURCE = Path(__file__).parent / "simulator"
 SEED = 1
 CASES = 3000
 
-IAM = f"arn:aws:iam::{ACCOUNT_ID}"
+IAM = f"arn:aws:iam::{DEFAULT_ACCOUNT}"
 USER, ROLE, TARGET_ROLE = f"{IAM}:user/alice", f"{IAM}:role/app", f"{IAM}:role/target"
-SESSION = f"arn:aws:sts::{ACCOUNT_ID}:assumed-role/app/one"
-PRINCIPALS = ["*", USER, ROLE, SESSION, ROOT_ARN, ACCOUNT_ID, f"{IAM}:user/bob", "111111111111"]
-TABLE = f"arn:aws:dynamodb:us-east-1:{ACCOUNT_ID}:table"
+SESSION = f"arn:aws:sts::{DEFAULT_ACCOUNT}:assumed-role/app/one"
+PRINCIPALS = ["*", USER, ROLE, SESSION, ROOT.arn, DEFAULT_ACCOUNT, f"{IAM}:user/bob", "111111111111"]
+TABLE = f"arn:aws:dynamodb:us-east-1:{DEFAULT_ACCOUNT}:table"
 RESOURCES = [f"{TABLE}/{name}" for name in ("orders", "Orders", "alice", "red", "orders/index/by-day", "a.b", "a-b")]
 RESOURCE_PATTERNS = [
     *("*", "*", "*", "arn:aws:dynamodb:*:*:*", "arn:aws:dynamodb:eu-*:*:table/*", "arn:*:dynamodb:us-*-1:*:table/o*s"),
@@ -111,7 +111,7 @@ def random_policy(rng: random.Random, kind: str) -> Json:
             statement["Principal"] = "*"
         elif kind in ("resource", "trust") and rng.random() < 0.15:
             # Known difference: in the simulator, listing the account exempts all of its users.
-            named = [one for one in PRINCIPALS if one not in (ROOT_ARN, ACCOUNT_ID)]
+            named = [one for one in PRINCIPALS if one not in (ROOT.arn, DEFAULT_ACCOUNT)]
             statement["NotPrincipal"] = {"AWS": some(rng, named)}
         elif kind in ("resource", "trust"):
             statement["Principal"] = {"AWS": some(rng, PRINCIPALS)}
@@ -161,7 +161,7 @@ def random_case(rng: random.Random) -> tuple[Json, str]:
         "request": {
             "principal": principal.arn,
             "action": need.action,
-            "resource": {"resource": need.resource, "accountId": ACCOUNT_ID},
+            "resource": {"resource": need.resource, "accountId": DEFAULT_ACCOUNT},
             "contextVariables": variables,
         },
         "identityPolicies": [{"name": str(number), "policy": one} for number, one in enumerate(identity)],

@@ -32,7 +32,7 @@ from router.rpc.authentication import log_in
 from services.auto_scaling.calls import ScalingCall
 from services.jobs.table import Job
 from services.kms import permissions
-from services.kms.key_requests import DEFAULT_POLICY
+from services.kms.key_requests import default_policy
 from services.kms.keys import Key
 from services.kms.labels import AGE_S_MAX, LabelFollower
 from services.kms.store import Alias
@@ -310,7 +310,7 @@ def test_policies_in_requests_warn(bench, cluster, peer) -> None:
     assert [warning.split()[-1] for warning in logged(entries)] == ["aws:SourceVpc"] * 4
     assert peer.gate.warnings.current() + bench.authorizer.warnings.current() == logged(entries)[2:]
 
-    default = {"KeyId": KEY.arn, "Policy": DEFAULT_POLICY}
+    default = {"KeyId": KEY.arn, "Policy": default_policy()}
     asyncio.run(permissions.apply_change(cluster, user(), "PutKeyPolicy", default, {}))
     assert bench.authorizer.warnings.current() == []
     change_table(bench, ResourcePolicy=stored(IN_A_VPC))

@@ -96,7 +96,7 @@ BAD_POLICY = INVALID + "Invalid policy document: "
         pytest.param(
             {"ResourceArn": ARN.replace("000000000000", "123456789012")},
             "This action is only supported by accounts that match the resource owner’s account. "
-            "Trizone has only one account: use 000000000000 in ARNs",
+            "Trizone has only one account: use 000000000000 in ARNs, or create the cluster with --account-id",
             id="another account",
         ),
     ],

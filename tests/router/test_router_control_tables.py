@@ -142,7 +142,7 @@ def test_a_table_of_another_account_is_not_ours(bench: Bench, name: str, members
         "AccessDeniedException",
         f"User: arn:aws:iam::000000000000:root is not authorized to perform: dynamodb:{name} on resource: "
         f"{FOREIGN_ARN} because no resource-based policy allows the dynamodb:{name} action. "
-        "Trizone has only one account: use 000000000000 in ARNs",
+        "Trizone has only one account: use 000000000000 in ARNs, or create the cluster with --account-id",
     )
     assert bench.call("DescribeTable", TableName=ARN)["Table"]["TableStatus"] == "ACTIVE"
 

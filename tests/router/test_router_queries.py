@@ -90,7 +90,7 @@ def test_an_arn_names_a_table_of_our_account_only(bench: Any, target: str, accou
             "AccessDeniedException",
             f"User: arn:aws:iam::000000000000:root is not authorized to perform: dynamodb:{target} on resource: {arn} "
             f"because no resource-based policy allows the dynamodb:{target} action. "
-            "Trizone has only one account: use 000000000000 in ARNs",
+            "Trizone has only one account: use 000000000000 in ARNs, or create the cluster with --account-id",
         )
 
 

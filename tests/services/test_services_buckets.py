@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dynamo.arns import ACCOUNT_ID
+from dynamo.arns import DEFAULT_ACCOUNT
 from dynamo.errors import DynamoError
 from services.jobs.buckets import bucket_options, check_bucket
 from wire.levels import BUCKET_OPTIONS_LEVEL
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.unit
     ("members", "options"),
     [
         ({"S3BucketOwner": "123456789012"}, ("123456789012", "", "")),
-        ({"S3SseAlgorithm": "AES256", "S3BucketOwner": ACCOUNT_ID}, ("", "AES256", "")),
+        ({"S3SseAlgorithm": "AES256", "S3BucketOwner": DEFAULT_ACCOUNT}, ("", "AES256", "")),
         ({"S3SseAlgorithm": "KMS"}, ("", "aws:kms", "")),
         ({"S3SseKmsKeyId": "alias/a"}, ("", "aws:kms", "alias/a")),
     ],
