@@ -31,6 +31,12 @@ RESPONSE_S_MAX: Final = 15.0
 RETRY_S_MAX: Final = 30.0
 # How long requests wait for a throttled table that accepts none of them. One page of a Scan can cost 256 units.
 THROTTLED_S_MAX: Final = 600.0
+# The prefixes of X-Amz-Target.
+_TARGETS: Final = {
+    "dynamodb": "DynamoDB_20120810",
+    "kms": "TrentService",
+    "application-autoscaling": "AnyScaleFrontendService",
+}
 _PAUSE_S_MIN: Final = 0.005
 _PAUSE_S_MAX: Final = 1.0
 
@@ -73,14 +79,14 @@ class DynamoClient:
         for router in self._routers:
             router.close()
 
-    def call(self, operation: str, **request: object) -> Json:
+    def call(self, operation: str, service: str = "dynamodb", /, **request: object) -> Json:
         """The response. Raises Rejected for an error that a retry would not fix."""
         body, reason = orjson.dumps(request), ""
-        headers = {"X-Amz-Target": f"DynamoDB_20120810.{operation}", "Content-Type": "application/x-amz-json-1.0"}
+        headers = {"X-Amz-Target": f"{_TARGETS[service]}.{operation}", "Content-Type": "application/x-amz-json-1.0"}
         for _ in self.attempts():
             routers = self._routers
             try:
-                response = routers[0].request("POST", "/", body, headers, region=self.region)
+                response = routers[0].request("POST", "/", body, headers, region=self.region, service=service)
                 members: Json = orjson.loads(response.body or b"{}")
             except (HttpError, ValueError) as error:
                 self._routers, reason = [*routers[1:], routers[0]], str(error)

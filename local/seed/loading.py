@@ -83,15 +83,23 @@ class SeedLoader:
         self._commands = cluster.commands
         region = region or (remembered_region(folder) if remembered_seed(folder) else environment_region())
         self.region = _region_of(settings, region)
-        self._client: DynamoClient | None = None
+        self._clients: dict[str, DynamoClient] = {}
         # The last seed that had to be read again for this region, and the result.
         self._reread = (Seed(), Seed())
 
     def close(self) -> None:
         """Close the connections, and end the requests of a load that is in progress."""
-        if self._client is not None:
-            self._client.close()
-            self._client = None
+        while self._clients:
+            self._clients.popitem()[1].close()
+
+    def _client_of(self, region: str) -> DynamoClient:
+        if region not in self._clients:
+            settings = self._cluster_of(region).settings()
+            self._clients[region] = DynamoClient(settings, settings.routers, region, self._commands)
+        return self._clients[region]
+
+    def _cluster_of(self, region: str) -> ClusterFolder:
+        return self._folder.regions().get(region) or self._folder.first_cluster()
 
     def load(self, seed: Seed, *, is_throttled: bool | None = None) -> SeedReport:
         """Create the tables that do not exist, and return when they are usable.
@@ -105,17 +113,19 @@ class SeedLoader:
             if self._reread[0] is not seed:
                 self._reread = (seed, read_seed(seed.paths, self.region))
             seed = self._reread[1]
-        self._client = self._client or DynamoClient(self._settings, self._settings.routers, self.region, self._commands)
+        clients = {name: self._client_of(name or self.region) for name in {table.region for table in seed.tables}}
         # Tables have threads of their own, because they wait for their batches.
         with (
             loading(self._folder),
             ThreadPoolExecutor(CONNECTIONS_MAX) as batch_pool,
             ThreadPoolExecutor(CONNECTIONS_MAX) as table_pool,
         ):
-            throttler = Throttler(self._folder.first_cluster()) if is_throttled else None
-            load = _Load(self._client, batch_pool, throttler, has_regions=not self._settings.shared_region)
+            loads: dict[str, _Load] = {}
+            for name, client in clients.items():
+                throttler = Throttler(self._cluster_of(client.region)) if is_throttled else None
+                loads[name] = _Load(client, batch_pool, throttler, has_regions=not self._settings.shared_region)
             try:
-                results = list(table_pool.map(load.table, seed.tables))
+                results = list(table_pool.map(lambda table: loads[table.region].table(table), seed.tables))
             except BaseException:
                 # The other threads then end after their current request.
                 self.close()
@@ -153,7 +163,7 @@ class _Load:
     def _create(self, table: SeedTable) -> bool:
         client, arn = self._client, table_arn(self._client.region, table.name)
         regions = [name for name in table.replicas.regions if name != client.region and self._has_regions]
-        has_steps = bool(table.records or table.ttl_attribute or regions)
+        has_steps = bool(table.records or table.ttl_attribute or table.recovery_days or regions)
         tags: list[Json] = table.request.get("Tags", [])
         request = table.request
         if has_steps:
@@ -205,6 +215,11 @@ class _Load:
             self._wait_for_index(table.name, index, count)
         if table.ttl_attribute:
             self._enable_ttl(table)
+        if table.recovery_days:
+            recovery = {"PointInTimeRecoveryEnabled": True, "RecoveryPeriodInDays": table.recovery_days}
+            self._client.call(
+                "UpdateContinuousBackups", TableName=table.name, PointInTimeRecoverySpecification=recovery
+            )
         if not table.replicas.is_strong:
             for region in regions:
                 self._add_replicas(table, [region])

@@ -30,6 +30,10 @@ class SeedTable:
     records: tuple[bytes, ...] = field(default=(), repr=False)
     # The number of items in each global index that has any.
     index_counts: dict[str, int] = field(default_factory=dict)
+    # Empty for the region that is seeded.
+    region: str = ""
+    # The RecoveryPeriodInDays of point-in-time recovery, or 0 if it is off.
+    recovery_days: int = 0
 
     @property
     def name(self) -> str:
