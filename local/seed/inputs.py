@@ -21,7 +21,7 @@ def version_of(path: Path) -> tuple[int, int] | None:
     """A value that changes with a file's content or a directory's entries. None if the path does not exist."""
     try:
         state = path.stat()
-    except OSError:
+    except (OSError, ValueError):
         return None
     return state.st_mtime_ns, state.st_size
 
@@ -36,10 +36,11 @@ class Inputs:
         self.used_region = ""
         self.used_variables: dict[str, str] = {}
         self.used_files: dict[Path, tuple[int, int] | None] = {}
+        self.warnings: dict[str, None] = {}
         self._region = region
         self._parameters = parameters
         self._environment = {} if upload else environment
-        self._upload = upload
+        self._upload = upload and os.path.abspath(upload)
         self._known: set[str] = set()
 
     def region(self) -> str:
@@ -67,9 +68,13 @@ class Inputs:
 
         For an upload, nothing exists outside its directory.
         """
-        if "\0" in str(path) or (self._upload and not Path(os.path.normpath(path)).is_relative_to(self._upload)):
+        if self._upload and not Path(os.path.abspath(path)).is_relative_to(self._upload):
             return False
         return self.used_files.setdefault(path, version_of(path)) is not None
+
+    def warn(self, warning: str) -> None:
+        """Tell the user, once, about something that the seed leaves out."""
+        self.warnings[printable(warning)] = None
 
     def check_parameters(self) -> None:
         """Raises CommandError for a parameter that no file has declared or used."""

@@ -53,3 +53,5 @@ class Seed:
     variables: dict[str, str] = field(default_factory=dict)
     # The files and directories that the seed's files refer to, with their versions (local.seed.inputs).
     references: dict[Path, tuple[int, int] | None] = field(default_factory=dict)
+    # What was left out.
+    warnings: tuple[str, ...] = ()
