@@ -4,6 +4,10 @@
 cluster:
   name: trizone
 
+# The AWS account in all ARNs. Set it to your own to use production policies and ARNs unchanged. It cannot be changed
+# after the data directory has been created.
+# account_id: "000000000000"
+
 # Each partition has three replicas in different AZs, so at least three AZs are required. `port` is the gRPC port for
 # routers and other nodes. `metrics_port` serves Prometheus metrics. `data` is relative to --data (default nodes/<id>).
 nodes:

@@ -10,7 +10,7 @@ from typing import Final
 
 from access.callers import Context, Need, Principal
 from access.conditions import Condition
-from access.policy import Policy, Statement
+from access.policy import Policy, Statement, account_mismatch
 from dynamo.arns import own_account, root_arn
 
 # How closely a statement names the principal.
@@ -218,6 +218,7 @@ class _Evaluation:
 
     def _why_not(self, statement: Statement) -> str:
         if not self._covers_resource(statement):
-            return f"{statement.label} does not cover this resource"
+            mismatch = account_mismatch(statement.resource_names) if own_account() in self._need.resource else ""
+            return f"{statement.label} does not cover this resource{mismatch and f': it {mismatch}'}"
         failed = next(condition for condition in statement.conditions if not self._holds(statement, condition))
         return f"{statement.label} requires {failed.describe(self._lookup)}"

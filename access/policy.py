@@ -15,6 +15,7 @@ from access.conditions import Condition, parse_operator
 from access.documents import invalid_file, read_document
 from access.keys import check_key, is_ever_set, key_names
 from access.patterns import Patterns, in_own_partition, no_keys
+from dynamo.arns import ACCOUNT_PATTERN, own_account
 from topology.yaml_lines import Path, Problem, render_path
 
 Kind = Literal["identity", "resource", "trust", "endpoint", "session"]
@@ -23,7 +24,7 @@ VERSION: Final = "2012-10-17"
 _OLD_VERSION: Final = "2008-10-17"
 _ACTIONS_INDEXED_MAX: Final = 512
 _ACTION: Final = re.compile(r"\*|[A-Za-z0-9*?-]+:[A-Za-z0-9*?_-]+")
-_ACCOUNT: Final = re.compile(r"[0-9]{12}")
+_ACCOUNT_OF_ARN: Final = re.compile(r"arn:(?:[^:]*:){3}([0-9]{12}):")
 _PRINCIPAL_ARN: Final = re.compile(r"arn:aws[a-z-]*:((?:iam|sts)::[0-9]{12}:[^*?]+)")
 _PARTITION: Final = re.compile(r"arn:([^:$]*):")
 _PRINCIPAL_TYPES: Final = ("AWS", "Service", "Federated", "CanonicalUser")
@@ -92,7 +93,7 @@ class Policy:
         return f"Policy({self.name!r})"
 
     def warning(self, subject: str = "") -> str:
-        """Names the condition keys that do not restrict what they seem to. Empty if there are none."""
+        """Names the condition keys and accounts that do not mean what they seem to. Empty if there are none."""
         conditions = [one for each in self.statements for one in each.conditions]
         on_batches = [one for action in _BATCHES for each in self.statements_for(action) for one in each.conditions]
         on_dax = [key for each in self.statements if each.names_dax for key in each.keys]
@@ -103,7 +104,9 @@ class Policy:
             _ABSENT_IN_DAX: [key for key in on_dax if key.startswith(_KEYS_WITHOUT_DAX)],
         }
         subject = subject or f"policy {self.name}"
-        return "; ".join(f"{subject} {fault}: {key_names(keys)}" for fault, keys in faults.items() if keys)
+        found = [f"{fault}: {key_names(keys)}" for fault, keys in faults.items() if keys]
+        arns = (arn for each in self.statements for arn in (*each.resource_names, *(each.principals or ())))
+        return "; ".join(f"{subject} {text}" for text in (*found, account_mismatch(arns)) if text)
 
     def statements_for(self, action: str) -> tuple[Statement, ...]:
         """The statements that cover an action, with the denials first."""
@@ -115,6 +118,15 @@ class Policy:
             if len(self._by_action) < _ACTIONS_INDEXED_MAX:
                 self._by_action[action] = found
         return found
+
+
+def account_mismatch(arns: Iterable[str]) -> str:
+    """The end of a sentence about ARNs that name accounts, but never the cluster's. Empty for any others."""
+    named = {found[1] for arn in arns if (found := _ACCOUNT_OF_ARN.match(arn))}
+    if not named or own_account() in named:
+        return ""
+    advice = "choose it with --account-id or the setting account_id"
+    return f"names account {min(named)}, but the cluster's account is {own_account()} ({advice})"
 
 
 def warnings_of(policies: Iterable[Policy]) -> list[str]:
@@ -219,7 +231,7 @@ def _principals(value: object, path: Path) -> frozenset[str]:
 def _principal(text: str, path: Path) -> str:
     if text == "*":
         return text
-    if _ACCOUNT.fullmatch(text):
+    if ACCOUNT_PATTERN.fullmatch(text):
         return f"arn:aws:iam::{text}:root"
     found = _PRINCIPAL_ARN.fullmatch(text)
     if found is None:

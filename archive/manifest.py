@@ -19,6 +19,7 @@ from archive.chain import Chain
 from archive.encryption import EncryptedArchive, KeyUnavailable, WrappedKey, is_encrypted
 from archive.runs import Damaged, decode_object, stored_object
 from archive.stores import ObjectMissing, ObjectStore
+from dynamo.arns import in_own_account
 from runtime.root_key import RootKey
 
 FORMAT: Final = 1
@@ -63,8 +64,8 @@ class Manifest:
 
     @property
     def arn(self) -> str:
-        """BackupArn."""
-        return f"{self.table['TableArn']}/backup/{self.backup_id}"
+        """BackupArn. It has this cluster's account, even if a cluster with another account made the backup."""
+        return f"{in_own_account(self.table['TableArn'])}/backup/{self.backup_id}"
 
     def object_names(self) -> list[str]:
         """Of all that it needs."""

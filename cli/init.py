@@ -13,6 +13,7 @@ import typer
 
 from cli.console import say
 from cli.options import DEFAULT_DATA_HELP, DaxOption, SecureOption
+from dynamo.arns import use_account
 from local.dax_choice import remember_dax, require_same_cache_nodes, with_dax
 from local.folder import DEFAULT_CONFIG, SHIPPED_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
 from local.invocation import TRIZONE
@@ -21,6 +22,7 @@ from local.processes import usable_cores
 from local.resolve import resolve
 from local.secure_settings import with_security
 from local.security import last_security, prepare_files, require_files, require_stopped
+from local.start.plans import with_account
 from local.starting import running_in
 
 
@@ -67,6 +69,8 @@ def _prepare(config: Path, data: Path, secure: bool | None, dax: bool | None) ->
     folder = ClusterFolder(data)
     folder.create()
     with folder.lock():
+        wanted = with_account(folder, wanted)
+        use_account(wanted.account_id)
         wanted = with_security(with_dax(folder, wanted, dax), last_security(folder), folder.path, secure=secure)
         running = running_in(folder, wanted)
         require_stopped(folder, wanted, running)

@@ -10,6 +10,7 @@ import threading
 from contextlib import ExitStack, suppress
 
 from cli.start_options import (
+    AccountOption,
     DurabilityOption,
     PartitionsOption,
     RegionsOption,
@@ -30,6 +31,7 @@ def owned_cluster(
     config: TemporaryConfigOption = None,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
+    account_id: AccountOption = None,
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
     dax: TemporaryDaxOption = False,
@@ -49,6 +51,7 @@ def owned_cluster(
         dax=dax or None,
         partitions=partitions,
         durability=durability,
+        account_id=account_id,
     )
     with ExitStack() as stack:
         try:

@@ -46,6 +46,12 @@ def account_of(arn: str) -> str:
     return parts[2] if parts else ""
 
 
+def in_own_account(arn: str) -> str:
+    """The ARN that a DynamoDB resource of any account would have in this one."""
+    parts = _DYNAMO_ARN.fullmatch(arn)
+    return f"arn:aws:dynamodb:{parts[1]}:{_account}:{parts[3]}" if parts else arn
+
+
 def canonical_arn(arn: str) -> str:
     """A DynamoDB ARN as this cluster writes it: in the partition `aws`. Any other text is returned unchanged.
 

@@ -35,6 +35,7 @@ import yaml
 from pydantic import ValidationError
 
 from archive.locations import with_absolute_folders
+from dynamo.arns import DEFAULT_ACCOUNT
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import DATA_VARIABLE, TRIZONE, Commands, option, shortest
 from local.members import Members, RemoteNode
@@ -43,6 +44,7 @@ from local.resolve import PortUse, Previous, Resolved, with_ports
 from local.secure_settings import with_absolute_paths
 from local.temporary.directory import is_temporary
 from runtime.files import write_whole
+from topology.account import qualified
 from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
 from wire import catalog_pb2
 
@@ -370,8 +372,13 @@ class ClusterFolder:
         """Note by which settings file the cluster is started."""
         write_whole(self._source_path, f"{config.resolve()}\n")
 
+    def account_id(self) -> str:
+        """The account of the cluster or the regions here; the default one if there are none. Raises CommandError."""
+        first = self.first_cluster()
+        return first.founding_settings().account_id if first.exists else DEFAULT_ACCOUNT
+
     def cluster_id(self) -> str:
-        """The cluster's uuid. Raises CommandError when it is lost.
+        """The cluster's uuid, qualified with its account. Raises CommandError when it is lost.
 
         It is made with the folder and never again: nodes refuse peers and data of another id, so a new one would lock
         the cluster out of its own data.
@@ -385,7 +392,7 @@ class ClusterFolder:
                 f"{self._id_path} is {'missing' if known is None else 'empty'}",
                 hint="restore it from a copy of the directory, or start a new cluster elsewhere with --data DIR",
             )
-        return known
+        return qualified(known, self.account_id())
 
     def fault_token(self) -> str:
         """What a call of the fault service must carry. Raises CommandError when there is none."""

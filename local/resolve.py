@@ -99,6 +99,8 @@ def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "o
 def differences(previous: ClusterSettings, wanted: ClusterSettings) -> list[str]:
     """What in `wanted` does not fit data that was written under `previous`, one line each."""
     found = []
+    if previous.account_id != wanted.account_id:
+        found.append(f"account_id: was {previous.account_id}, now {wanted.account_id}")
     if previous.partitions.count != wanted.partitions.count:
         found.append(f"partitions.count: was {previous.partitions.count}, now {wanted.partitions.count}")
     leaders = _leaders_of(previous)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from access.accounts import new_access_file
 from access.policy import Policy, load_policy, warnings_of
+from dynamo.arns import use_account
 from local.credentials import read_accounts
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
@@ -104,6 +105,7 @@ def _require_certificate(settings: ClusterSettings, certificates: Certificates |
 
 def policy_warnings(settings: ClusterSettings) -> list[str]:
     """About the access file and the policies of private links. Other checks report the files that are unusable."""
+    use_account(settings.account_id)
     policies: list[Policy] = []
     if settings.security.access_file:
         with suppress(CommandError):

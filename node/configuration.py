@@ -21,6 +21,7 @@ from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import NoToken, read_token
 from runtime.system.memory import process_memory_bytes
+from topology.account import qualified
 from topology.addresses import join_address, split_address
 from topology.arguments import address_argument
 from topology.certificates import certificates_of, remembered_directory
@@ -143,7 +144,7 @@ def _start_options(options: argparse.Namespace) -> StartOptions:
     if options.config is not None:
         settings = load_settings(options.config.read_bytes(), str(options.config))
         founder = settings.node(options.id) if options.data is None else None
-        cluster_id = (options.config.parent / "cluster-id").read_text().strip()
+        cluster_id = qualified((options.config.parent / "cluster-id").read_text().strip(), settings.account_id)
         fault_token = read_token(options.config.parent) if settings.fault_injection.enabled else ""
         if founder is not None:
             return StartOptions(settings, founder, cluster_id, options.config.parent / founder.data_folder, fault_token)

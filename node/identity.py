@@ -14,6 +14,7 @@ import orjson
 from replication.ports import Family, Store, StoreReader
 from replication.rebuild import mark_cut, mark_rebuilding, read_mark
 from replication.retirement import retired_groups, stored_groups
+from topology.account import account_in
 from topology.ring import PARTITIONS_MAX
 from wire.levels import LEVEL, STORAGE_FORMATS, storage_format
 
@@ -77,6 +78,8 @@ def claim(
             f"the data has storage format {stored['format']}, but this version supports up to {STORAGE_FORMAT}; "
             "use the version of Trizone that wrote it, or start with an empty data directory"
         )
+    if (account := account_in(stored["cluster"])) != account_in(cluster_id):
+        raise DataMismatch(f"the data belongs to account {account}, but account_id is {account_in(cluster_id)}")
     if stored["cluster"] != cluster_id:
         raise DataMismatch(f"the data belongs to cluster {stored['cluster']}, not to {cluster_id}")
     if stored["node"] != node_id:

@@ -32,8 +32,8 @@ file. Without a file, `trizone up` uses the defaults below, with three nodes and
 - The file needs only the keys that you want to change. If `nodes` is omitted, the cluster has nodes `n1` to `n3` in
   `az-a` to `az-c`. If `routers` is omitted, it has router `r1` on port 8000, in the AZ of the first node.
 - Processes read their settings at startup. To apply a change, edit the file and restart the processes one at a time.
-- Nodes, AZs, hosts, gRPC ports, `partitions.count` and `partitions.leaders` cannot be changed after the data directory
-  has been created.
+- Nodes, AZs, hosts, gRPC ports, `account_id`, `partitions.count` and `partitions.leaders` cannot be changed after the
+  data directory has been created.
 - If the file is invalid, no process starts. Each error is reported with its line number, as in
   `cluster.yaml:12: nodes[0].port: ...`. For an unknown key, the error suggests the closest valid key.
 - For the settings that affect speed, see [Tuning](../performance.md#tuning).

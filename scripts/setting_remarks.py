@@ -13,6 +13,9 @@ from typing import Any
 REMARKS: Mapping[str, str] = MappingProxyType(
     {
         "cluster.name": "Display name of the cluster in `trizone status` and the console.",
+        "account_id": "The AWS account in all ARNs: 12 digits ([choosing the account](../guides/access.md#choosing-"
+        "the-account)). It cannot be changed after the data directory has been created. If it is omitted, an existing "
+        "directory keeps its account.",
         "nodes.id": "Name of the node in commands, logs and metrics.",
         "nodes.az": "Availability zone (AZ) of the node. Nodes must span at least three AZs, because each partition "
         "has one replica in each of three AZs.",

@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
+from dynamo.arns import use_account
 from server.node_file import add_node_options
+from topology.account import qualified
 from topology.settings import ClusterSettings, load_settings
 
 CLUSTER_ID_FILE = "cluster-id"
@@ -24,9 +26,13 @@ def add_process_options(parser: argparse.ArgumentParser, kind: str) -> None:
 
 
 def load_cluster(config: Path) -> tuple[ClusterSettings, str]:
-    """The settings and the cluster id. Raises OSError, SettingsError and ValueError with messages for users."""
+    """Read the settings and the cluster id, and set the account of this process.
+
+    Raises OSError, SettingsError and ValueError with messages for users.
+    """
     settings = load_settings(config.read_bytes(), config.name)
     cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
     if not cluster_id:
         raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")
-    return settings, cluster_id
+    use_account(settings.account_id)
+    return settings, qualified(cluster_id, settings.account_id)

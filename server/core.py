@@ -51,6 +51,7 @@ from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
 from services.jobs.task_runner import TaskRunner
 from services.kms.names import is_managed_key
+from topology.account import qualified
 from topology.settings import ClusterSettings
 from wire.regions_pb2 import RegionHello
 from wire.services import OpenPipeChannel, open_pipe_channel
@@ -89,7 +90,9 @@ def _request_budget(memory_bytes: int) -> Budget:
 
 def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:
     """By what the routers of all regions know a process of this cluster."""
-    return RegionHello(token=settings.regions.token, cluster_id=cluster_id)
+    # Older routers compare only the token.
+    token = settings.regions.token and qualified(settings.regions.token, settings.account_id)
+    return RegionHello(token=token, cluster_id=cluster_id)
 
 
 def _regions(

@@ -18,6 +18,7 @@ import pytest
 import structlog
 from property_tests import register_profiles
 
+from dynamo.arns import DEFAULT_ACCOUNT, use_account
 from runtime import compiled, root_key
 
 if TYPE_CHECKING:
@@ -63,6 +64,11 @@ def _no_process_left_behind(tmp_path_factory: pytest.TempPathFactory) -> Iterato
 def _own_root_key(tmp_path_factory: pytest.TempPathFactory) -> None:
     """Tests and the processes that they start never use the root key in the user's home directory."""
     os.environ[root_key.VARIABLE] = str(tmp_path_factory.mktemp("keys") / "root.key")
+
+
+def pytest_runtest_teardown() -> None:
+    """A command that runs in this process sets the process's account, which the next test must not inherit."""
+    use_account(DEFAULT_ACCOUNT)
 
 
 def pytest_sessionstart() -> None:

@@ -22,8 +22,10 @@ from pydantic import (
 )
 from pydantic_core import ErrorDetails, PydanticCustomError
 
+from dynamo.arns import DEFAULT_ACCOUNT
 from runtime.spelling import did_you_mean
 from topology import relations
+from topology.account import AccountId
 from topology.addresses import Host, Identifier, ListenHost, Port, join_address
 from topology.archive_settings import ArchiveSettings, S3Settings
 from topology.capacity_settings import CapacitySettings
@@ -234,6 +236,7 @@ class LoggingSettings(Section):
 
 class ClusterSettings(Section):
     cluster: ClusterIdentity = ClusterIdentity()
+    account_id: AccountId = DEFAULT_ACCOUNT
     nodes: Annotated[tuple[NodeSettings, ...], Field(min_length=1, max_length=1024)]
     routers: Annotated[tuple[RouterSettings, ...], Field(min_length=1, max_length=1024)]
     partitions: PartitionSettings = PartitionSettings()
@@ -266,9 +269,14 @@ class ClusterSettings(Section):
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Older programs read the resolved file until an upgrade is finished, and refuse keys that they do not know."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
-        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits"]
+        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
+
+    @property
+    def chosen_account(self) -> str | None:
+        """The account, unless the settings leave it to the data directory."""
+        return self.account_id if "account_id" in self.model_fields_set else None
 
     @property
     def zones(self) -> dict[str, str]:

@@ -31,6 +31,7 @@ from local.probe import PROBE_TIMEOUT_S, ask_routers
 from local.status import ClusterStatus
 from runtime.files import write_whole
 from topology import nodes as node_rules
+from topology.account import qualified
 from topology.settings import ClusterSettings, load_settings
 from wire import catalog_pb2
 
@@ -151,7 +152,8 @@ class ComposeTarget:
         """Everybody serves and is connected; unless `lags`, no replica is behind."""
         try:
             if not self._cluster_id:
-                self._cluster_id = self._running.read_file("n1", f"{SHARED_FOLDER}/cluster-id").strip()
+                stored = self._running.read_file("n1", f"{SHARED_FOLDER}/cluster-id").strip()
+                self._cluster_id = qualified(stored, self.settings.account_id)
         except EngineError:
             return False
         status = self.status()

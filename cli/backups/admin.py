@@ -11,7 +11,7 @@ from functools import partial
 from cli.backup_lines import local_time, table_of
 from cli.backups.names import check_table_name, no_such_table
 from cli.name_lookup import table_names
-from dynamo.arns import table_arn
+from dynamo.arns import in_own_account, table_arn, use_account
 from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
@@ -35,7 +35,9 @@ def region_of(row: Json) -> str:
 
 def rows_of_table(rows: Sequence[Json], region: str, table: str) -> list[Json]:
     """Those of the table with this name or ARN."""
-    return [row for row in rows if row["table_arn"] in (table, table_arn(region, table))]
+    return [
+        row for row in rows if table == row["table_arn"] or table_arn(region, table) == in_own_account(row["table_arn"])
+    ]
 
 
 def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
@@ -58,6 +60,7 @@ class BackupOperator:
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
         self.settings = folder.settings()
+        use_account(self.settings.account_id)
         self.list_command = f"{TRIZONE} backup list{folder.option}"
         self._api: ConsoleApi | None = None
 

@@ -18,6 +18,7 @@ from cli.backup_lines import local_time
 from cli.backups.admin import BackupOperator, find_backup, id_of, region_of
 from cli.backups.progress import bar
 from cli.console import note
+from dynamo.arns import in_own_account
 from local.console_api import Json
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
@@ -66,10 +67,11 @@ def _copy_kms_key(manifest: Manifest, source: ObjectStore, target: ObjectStore) 
 
 
 def _row(manifest: Manifest) -> Json:
-    """As the cluster reports its own."""
-    same = ("arn", "name", "type", "created_ms", "moment_ms", "expires_ms", "items", "size_bytes")
+    """As the cluster that made the backup reports it."""
+    same = ("name", "type", "created_ms", "moment_ms", "expires_ms", "items", "size_bytes")
     state = {"table_arn": manifest.table["TableArn"], "status": "AVAILABLE", "problem": "", "damage": ""}
-    return {key: getattr(manifest, key) for key in same} | state
+    arn = f"{state['table_arn']}/backup/{manifest.backup_id}"
+    return {"arn": arn} | {key: getattr(manifest, key) for key in same} | state
 
 
 class OtherArchive:
@@ -101,10 +103,11 @@ class OtherArchive:
         note(f"warning: {reason}")
 
     def find(self, given: str) -> Json:
-        """The one backup with this name, id or ARN."""
+        """The one backup with this name, id or ARN. The result has the ARN that it gets in this cluster."""
         if self._key_problem and not any(given in (one["name"], one["arn"], id_of(one)) for one in self.backups):
             raise CommandError(self._key_problem, hint=_ROOT_KEY_HINT)
-        return find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
+        backup = find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
+        return backup | {"arn": in_own_account(backup["arn"])}
 
     def bring(self, backup: Json, operator: BackupOperator) -> None:
         """Return when the cluster has the backup."""

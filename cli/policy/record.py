@@ -21,6 +21,7 @@ from cli.console import note, say
 from cli.options import DataOption
 from cli.policy.inputs import ContextOption, default_context, parse_context, usage_error, user_with_policies
 from cli.policy.recorder import Recorded, Recorder, run_program
+from dynamo.arns import use_account
 from local.errors import EXIT_FAILED, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.clock import SystemClock
@@ -65,9 +66,14 @@ def record(
     if context and not check:
         raise usage_error("--context applies only to --check", "remove it, or add --check FILE")
     given = parse_context(context)
+    folder = ClusterFolder(data)
+    recorded_account = folder.account_id()
+    # Policies are read and checked in the account that they are written for.
+    checked_account = recorded_account if account in ("", "*") else account
+    use_account(checked_account)
     principal = user_with_policies(check, given) if check else None
 
-    recorder = Recorder(ClusterFolder(data))
+    recorder = Recorder(folder)
     try:
         exit_code = run_program(command, recorder.start(os.environ), output_to_stderr=is_printing)
     finally:
@@ -76,10 +82,12 @@ def record(
     if exit_code:
         note(f"warning: {command[0]} ended with exit code {exit_code}; only the requests that it sent are covered")
 
-    if ClusterFolder(data).settings().dax.nodes:
+    if folder.settings().dax.nodes:
         note("warning: requests through DAX are not recorded; add their dax: and dynamodb: permissions yourself")
 
+    use_account(recorded_account)
     needs = relocate(with_aws_only_needs(recorded.needs), account=account, region=region)
+    use_account(checked_account)
     if output is not None or is_printing:
         if recorded.has_dropped_context:
             note("warning: too many distinct keys and attributes were used, so some conditions are left out")

@@ -29,9 +29,10 @@ from cli.policy.inputs import (
     user_with_policies,
     warn_about,
 )
-from dynamo.arns import canonical_arn, table_arn
+from dynamo.arns import canonical_arn, table_arn, use_account
 from local.errors import EXIT_FAILED, unknown_name
 from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.start.options import checked_account
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.texts import printable
@@ -56,6 +57,9 @@ def simulate(
     access_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Access file to use instead of the cluster's.")
     ] = None,
+    account_id: Annotated[
+        str | None, typer.Option(metavar="ID", help="AWS account to test in (default: the cluster's).")
+    ] = None,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
@@ -69,6 +73,7 @@ def simulate(
     if [bool(user), bool(role), root, bool(policy)].count(True) != 1:
         raise usage_error("expected exactly one principal", "pass one of --user, --role, --root and --policy")
     folder, given = ClusterFolder(data), parse_context(context)
+    use_account(folder.account_id() if account_id is None else checked_account(account_id))
     uses_cluster = link or (access_file is None and (user or role))
     settings = folder.settings() if uses_cluster else None
     need = _need(action, resource, (settings.regions.own if settings else "") or DEFAULT_REGION)

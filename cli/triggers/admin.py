@@ -12,6 +12,7 @@ from pathlib import Path
 import orjson
 
 from cli.name_lookup import require_table
+from dynamo.arns import use_account
 from local.credentials import RouterClient
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
@@ -45,6 +46,7 @@ class TriggerOperator:
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
         self.settings = folder.settings()
+        use_account(self.settings.account_id)
         self.names = Names(self.settings, folder.path)
         self._list_hint = f"`{TRIZONE} trigger{folder.option}` lists all triggers"
         # Asked with the cluster's id: another cluster may have taken the port.

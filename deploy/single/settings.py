@@ -25,11 +25,12 @@ def like_dynamodb_local(settings: ClusterSettings, *, shared_db: bool) -> Cluste
 
 
 def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartOptions:
-    """Fill in the partition count and the durability, if the user's own settings file has them."""
+    """Fill in the partition count, the durability and the account, if the user's own settings file has them."""
     if options.config is None:
         return options
     count = settings.partitions.count if "count" in settings.partitions.model_fields_set else None
     durability = settings.durability if "durability" in settings.model_fields_set else None
+    options = replace(options, account_id=options.account_id or settings.chosen_account)
     return replace(options, partitions=options.partitions or count, durability=options.durability or durability)
 
 

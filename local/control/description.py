@@ -24,13 +24,15 @@ def require(folder: ClusterFolder, needs: Mapping[str, object]) -> None:
         "regions": sorted(folder.regions()),
         "partitions": settings.partitions.count,
         "durability": settings.durability,
+        "account_id": settings.account_id,
         "dax": bool(settings.dax.nodes),
         "secure": bool(settings.security.access_file),
     }
     for name, needed in needs.items():
         if needed and needed != actual[name]:
             message = f"the tests ask for {name} = {needed}, but the running cluster has {name} = {actual[name]}"
-            raise CommandError(message, hint=f"start it with --{name}, or remove the option", exit_code=EXIT_USAGE)
+            hint = f"start it with --{name.replace('_', '-')}, or remove the option"
+            raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
 
 
 def endpoints_of(clusters: Mapping[str, ClusterSettings], host: str, given: Sequence[str]) -> dict[str, list[str]]:
@@ -66,6 +68,7 @@ def description(folder: ClusterFolder, region: str, endpoints: Mapping[str, list
     del environment["AWS_ENDPOINT_URL"]
     return {
         "cluster_id": first.cluster_id(),
+        "account_id": settings.account_id,
         "region": region,
         "endpoints": endpoints,
         "zones": {node.id: node.az for node in settings.nodes},

@@ -17,6 +17,7 @@ from typing import Final
 
 from pydantic import ConfigDict, ValidationError, validate_call
 
+from dynamo.arns import use_account
 from local.console_api import Json, Refused, Unanswered
 from local.control.access import Login, control_directory
 from local.control.cluster import ControlledCluster
@@ -133,6 +134,7 @@ def serve(
 def serve_beside(data: Path, listener: socket.socket) -> None:
     """Serve for a cluster that another process has started."""
     root = ClusterFolder(data)
+    use_account(root.account_id())
     (control_directory(root) / USED_FILE).touch()
     with ForkServer() as forks, StopRequests() as stops:
         supervisors = {

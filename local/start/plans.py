@@ -19,7 +19,7 @@ from local.region_layout import connected, for_region, ports_of, region_names
 from local.resolve import Resolved
 from local.secure_settings import with_security
 from local.security import last_security
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT, StartOptions, checked_account
 from local.starting import resolve_here, running_in, with_faults
 from topology.settings import ClusterSettings
 
@@ -50,7 +50,14 @@ def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettin
     else:
         plan = _plan_single(root, config, from_file)
     wanted = {name: _with_options(with_dax(root, one, options.dax), options) for name, one in plan.wanted.items()}
+    wanted = {name: with_account(root, one, options.account_id) for name, one in wanted.items()}
     return replace(plan, wanted=wanted, source=None if template else plan.source)
+
+
+def with_account(root: ClusterFolder, settings: ClusterSettings, asked: str | None = None) -> ClusterSettings:
+    """The option overrides the settings file. Without either, the directory keeps its account. Raises CommandError."""
+    account_id = (settings.chosen_account or root.account_id()) if asked is None else checked_account(asked)
+    return settings.model_copy(update={"account_id": account_id})
 
 
 def _with_options(settings: ClusterSettings, options: StartOptions) -> ClusterSettings:

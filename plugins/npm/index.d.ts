@@ -10,6 +10,8 @@ export interface Options {
   regions?: string[];
   partitions?: number;
   durability?: "sync" | "os";
+  /** The AWS account in the cluster's ARNs: 12 digits. */
+  accountId?: string;
   dax?: boolean;
   /** Turns on TLS, signature checks and encryption. */
   secure?: boolean;

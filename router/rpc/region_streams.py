@@ -16,6 +16,7 @@ import grpc
 
 from router import limits
 from router.regions.calls import BYTES_MAX, CALLS_MAX, MESSAGE_BYTES_MAX
+from topology.account import account_in
 from wire import regions_pb2 as pb
 from wire.http2.server import CallAborted, PipeContext, PipeServer
 from wire.services import REGION_PIPE, stream_handler
@@ -26,6 +27,8 @@ Serve = Callable[[pb.RegionRequest], Awaitable[pb.RegionAnswer]]
 
 
 def _refusal(own: pb.RegionHello, caller: pb.RegionHello) -> str:
+    if account_in(own.cluster_id) != account_in(caller.cluster_id):
+        return "the router has a different account_id"
     if own.token:
         return (
             ""

@@ -15,6 +15,7 @@ from archive.encryption import EncryptedArchive, KeyUnavailable
 from archive.manifest import BACKUP_ID, Manifest, backup_ids, read_manifest
 from archive.runs import Damaged
 from archive.stores import StoreUnavailable
+from dynamo.arns import in_own_account
 from dynamo.errors import DynamoError, validation
 from runtime.threads import run_within
 from services.jobs.cluster import Cluster
@@ -50,7 +51,7 @@ class Backup:
 
 def job_of(kind: str, manifest: Manifest, checked_ms: int = 0) -> Job:
     """The item of a backup."""
-    spec = {"table_arn": manifest.table["TableArn"], "manifest": manifest.to_json()}
+    spec = {"table_arn": in_own_account(manifest.table["TableArn"]), "manifest": manifest.to_json()}
     return Job(kind, manifest.backup_id, spec, {"checked_ms": checked_ms}, is_active=kind == TAKE_BACKUP)
 
 

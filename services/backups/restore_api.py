@@ -22,7 +22,7 @@ from services.jobs.table import Job
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
 from services.kms.table_keys import find_key, require_usable
 from topology.job_kinds import BACKUP, RESTORE
-from wire.catalog_pb2 import NOT_ENCRYPTED, TableKey
+from wire.catalog_pb2 import NOT_ENCRYPTED
 
 
 def create_request(source: Json, request: Json) -> Json:
@@ -98,7 +98,7 @@ async def restore_from_backup(cluster: Cluster, call: Call, request: Json) -> Js
     manifest = (await find_available(cluster, request["BackupArn"])).manifest
     if (key := manifest.data_key) is not None:
         cluster.authorizer.require_key(call.caller, ("kms:Decrypt",), key.arn, manifest.table["TableName"])
-        await require_usable(cluster, TableKey(arn=key.arn, wrapped_data_key=key.blob), manifest.table["TableName"])
+        await require_usable(cluster, key)
     source = {"kind": BACKUP, "id": manifest.backup_id, "time_ms": manifest.moment_ms, "since_ms": None}
     return await _restore(cluster, call, request, manifest.table, source, manifest.is_encrypted)
 

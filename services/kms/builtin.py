@@ -61,7 +61,7 @@ class BuiltInKms:
 
     async def _decrypt(self, arn: str, wrapped: bytes, context: Mapping[str, str]) -> bytes:
         region = names.region_of(arn)
-        key = await self._store.get(region, names.local_name(region, arn))
+        key = await self._store.get(region, names.local_name(region, arn)) if names.is_in_own_account(arn) else None
         secret_id = ciphertexts.material_of(wrapped).secret_id
         if key is None or (key.is_aws_managed and key.secret_id != secret_id):
             return ciphertexts.decrypt(await secret_from_archive(self._cluster, arn, secret_id), wrapped, context)

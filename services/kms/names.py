@@ -48,6 +48,11 @@ def region_of(arn: str) -> str:
     return _parse(arn)["region"]
 
 
+def is_in_own_account(arn: str) -> bool:
+    """Raises KmsRefused unless `arn` is an ARN of KMS."""
+    return _parse(arn)["account"] == own_account()
+
+
 def _parse(arn: str) -> re.Match[str]:
     found = _ARN.fullmatch(arn)
     if found is None:

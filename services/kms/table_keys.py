@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from access.callers import Caller
+from archive.encryption import WrappedKey
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError, kms_refusal, service_unavailable
 from dynamo.requests.encryption import AWS_MANAGED_ALIAS, requested_key, specification_of
@@ -101,10 +102,10 @@ async def is_aws_managed(cluster: Cluster, region: str, table_name: str, arn: st
     return False
 
 
-async def require_usable(cluster: Cluster, key: pb.TableKey, table_name: str) -> bytes:
+async def require_usable(cluster: Cluster, key: WrappedKey) -> bytes:
     """Return the data key as the KMS decrypts it. Raises the service's error if the KMS refuses or does not respond."""
     with _as_dynamo_errors():
-        return await kms_of(cluster).decrypt(key.arn, key.wrapped_data_key, encryption_context(table_name))
+        return await kms_of(cluster).decrypt(key.arn, key.blob, key.context)
 
 
 async def check_tables(cluster: Cluster, arn: str = "") -> None:

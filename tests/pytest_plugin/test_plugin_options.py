@@ -44,6 +44,7 @@ def test_the_default_region(values: dict[str, Any], environment: dict[str, str],
         ({"regions": ["us-east-1"]}, "at least two regions"),
         ({"regions": ["a", "b"], "region": "c"}, r"c is not one of trizone_regions \(a, b\)"),
         ({"durability": "none"}, "trizone_durability must be sync or os"),
+        ({"account_id": "1111-2222-3333"}, "trizone_account_id must be 12 digits"),
         ({"partitions": 0}, "trizone_partitions must be at least 1"),
     ],
 )

@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
+from dynamo.arns import DEFAULT_ACCOUNT
 from dynamo.errors import DynamoError, conditional_check_failed
 from local.folder import SHIPPED_CONFIG, read_settings
 from router.regions.calls import BODY_BYTES_MAX, BYTES_MAX, CALLS_MAX, RegionCall, RegionUnreachable
@@ -16,6 +17,7 @@ from router.regions.transport import PipeTransport
 from router.routing.catalog_copy import CatalogCopy
 from router.rpc.region_streams import RegionStreams
 from runtime.tasks import TaskOwner
+from topology.account import qualified
 from topology.region_settings import OtherRegion, RegionSettings
 from wire.catalog_pb2 import RegionLink
 from wire.http2.server import PipeServer
@@ -44,14 +46,14 @@ class Router:
         self.holds, self.released, self.let_go = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._stack = stack
 
-    async def start(self, routers: list[Router], token: str = TOKEN) -> None:
+    async def start(self, routers: list[Router], token: str = TOKEN, account_id: str = DEFAULT_ACCOUNT) -> None:
         others = tuple(
             OtherRegion(name=region, routers=tuple(one.address for one in routers if one.region == region))
             for region in {one.region for one in routers} - {self.region}
         )
         ports = [one.port for one in routers if one.region == self.region]
         own = tuple(SETTINGS.routers[0].model_copy(update={"grpc_port": port}) for port in ports)
-        hello, tasks = RegionHello(token=token, cluster_id=self.region), TaskOwner()
+        hello, tasks = RegionHello(token=token, cluster_id=qualified(self.region, account_id)), TaskOwner()
         self.regions = Regions(
             SETTINGS.model_copy(update={"routers": own, "regions": RegionSettings(own=self.region, others=others)}),
             address=self.address,
@@ -159,6 +161,13 @@ async def test_another_token_or_none_is_refused(east: Router, west: Router, spar
     for router, token in ((east, TOKEN), (west, "w" * 32), (spare, "")):
         await router.start([east, west, spare], token)
     await unreachable(east.ask("west"), "has a different regions.token; .* has no regions.token")
+
+
+@with_routers
+async def test_regions_with_different_accounts_refuse_each_other(east: Router, west: Router, spare: Router) -> None:
+    for router, account_id in ((east, "111122223333"), (west, DEFAULT_ACCOUNT), (spare, "444455556666")):
+        await router.start([east, west, spare], account_id=account_id)
+    await unreachable(east.ask("west"), "has a different account_id; .* has a different account_id")
 
 
 @with_routers

@@ -24,14 +24,18 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
 until = partial(wait_until, timeout_s=90)
 Json = dict[str, Any]
+# The account is a part of the encryption context of every data key.
+ACCOUNT, NEW_ACCOUNT = "111122223333", "444455556666"
 KEYS = {f"key {number}" for number in range(12)}
 
 
 class User:
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, account_id: str) -> None:
         self.root_key = folder / "root.key"
         overrides = {"security": {"root_key_file": str(self.root_key)}, "archive": {"ship_interval_ms": 100}}
-        self.cluster = LocalCluster(folder, overrides=overrides | {"partitions": {"count": 2}})
+        self.cluster = LocalCluster(
+            folder, overrides=overrides | {"partitions": {"count": 2}, "account_id": account_id}
+        )
         self.archive = self.cluster.data / "archive"
         self.bad_events = {"job_failed", "_damaged", "region_call_failed"}
 
@@ -105,7 +109,7 @@ def held(db: Any, table: str) -> set[str]:
 
 @pytest.fixture(scope="module")
 def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
-    with closing(User(tmp_path_factory.mktemp("encrypted"))) as one:
+    with closing(User(tmp_path_factory.mktemp("encrypted"), ACCOUNT)) as one:
         one.start()
         yield one
 
@@ -172,12 +176,12 @@ def test_a_new_cluster_needs_only_the_archive_and_the_root_key(user: User, tmp_p
     for table, members in {"managed": {"SSESpecification": {"Enabled": True}}, "readable": {}}.items():
         user.create(table, **members)
         put(user.db, table, KEYS)
-    arn, readable = user.backup("managed", "managed"), user.backup("readable", "readable")
+    arn, readable = (user.backup(name, name).replace(ACCOUNT, NEW_ACCOUNT) for name in ("managed", "readable"))
 
     def objects(backup_id: str) -> list[bytes]:
         return [*new.objects(f"backups/{backup_id}/**/*"), *new.objects(f"manifests/{backup_id}*")]
 
-    with closing(User(tmp_path)) as new:
+    with closing(User(tmp_path, NEW_ACCOUNT)) as new:
         new.start()
         shutil.copytree(user.archive, new.archive, ignore=shutil.ignore_patterns("recovery", ".*"))
         user.create("customer", SSESpecification=user.new_key())

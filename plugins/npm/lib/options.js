@@ -21,6 +21,7 @@ const RULES = {
   regions: ["a list of at least two region names", (v) => Array.isArray(v) && v.length > 1 && v.every(isRegion)],
   partitions: ["a whole number of at least 1", (v) => Number.isInteger(v) && v >= 1],
   durability: ['"sync" or "os"', (v) => v === "sync" || v === "os"],
+  accountId: ["a string of 12 digits", (v) => typeof v === "string" && /^\d{12}$/.test(v)],
   dax: ["true or false", (v) => typeof v === "boolean"],
   secure: ["true or false", (v) => typeof v === "boolean"],
   config: ["a path", isText],
@@ -61,10 +62,10 @@ function settingsOf(options, root, env) {
   const region = options.region ?? options.regions?.[0] ?? (env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined);
   // A cluster loads its seed into its first region.
   const regions = options.regions && [region, ...options.regions.filter((name) => name !== region)];
-  const needs = { regions, partitions, durability, dax, secure };
+  const needs = { regions, partitions, durability, dax, secure, account_id: options.accountId };
   const flags = Object.entries({ ...needs, config: config && path.resolve(root, config) })
     .filter(([, value]) => value)
-    .map(([name, value]) => (value === true ? `--${name}` : `--${name}=${value}`));
+    .map(([name, value]) => (value === true ? `--${name}` : `--${name.replace("_", "-")}=${value}`));
   const caFiles = [env.AWS_CA_BUNDLE, env.NODE_EXTRA_CA_CERTS];
   return { root, seed, reset, connect, endpoints, region, needs, flags, caFile: caFiles.find(Boolean) };
 }

@@ -30,6 +30,7 @@ class Options:
     dax: bool
     secure: bool
     config: Path | None
+    account_id: str | None = None
     # The control URL of a cluster that is already running, and its routers' URLs if they are not what it says.
     connect: str = field(default="", repr=False)
     endpoints: tuple[str, ...] = ()
@@ -43,6 +44,7 @@ def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) ->
     number: Literal["int", "string"] = "int" if pytest_version[:2] >= _INT_TYPE_SINCE else "string"
     parser.addini("trizone_partitions", "number of partitions (default: 1)", type=number, default=None)
     parser.addini("trizone_durability", "sync or os (default: os)")
+    parser.addini("trizone_account_id", "AWS account in the cluster's ARNs (default: 000000000000)")
     parser.addini("trizone_dax", "start DAX cache nodes", type="bool")
     parser.addini("trizone_secure", "use TLS, check signatures and encrypt all tables", type="bool")
     parser.addini("trizone_config", "a cluster.yaml with further settings")
@@ -58,6 +60,7 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         "regions",
         "partitions",
         "durability",
+        "account_id",
         "dax",
         "secure",
         "config",
@@ -79,6 +82,9 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         raise InvalidUsage(f"trizone_region: {region} is not one of trizone_regions ({', '.join(regions)})")
     if values["durability"] not in ("", "sync", "os"):
         raise InvalidUsage(f"trizone_durability must be sync or os, not {values['durability']!r}")
+    account_id = str(values["account_id"])
+    if account_id and not re.fullmatch(r"[0-9]{12}", account_id):
+        raise InvalidUsage(f"trizone_account_id must be 12 digits, not {account_id!r}")
     # Before pytest 8, an option that is not set is an empty list.
     partitions = "" if values["partitions"] in (None, []) else str(values["partitions"])
     if partitions and not (partitions.isdecimal() and int(partitions) >= 1):
@@ -94,6 +100,7 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         regions=regions,
         partitions=int(partitions) if partitions else None,
         durability=values["durability"] or None,
+        account_id=account_id or None,
         dax=bool(values["dax"]),
         secure=bool(values["secure"]),
         config=_base(config) / values["config"] if values["config"] else None,

@@ -49,6 +49,7 @@ def arguments_of(options: Options) -> list[str]:
         "regions": ",".join(sorted(options.regions, key=lambda name: name != options.region)),
         "partitions": options.partitions,
         "durability": options.durability,
+        "account-id": options.account_id,
         "config": options.config,
     }
     switches = {"dax": options.dax, "secure": options.secure}

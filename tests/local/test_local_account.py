@@ -1,0 +1,144 @@
+"""The account of a cluster: how it is chosen, how a data directory keeps it, and what the commands make of it."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from in_process_cli import run_trizone
+from plugin_helpers import options as plugin_options
+from pytest_trizone.server import arguments_of
+
+from access.policy import parse_policy
+from dynamo.arns import DEFAULT_ACCOUNT, own_account, use_account
+from local.control.description import require
+from local.errors import CommandError
+from local.folder import ClusterFolder
+from local.ports import PortClaims
+from local.start.options import FREE_PORT, StartOptions
+from local.start.plans import plan_for, record_plan
+from node.identity import DataMismatch, claim
+from node.storage.memory import MemoryStore
+from server.cluster_files import load_cluster
+from server.core import region_hello
+from topology.account import qualified
+from topology.settings import SettingsError, load_settings
+
+pytestmark = pytest.mark.unit
+
+MINE, OTHER = "111122223333", "444455556666"
+
+
+def prepared(
+    data: Path, settings: str = "", account_id: str | None = None, regions: str | None = None
+) -> ClusterFolder:
+    """What `trizone up` does before it starts processes."""
+    folder = ClusterFolder(data)
+    folder.path.mkdir(exist_ok=True)
+    options = StartOptions(http_port=FREE_PORT, account_id=account_id, regions=regions)
+    with PortClaims() as claims:
+        record_plan(folder, plan_for(folder, options, load_settings(settings, "cluster.yaml")), options, claims)
+    return folder
+
+
+def files_in(folder: ClusterFolder) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.path.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("written", [MINE, f'"{MINE}"', "012345678901", "012345670123", DEFAULT_ACCOUNT])
+def test_the_setting_keeps_its_digits_whatever_number_yaml_sees(written: str) -> None:
+    assert load_settings(f"account_id: {written}", "cluster.yaml").account_id == written.strip('"')
+
+
+@pytest.mark.parametrize("written", ["1234", "1111-2222-3333", "true", "''", f"[{MINE}]", ""])
+def test_anything_but_twelve_digits_is_refused(written: str, tmp_path: Path) -> None:
+    with pytest.raises(SettingsError, match=r"cluster\.yaml:1: account_id: (must be 12 digits|value is missing)"):
+        load_settings(f"account_id: {written}", "cluster.yaml")
+    with pytest.raises(CommandError, match="--account-id must be 12 digits"):
+        prepared(tmp_path, account_id=written)
+
+
+def test_a_directory_keeps_its_account_and_refuses_another(tmp_path: Path) -> None:
+    prepared(tmp_path, f"account_id: {OTHER}", account_id="012345670123")
+    folder = prepared(tmp_path)
+    assert folder.account_id() == "012345670123"
+    before = files_in(folder)
+    for settings, option in [("", OTHER), ("", DEFAULT_ACCOUNT), (f"account_id: {DEFAULT_ACCOUNT}", None)]:
+        with pytest.raises(CommandError, match=f"account_id: was 012345670123, now {option or DEFAULT_ACCOUNT}"):
+            prepared(tmp_path, settings, option)
+    assert files_in(folder) == before
+
+
+def test_the_default_account_leaves_the_files_as_older_versions_write_them(tmp_path: Path) -> None:
+    folder = prepared(tmp_path, account_id=DEFAULT_ACCOUNT)
+    assert "account_id" not in folder.settings_path.read_text()
+    assert folder.cluster_id() == (tmp_path / "cluster-id").read_text().strip()
+    with pytest.raises(CommandError, match=f"account_id: was {DEFAULT_ACCOUNT}, now {MINE}"):
+        prepared(tmp_path, account_id=MINE)
+
+
+def test_a_new_region_gets_the_account_of_the_others(tmp_path: Path) -> None:
+    prepared(tmp_path, account_id=MINE, regions="a,b")
+    regions = prepared(tmp_path, regions="c,b,a").regions()
+    assert {name: one.founding_settings().account_id for name, one in regions.items()} == dict.fromkeys("abc", MINE)
+
+
+def test_regions_with_different_accounts_have_different_tokens_for_older_routers() -> None:
+    texts = (f"account_id: {one}\nregions: {{own: a, token: {'t' * 32}}}" for one in (DEFAULT_ACCOUNT, MINE))
+    default, mine = (region_hello(load_settings(text, "cluster.yaml"), "id").token for text in texts)
+    assert default == "t" * 32 != mine
+
+
+def test_init_keeps_the_account_for_processes_that_start_on_their_own(tmp_path: Path) -> None:
+    config, folder = tmp_path / "settings.yaml", ClusterFolder(tmp_path / "data")
+    for text, code in [(f"account_id: {MINE}", 0), ("", 0), (f"account_id: {OTHER}", 2)]:
+        config.write_text(text)
+        assert run_trizone("init", "--config", config, "--data", folder.path).code == code
+    use_account(DEFAULT_ACCOUNT)
+    assert load_cluster(folder.settings_path)[1] == folder.cluster_id()
+    assert own_account() == MINE
+    # A router with other settings is not a member of this cluster.
+    folder.settings_path.with_name("other.yaml").write_text(f"account_id: {OTHER}")
+    assert load_cluster(folder.settings_path.with_name("other.yaml"))[1] != folder.cluster_id()
+
+
+def test_a_node_refuses_the_data_of_another_account() -> None:
+    store = MemoryStore()
+    claim(store, node_id="n1", cluster_id="id", partitions={})
+    with pytest.raises(DataMismatch, match=f"belongs to account {DEFAULT_ACCOUNT}, but account_id is {MINE}"):
+        claim(store, node_id="n1", cluster_id=qualified("id", MINE), partitions={})
+
+
+def test_a_test_library_gets_the_account_that_it_asks_for(tmp_path: Path) -> None:
+    assert arguments_of(plugin_options(account_id=MINE)) == [f"--account-id={MINE}"]
+    folder = prepared(tmp_path, account_id=MINE)
+    require(folder, {"account_id": MINE})
+    with pytest.raises(CommandError, match=f"running cluster has account_id = {MINE}") as refused:
+        require(folder, {"account_id": OTHER})
+    assert "--account-id" in refused.value.hint
+
+
+def test_policy_test_uses_the_account_of_the_cluster_or_of_its_option(tmp_path: Path) -> None:
+    statement = {"Effect": "Allow", "Action": "*", "Resource": f"arn:aws:dynamodb:us-east-1:{MINE}:table/orders"}
+    policy, data = tmp_path / "policy.json", tmp_path / "data"
+    policy.write_text(json.dumps({"Statement": statement}))
+    command = ["policy", "test", "GetItem", "orders", "--policy", policy, "--data", data]
+    denied = run_trizone(*command)
+    assert denied.code == 1
+    assert f"it names account {MINE}, but the cluster's account is {DEFAULT_ACCOUNT}" in " ".join(denied.out.split())
+    assert run_trizone(*command, "--account-id", MINE).code == 0
+    prepared(data, account_id=MINE)
+    allowed = run_trizone(*command)
+    assert (allowed.code, allowed.err) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("principal", "account", "warns"),
+    [(OTHER, "*", True), ("*", OTHER, True), (OTHER, MINE, False), (MINE, "", False), ("*", "*", False)],
+)
+def test_a_policy_that_names_only_other_accounts_gets_a_warning(principal: str, account: str, warns: bool) -> None:
+    use_account(MINE)
+    statement = {"Effect": "Allow", "Action": "*", "Resource": f"arn:aws:dynamodb:*:{account}:table/orders"}
+    warning = parse_policy({"Statement": statement | {"Principal": {"AWS": principal}}}, "resource", "p").warning()
+    assert (f"names account {OTHER}" in warning and "--account-id" in warning) if warns else not warning
