@@ -23,6 +23,8 @@ DEPTH_MAX = 12
 VALUES_MAX = 20_000
 # `0100` is octal in YAML 1.1, `1:30` counts in sixties, and half of the world writes a thousand as `1.000`.
 _AMBIGUOUS = re.compile(r"[+-]?(0[0-9_]+|[0-9_]+:.*|[1-9][0-9]{0,2}\.000)")
+# An AWS account id with a leading zero is text, although YAML may read it as an octal number.
+_ACCOUNT_ID = re.compile(r"0[0-9]{11}")
 _UNSEEN = re.compile(r"[\u00a0\u2000-\u200f\u202f\u2060\u3000\ufeff]")
 
 
@@ -38,6 +40,15 @@ class Problem:
         """`cluster.yaml:12: nodes[0].port: reason`."""
         where = render_path(self.path)
         return f"{source}:{self.line}: {where}: {self.reason}" if where else f"{source}:{self.line}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class Flawed:
+    """Stands for a template's value that has a problem, which matters only if the value is used."""
+
+    problem: Problem
+    # What was written there.
+    values: tuple[Any, ...] = ()
 
 
 class InvalidFile(ValueError):
@@ -87,8 +98,8 @@ def parse(
     """Read one YAML document, a text or the bytes of a file. What is wrong becomes a problem; nothing is raised.
 
     With `as_text`, every scalar but null keeps its spelling: `2012-10-17`, `no` and `007` are strings. With `tag_key`
-    as well, the text is read as a CloudFormation template: `!Name value` becomes `{tag_key("Name"): value}`, and
-    `True` and `False` are spelled in lower case.
+    as well, the text is read as a CloudFormation template: `!Name value` becomes `{tag_key("Name"): value}`,
+    `True` and `False` are spelled in lower case, and the value of a duplicate or invalid key is `Flawed`.
     """
     document = Document()
     text = ""
@@ -144,6 +155,12 @@ class _Loader(yaml.SafeLoader):
             raise yaml.MarkedYAMLError(
                 problem="an escape or number is out of range", problem_mark=self.get_mark()
             ) from None
+
+    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+        # YAML allows an anchor to be defined again, but PyYAML does not.
+        if not self.check_event(yaml.AliasEvent):
+            self.anchors.pop(self.peek_event().anchor, None)  # type: ignore[no-untyped-call]
+        return super().compose_node(parent, index)
 
     def scan_to_next_token(self) -> None:
         super().scan_to_next_token()
@@ -203,12 +220,18 @@ class _Reader:
             line = key_node.start_mark.line + 1
             if not isinstance(key_node, yaml.ScalarNode):
                 self._document.problems.append(Problem(line, path, "a key must be plain text"))
+                if self._tag_key:
+                    self._document.lines[(*path, "?")] = line
+                    values["?"] = Flawed(self._document.problems[-1], (self._value(value_node, (*path, "?")),))
                 continue
             key = _join_surrogates(key_node.value)
             here = (*path, key)
             if key in values:
                 first = self._document.lines[here]
                 self._document.problems.append(Problem(line, here, f"duplicate key, first defined on line {first}"))
+                if self._tag_key:
+                    earlier = values[key].values if isinstance(values[key], Flawed) else (values[key],)
+                    values[key] = Flawed(self._document.problems[-1], (*earlier, self._value(value_node, here)))
                 continue
             self._document.lines[here] = line
             values[key] = self._value(value_node, here)
@@ -236,6 +259,8 @@ class _Reader:
         return None if node.tag.endswith(":null") else _join_surrogates(node.value)
 
     def _scalar(self, node: yaml.Node, path: Path) -> Any:
+        if _ACCOUNT_ID.fullmatch(node.value):
+            return node.value
         line = node.start_mark.line + 1
         try:
             value = self._loader.construct_object(node)

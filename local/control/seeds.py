@@ -6,70 +6,89 @@ import json
 import shutil
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
 from typing import Final
 
 from local.errors import EXIT_USAGE, CommandError
 from local.seed.files import FILES_MAX, find_files
+from local.seed.inputs import version_of
 from local.seed.model import Seed
-from local.seed.reading import read_seed
+from local.seed.reading import read_source
+from local.seed.remembered import Source
 
 SEEDS_CACHED_MAX: Final = 16
-# Relative file names, and their content in Base64.
-Upload = Mapping[str, str]
+# Relative file names and their content in Base64, or {"path": the name to load, "files": such a mapping}.
+Upload = dict[str, str | dict[str, str]]
+# Seeds with the versions of their files, by source. The one that was read first is evicted first.
+_cache: dict[object, tuple[object, Seed]] = {}
 
 
-def seed_in(paths: tuple[Path, ...], region: str) -> Seed | None:
-    """Raises CommandError."""
-    if not paths:
+def seed_in(source: Source) -> Seed | None:
+    """The same object as before, unless a file has changed. Raises CommandError."""
+    if not source.paths:
         return None
-    states = [(file.path, file.path.stat()) for file in find_files(paths)]
-    return _read(paths, region, tuple((path, state.st_mtime_ns, state.st_size) for path, state in states))
+    key = source.paths, source.region, frozenset(source.parameters.items()), frozenset(source.variables.items())
+    versions = [(file.path, version_of(file.path)) for file in find_files(source.paths)]
+    known, seed = _cache.get(key, (None, Seed()))
+    if known != versions or any(version_of(path) != version for path, version in seed.references.items()):
+        seed = read_source(source)
+        _cache[key] = versions, seed
+        if len(_cache) > SEEDS_CACHED_MAX:
+            del _cache[next(iter(_cache))]
+    return seed
 
 
-@lru_cache(SEEDS_CACHED_MAX)
-def _read(paths: tuple[Path, ...], region: str, _versions: tuple[tuple[Path, int, int], ...]) -> Seed:
-    return read_seed(paths, region)
-
-
-def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -> tuple[Path, ...]:
-    """The seed's paths, after its uploads have been written below `directory`. Raises CommandError."""
-    uploads = [one for one in seed if not isinstance(one, str)]
+def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -> Source:
+    """The seed's source, after its uploads have been written below `directory`. Raises CommandError."""
+    uploads = {number: _unpacked(one) for number, one in enumerate(seed) if not isinstance(one, str)}
     if len(uploads) < len(seed) and not takes_paths:
         raise _refusal("this cluster does not read seeds from paths", "send the files' names and content")
-    if sum(map(len, uploads)) > FILES_MAX:
+    if sum(len(files) for _, files in uploads.values()) > FILES_MAX:
         raise _refusal(f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
-    home = directory / sha256(json.dumps(seed).encode()).hexdigest()[:16]
+    home = directory.absolute() / sha256(json.dumps(seed).encode()).hexdigest()[:16]
     if uploads and not home.exists():
         # An upload that fails must not be taken for a complete one by the next request.
         shutil.rmtree(directory / "partial", ignore_errors=True)
-        for number, upload in enumerate(seed):
-            if not isinstance(upload, str):
-                _write(upload, directory / "partial" / str(number))
+        for number, (_, files) in uploads.items():
+            _write(files, directory / "partial" / str(number))
         (directory / "partial").rename(home)
-    return tuple(
-        path
-        for number, one in enumerate(seed)
-        for path in ([Path(one)] if isinstance(one, str) else sorted((home / str(number)).iterdir()))
-    )
+    paths: list[Path] = []
+    for number, one in enumerate(seed):
+        paths += [Path(one)] if isinstance(one, str) else [home / str(number) / name for name in uploads[number][0]]
+    return Source(tuple(paths), upload=home if uploads else None)
+
+
+def _unpacked(upload: Upload) -> tuple[list[str], dict[str, str]]:
+    """The files and directories to load, and all files of the upload."""
+    path, files = upload.get("path"), upload.get("files")
+    if isinstance(path, str) and isinstance(files, dict) and len(upload) == 2:
+        return [str(_relative(path))], files
+    files = {name: content for name, content in upload.items() if isinstance(content, str)}
+    if len(files) < len(upload):
+        raise _refusal("the content of a seed's file must be a string", "send the content in Base64")
+    return sorted({_relative(name).parts[0] for name in files}), files
+
+
+def _relative(name: str) -> PurePosixPath:
+    relative = PurePosixPath(name)
+    if relative.is_absolute() or ".." in relative.parts or not relative.parts or "\0" in name:
+        raise _refusal(f"the seed's file name {name!r} must be a relative path without ..", "")
+    return relative
 
 
 def keep_only(paths: Sequence[Path], directory: Path) -> None:
     """Delete the uploads in `directory` that these paths do not belong to."""
     for home in directory.glob("*"):
-        if not any(path.is_relative_to(home) for path in paths):
+        if not any(path.is_relative_to(home.absolute()) for path in paths):
             shutil.rmtree(home, ignore_errors=True)
 
 
-def _write(upload: Upload, directory: Path) -> None:
+def _write(upload: Mapping[str, str], directory: Path) -> None:
     if not upload:
         raise _refusal("an element of the seed has no files", "check that the directory contains seed files")
     for name, content in upload.items():
-        relative = PurePosixPath(name)
-        if relative.is_absolute() or ".." in relative.parts or not relative.parts:
-            raise _refusal(f"the seed's file name {name!r} must be a relative path without ..", "")
+        relative = _relative(name)
         try:
             (directory / relative).parent.mkdir(parents=True, exist_ok=True)
             (directory / relative).write_bytes(b64decode(content, validate=True))

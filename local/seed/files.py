@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, Final, NamedTuple, cast
 
 from local.errors import CommandError
-from local.seed.nodes import JsonNodes, Node, refusal, yaml_node
+from local.seed.nodes import JsonNodes, Node, Tolerates, refusal, yaml_node
 from runtime.texts import encoding_of
 from services.imports.entries import Fault
 from services.imports.files import DAMAGE, Metered, unpacked
@@ -37,6 +37,8 @@ _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 _YAML_ENDINGS: Final = (".yaml", ".yml")
 _CSV_ENDINGS: Final = (".csv", ".tsv")
 _ENDINGS: Final = (*_JSON_ENDINGS, *_YAML_ENDINGS, *_CSV_ENDINGS, ".template")
+SCRIPT_ENDINGS: Final = (".js", ".cjs", ".mjs", ".ts")
+_SCRIPT_HINT: Final = "use the output of `serverless print` or `cdk synth`"
 _EXPORT_MANIFEST: Final = re.compile(r"manifest-(?:summary|files)\.json")
 _JSON_START: Final = re.compile(r"\s*[\[{]")
 _YAML_START: Final = re.compile(r"""(?:\s|#.*+)*+(?:---|%YAML|(?:- +)?["']?\w+["']?:\s)""")
@@ -147,6 +149,8 @@ def syntax_of(file: SeedFile) -> Syntax:
     text, ending = head[mark_bytes:].decode(encoding, "replace"), _ending(file.path)
     if len(head) < _HEAD_BYTES and not text.strip():
         return Syntax.EMPTY
+    if ending in SCRIPT_ENDINGS:
+        raise refusal(str(file), "the file is a script, and a seed never runs code", _SCRIPT_HINT)
     if ending in _CSV_ENDINGS:
         return Syntax.CSV
     if ending in _YAML_ENDINGS or _YAML_START.match(text):
@@ -154,17 +158,22 @@ def syntax_of(file: SeedFile) -> Syntax:
     return Syntax.JSON if ending in _JSON_ENDINGS or _JSON_START.match(text) else Syntax.CSV
 
 
-def yaml_records(file: SeedFile) -> list[Node]:
+def yaml_records(file: SeedFile, tolerates: Tolerates | None = None) -> list[Node]:
     """The document, or the elements of the list that it is."""
+    root = yaml_document(file, tolerates)
+    return root.elements() if isinstance(root.value, list) else [root]
+
+
+def yaml_document(file: SeedFile, tolerates: Tolerates | None = None) -> Node:
+    """The content of a YAML file."""
     with opened(file) as content:
         data = content.read(YAML_BYTES_MAX + 1)
     if len(data) > YAML_BYTES_MAX:
         raise refusal(str(file), f"a YAML file can have at most {YAML_BYTES_MAX >> 20} MiB")
-    root = yaml_node(data, str(file))
-    return root.elements() if isinstance(root.value, list) else [root]
+    return yaml_node(data, str(file), tolerates)
 
 
-def json_records(file: SeedFile) -> Generator[Node]:
+def json_records(file: SeedFile, tolerates: Tolerates | None = None) -> Generator[Node]:
     """The objects of a file, which may follow each other or be in a list. Only one of them is in memory at a time."""
     nodes = JsonNodes(str(file))
     with opened(file) as content:
@@ -176,7 +185,7 @@ def json_records(file: SeedFile) -> Generator[Node]:
             if isinstance(entry, Fault):
                 raise refusal_of(str(file), entry._replace(reason=_json_reason(entry)))
             metered.bytes_left = SKIPPED_BYTES_MAX
-            yield nodes.node(entry)
+            yield nodes.node(entry, tolerates)
 
 
 def _json_reason(fault: Fault) -> str:

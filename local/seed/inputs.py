@@ -37,6 +37,8 @@ class Inputs:
         self.used_variables: dict[str, str] = {}
         self.used_files: dict[Path, tuple[int, int] | None] = {}
         self.warnings: dict[str, None] = {}
+        # The absolute paths of the files that were read as part of another file.
+        self.included_files: set[Path] = set()
         self._region = region
         self._parameters = parameters
         self._environment = {} if upload else environment

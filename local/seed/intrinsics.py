@@ -6,11 +6,14 @@ Only what a table uses is evaluated. A value that is known only in a deployed st
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, Final, TypeVar
 
 from dynamo.arns import own_account
 from local.errors import CommandError
+from local.seed.constraints import check_value
+from local.seed.inputs import Inputs, parameter_hint
 from local.seed.nodes import Node
 from runtime.spelling import did_you_mean
 
@@ -21,10 +24,12 @@ DEPTH_MAX: Final = 60
 STEPS_MAX: Final = 500_000
 TEXT_CHARACTERS_MAX: Final = 1 << 14
 _VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
+_DYNAMIC_REFERENCE: Final = re.compile(r"\{\{resolve:([^{}]*)\}\}")
+_STACK_PARAMETER: Final = "AWS::StackName"
+_T = TypeVar("_T")
 _PSEUDO_PARAMETERS: Final = {
     "AWS::NoValue": None,
     "AWS::Partition": "aws",
-    "AWS::StackName": STACK_NAME,
     "AWS::URLSuffix": "amazonaws.com",
 }
 
@@ -33,9 +38,8 @@ class Unresolved(CommandError):
     """A value is known only when the stack is deployed."""
 
 
-def _unresolved(
-    node: Node, reason: str, hint: str = "use a literal value, or a parameter with a Default"
-) -> Unresolved:
+def unresolved(node: Node, reason: str, hint: str = "use a literal value, or a parameter") -> Unresolved:
+    """The error for a value that is not known here."""
     error = node.refuse(reason, hint)
     return Unresolved(str(error), hint=error.hint, exit_code=error.exit_code)
 
@@ -46,33 +50,80 @@ def function_of(node: Node) -> str:
     return names[0] if len(names) == 1 and (names[0] == "Ref" or names[0].startswith("Fn::")) else ""
 
 
+class Effort:
+    """Bounds the depth and the number of steps of an evaluation."""
+
+    def __init__(self) -> None:
+        self._depth = 0
+        self._steps = 0
+
+    def nested(self, node: Node, evaluate: Callable[[Node], _T]) -> _T:
+        """The result of one step. Raises CommandError at a limit."""
+        self._steps += 1
+        if self._depth >= DEPTH_MAX or self._steps > STEPS_MAX:
+            raise node.refuse("the value refers to itself, or is too complex")
+        self._depth += 1
+        try:
+            return evaluate(node)
+        finally:
+            self._depth -= 1
+
+
 class Evaluator:
     """Evaluates the nodes of one template. Every method raises CommandError."""
 
-    def __init__(self, template: Node, region: Callable[[], str]) -> None:
-        self._template = template
-        self._region = region
+    def __init__(
+        self,
+        parts: Sequence[Node],
+        inputs: Inputs,
+        expanded: Callable[[Node], Node] = Node.checked,
+        stack_name: Callable[[], str] = lambda: STACK_NAME,
+    ) -> None:
+        """The template is the union of `parts`. `expanded` is applied to each value before it is used."""
+        self.region = inputs.region
+        self.expanded = expanded
+        self._parts = parts
+        self._inputs = inputs
+        self._stack_name = stack_name
+        # Set once the default stack name has been used, which may be why a lookup fails.
+        self._stack_hint = ""
         self._conditions: dict[str, bool] = {}
-        self._depth = 0
-        self._steps = 0
+        self._effort = Effort()
+        inputs.declare((_STACK_PARAMETER, *self._names("Parameters")))
         self._functions: dict[str, Callable[[Node], Any]] = {
             "Ref": lambda name: self._reference(self._text(name), name),
             "Fn::FindInMap": self._find_in_map,
+            "Fn::GetAtt": self._attribute,
+            "Fn::ImportValue": self._import,
             "Fn::Join": self._join,
             "Fn::Select": self._select,
             "Fn::Split": self._split,
             "Fn::Sub": self._substitute,
         }
 
+    def entry(self, section: str, name: str) -> Node:
+        """A member of a top-level section, such as Conditions. Its value is None if it is missing."""
+        for part in reversed(self._parts):
+            if (found := self.expanded(self.expanded(part[section])[name])).value is not None:
+                break
+        return found
+
+    def _names(self, section: str) -> list[str]:
+        names: list[str] = []
+        for part in self._parts:
+            with suppress(CommandError):
+                names += self.expanded(part[section]).members()
+        return names
+
     def shallow(self, node: Node) -> Node:
         """The result of the function that the node calls, if any. Its members and elements are not evaluated."""
-        while (name := function_of(node)) == "Fn::If":
-            condition, when_true, when_false = _arguments(node[name], 3)
+        while (name := function_of(node := self.expanded(node))) == "Fn::If":
+            condition, when_true, when_false = self._arguments(node[name], 3)
             node = when_true if self.condition(condition) else when_false
         if not name:
             return node
         if name not in self._functions:
-            raise _unresolved(node, f"cannot resolve {name} without deploying the stack")
+            raise unresolved(node, f"cannot resolve {name} without deploying the stack")
         return node.holding(self._nested(node[name], self._functions[name]))
 
     def resolved(self, node: Node) -> Node:
@@ -81,24 +132,23 @@ class Evaluator:
 
     def condition(self, name: Node) -> bool:
         """The value of the condition with this name."""
-        key, conditions = name.text(), self._template["Conditions"]
+        key = self.expanded(name).text()
         if key not in self._conditions:
-            if conditions[key].value is None:
-                raise name.refuse(f"the condition {key!r} is not defined{did_you_mean(key, conditions.members())}")
-            self._conditions[key] = self._nested(conditions[key], self._truth)
+            if (condition := self.entry("Conditions", key)).value is None:
+                raise name.refuse(f"the condition {key!r} is not defined{did_you_mean(key, self._names('Conditions'))}")
+            self._conditions[key] = self._nested(condition, self._truth)
         return self._conditions[key]
 
     def _nested(self, node: Node, evaluate: Callable[[Node], Any]) -> Any:
-        self._steps += 1
-        if self._depth >= DEPTH_MAX or self._steps > STEPS_MAX:
-            raise node.refuse("the value refers to itself, or is too complex")
-        self._depth += 1
-        try:
-            value = evaluate(node)
-        finally:
-            self._depth -= 1
-        if isinstance(value, str) and "{{resolve:" in value:
-            raise _unresolved(node, f"cannot resolve the dynamic reference in {value!r}")
+        def given(reference: re.Match[str]) -> str:
+            return self._given(reference[1], node, f"cannot resolve the dynamic reference {reference[0]}")
+
+        value = self._effort.nested(self.expanded(node), evaluate)
+        return _DYNAMIC_REFERENCE.sub(given, value) if isinstance(value, str) and "{{resolve:" in value else value
+
+    def _given(self, name: str, node: Node, reason: str) -> str:
+        if (value := self._inputs.parameter(name)) is None:
+            raise unresolved(node, reason, parameter_hint(name))
         return value
 
     def _value(self, node: Node) -> Any:
@@ -118,10 +168,10 @@ class Evaluator:
         if name == "Condition":
             return self.condition(node[name])
         if name == "Fn::Equals":
-            left, right = map(self._text, _arguments(node[name], 2))
+            left, right = map(self._text, self._arguments(node[name], 2))
             return left == right
         if name == "Fn::Not":
-            return not self._nested(_arguments(node[name], 1)[0], self._truth)
+            return not self._nested(self._arguments(node[name], 1)[0], self._truth)
         if name in ("Fn::And", "Fn::Or"):
             operands = (self._nested(operand, self._truth) for operand in node[name].elements())
             return all(operands) if name == "Fn::And" else any(operands)
@@ -129,27 +179,48 @@ class Evaluator:
 
     def _reference(self, name: str, node: Node) -> Any:
         if name == "AWS::Region":
-            return self._region()
+            return self.region()
         if name == "AWS::AccountId":
             return own_account()
         if name in _PSEUDO_PARAMETERS:
             return _PSEUDO_PARAMETERS[name]
-        parameters = self._template["Parameters"]
-        if parameters[name].value is None:
-            if name.startswith("AWS::") or name.partition(".")[0] in self._template["Resources"].value:
-                raise _unresolved(node, f"cannot resolve {name!r} without deploying the stack")
-            raise _unresolved(node, f"the parameter {name!r} is not defined{did_you_mean(name, parameters.members())}")
-        kind, default = str(parameters[name]["Type"].value), parameters[name]["Default"]
+        if name == _STACK_PARAMETER:
+            if given := self._inputs.parameter(name):
+                return given
+            self._stack_hint = f"the stack's name is {self._stack_name()!r}; to change it, {parameter_hint(name)}"
+            return self._stack_name()
+        if (parameter := self.entry("Parameters", name)).value is not None:
+            return self._parameter(name, parameter, node)
+        if name.startswith("AWS::") or name.partition(".")[0] in self._names("Resources"):
+            return self._given(name, node, f"cannot resolve {name!r} without deploying the stack")
+        suggestion = did_you_mean(name, self._names("Parameters"))
+        return self._given(name, node, f"the parameter {name!r} is not defined{suggestion}")
+
+    def _parameter(self, name: str, parameter: Node, node: Node) -> str | list[str]:
+        kind, text = str(parameter["Type"].value), self._inputs.parameter(name)
+        is_list = "CommaDelimitedList" in kind or "List<" in kind
         if kind.startswith("AWS::SSM::Parameter::Value"):
-            raise _unresolved(node, f"cannot resolve the parameter {name!r}, whose value is in Parameter Store")
-        if default.value is None:
-            raise _unresolved(node, f"the parameter {name!r} has no Default", "add a Default to the parameter")
-        if kind == "CommaDelimitedList" or kind.startswith("List<"):
-            return [part.strip() for part in default.text().split(",")]
-        return default.text()
+            # Its default and its constraints concern the name in Parameter Store, not the value.
+            text = self._given(name, node, f"cannot resolve the parameter {name!r}, whose value is in Parameter Store")
+        elif text is not None:
+            for value in text.split(",") if is_list else [text]:
+                check_value(value.strip() if is_list else value, parameter, self.expanded)
+        elif (default := self.expanded(parameter["Default"])).value is None:
+            raise unresolved(node, f"the parameter {name!r} has no Default", parameter_hint(name))
+        else:
+            text = default.text()
+        return [part.strip() for part in text.split(",")] if is_list else text
+
+    def _attribute(self, node: Node) -> str:
+        name = ".".join(map(self._text, node.elements() if isinstance(node.value, list) else [node]))
+        return self._given(name, node, f"cannot resolve Fn::GetAtt {name!r} without deploying the stack")
+
+    def _import(self, node: Node) -> str:
+        name = self._text(node)
+        return self._given(name, node, f"cannot resolve Fn::ImportValue {name!r} without deploying the stack")
 
     def _substitute(self, node: Node) -> str:
-        pattern, variables = _arguments(node, 2) if isinstance(node.value, list) else (node, node.holding({}))
+        pattern, variables = self._arguments(node, 2) if isinstance(node.value, list) else (node, node.holding({}))
 
         def value_of(name: str) -> str:
             if name.startswith("!"):
@@ -158,42 +229,45 @@ class Evaluator:
                 return self._text(variables[name])
             return node.holding(self._reference(name, node) if name != "AWS::NoValue" else "").text()
 
-        parts = _VARIABLE.split(pattern.text())
-        return _joined(node, "", [value_of(part.strip()) if at % 2 else part for at, part in enumerate(parts)])
+        parts = _VARIABLE.split(self.expanded(pattern).text())
+        return joined(node, "", [value_of(part.strip()) if at % 2 else part for at, part in enumerate(parts)])
 
     def _join(self, node: Node) -> str:
-        separator, parts = _arguments(node, 2)
-        return _joined(node, self._text(separator), [part.text() for part in self.resolved(parts).elements()])
+        separator, parts = self._arguments(node, 2)
+        return joined(node, self._text(separator), [part.text() for part in self.resolved(parts).elements()])
 
     def _split(self, node: Node) -> list[str]:
-        separator, text = map(self._text, _arguments(node, 2))
+        separator, text = map(self._text, self._arguments(node, 2))
         if not separator:
             raise node.refuse("the delimiter is empty")
         return text.split(separator)
 
     def _select(self, node: Node) -> Any:
-        position, choices = _arguments(node, 2)
+        position, choices = self._arguments(node, 2)
         index, elements = self._text(position), self.shallow(choices).elements()
         if index not in map(str, range(len(elements))):
-            raise node.refuse(f"a list of {len(elements)} values has no index {index!r}")
+            raise node.refuse(f"a list of {len(elements)} values has no index {index!r}", self._stack_hint)
         return self.resolved(elements[int(index)]).value
 
     def _find_in_map(self, node: Node) -> Any:
-        arguments = _arguments(node, 4 if len(node.elements()) > 3 else 3)
+        arguments = self._arguments(node, 4 if len(node.elements()) > 3 else 3)
         keys = [self._text(key) for key in arguments[:3]]
-        found = self._template["Mappings"][keys[0]][keys[1]][keys[2]]
+        found = self.expanded(self.entry("Mappings", keys[0])[keys[1]])[keys[2]]
         if found.value is None and len(arguments) == 3:
-            raise _unresolved(node, f"Mappings has no value for {' / '.join(keys)}", "add the value to Mappings")
+            raise unresolved(
+                node, f"Mappings has no value for {' / '.join(keys)}", self._stack_hint or "add the value to Mappings"
+            )
         return self.resolved(arguments[3]["DefaultValue"] if found.value is None else found).value
 
+    def _arguments(self, node: Node, count: int) -> list[Node]:
+        node = self.expanded(node)
+        if not isinstance(node.value, list) or len(node.value) != count:
+            raise node.refuse(f"expected a list of length {count}")
+        return node.elements()
 
-def _arguments(node: Node, count: int) -> list[Node]:
-    if not isinstance(node.value, list) or len(node.value) != count:
-        raise node.refuse(f"expected a list of length {count}")
-    return node.elements()
 
-
-def _joined(node: Node, separator: str, parts: list[str]) -> str:
+def joined(node: Node, separator: str, parts: list[str]) -> str:
+    """The parts as one string. Raises CommandError if it is too long."""
     if sum(len(part) + len(separator) for part in parts) > TEXT_CHARACTERS_MAX:
         raise node.refuse(f"the result is longer than {TEXT_CHARACTERS_MAX} characters")
     return separator.join(parts)

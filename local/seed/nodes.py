@@ -12,14 +12,20 @@ from local.errors import EXIT_USAGE, CommandError
 from runtime.texts import printable
 from services.imports.entries import Entry, excerpt
 from topology import yaml_lines
-from topology.yaml_lines import Path, render_path
+from topology.yaml_lines import Flawed, Path, Problem, render_path
 
 # Each level of an intrinsic function counts twice. The limits also stop aliases that expand without end.
 YAML_DEPTH_MAX: Final = 100
 YAML_VALUES_MAX: Final = 200_000
 _MERGE_KEY: Final = "<<"
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
+_REPLACEMENT: Final = "\ufffd"
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
+_EMPTY_LAST_DOCUMENT: Final = re.compile(r"^---\s*\Z", re.MULTILINE)
 _JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
+
+# Whether a record's flaws matter only in the values that are used.
+Tolerates = Callable[[dict[str, Any]], bool]
 
 
 def refusal(where: str, reason: str, hint: str = "") -> CommandError:
@@ -53,6 +59,13 @@ class Node:
         """The error for this value."""
         return refusal(self.where, f"{render_path(self.path)}: {reason}" if self.path else reason, hint)
 
+    def checked(self) -> Node:
+        """The node itself. Raises CommandError if its value is flawed."""
+        if isinstance(self.value, Flawed):
+            problem = self.value.problem
+            raise replace(self, line_of=lambda path: problem.line or self.line_of(path)).refuse(problem.reason)
+        return self
+
     def holding(self, value: Any) -> Node:
         """Another value at the same place."""
         return replace(self, value=value)
@@ -66,7 +79,7 @@ class Node:
 
     def elements(self) -> list[Node]:
         """The elements of a list; none if it is missing."""
-        if not isinstance(self.value, list | None):
+        if not isinstance(self.checked().value, list | None):
             raise self.refuse("expected a list")
         return [Node(one, self.file, self.line_of, (*self.path, at)) for at, one in enumerate(self.value or ())]
 
@@ -74,7 +87,7 @@ class Node:
         """The text of a string, number or boolean that is required."""
         if isinstance(self.value, bool):
             return str(self.value).lower()
-        if not isinstance(self.value, str):
+        if not isinstance(self.checked().value, str):
             raise self.refuse("a value is required" if self.value is None else "expected a string")
         if _SURROGATE.search(self.value):
             raise self.refuse("the string has an unpaired surrogate")
@@ -88,33 +101,48 @@ class Node:
         return word in ("true", "yes", "on")
 
     def _mapping(self) -> dict[str, Any]:
-        if not isinstance(self.value, dict | None):
+        if not isinstance(self.checked().value, dict | None):
             raise self.refuse("expected an object with named members")
         return self.value or {}
 
 
-def yaml_node(data: bytes, file: str) -> Node:
+def yaml_node(data: bytes, file: str, tolerates: Tolerates | None = None) -> Node:
     """A YAML document in which every scalar is a string, and short tags have their long form. Raises CommandError."""
-    document = yaml_lines.parse(
-        data, as_text=True, values_max=YAML_VALUES_MAX, depth_max=YAML_DEPTH_MAX, tag_key=_function_name
-    )
-    if document.problems:
-        problem = document.problems[0]
+    document = first = _parsed(data)
+    damage = None
+    if first.problems and first.value is None:
+        # The cause may be a character in a comment or a description.
+        text = _CONTROL.sub(_REPLACEMENT, data.decode("utf-8-sig", "replace"))
+        document, damage = _parsed(_EMPTY_LAST_DOCUMENT.sub("", text)), Flawed(first.problems[0])
+    value = _merged(document.value, damage)
+    if first.problems and not (tolerates and isinstance(value, dict) and tolerates(value)):
+        problem = first.problems[0]
         raise Node(None, file, lambda _: problem.line, problem.path).refuse(problem.reason)
-    return Node(_merged(document.value), file, document.line_of)
+    return Node(value, file, document.line_of)
+
+
+def _parsed(source: str | bytes) -> yaml_lines.Document:
+    return yaml_lines.parse(
+        source, as_text=True, values_max=YAML_VALUES_MAX, depth_max=YAML_DEPTH_MAX, tag_key=_function_name
+    )
 
 
 def _function_name(tag: str) -> str:
     return tag if tag in ("Ref", "Condition") else f"Fn::{tag}"
 
 
-def _merged(value: Any) -> Any:
-    """The value with lists in place of tuples, and with its merge keys applied."""
+def _merged(value: Any, damage: Flawed | None) -> Any:
+    """The value with lists in place of tuples, and with its merge keys applied.
+
+    `damage` takes the place of strings with a character that could not be read.
+    """
+    if damage and isinstance(value, str) and _REPLACEMENT in value:
+        return damage
     if isinstance(value, tuple):
-        return [_merged(one) for one in value]
+        return [_merged(one, damage) for one in value]
     if not isinstance(value, dict):
         return value
-    members = {name: _merged(one) for name, one in value.items()}
+    members = {name: _merged(one, damage) for name, one in value.items()}
     bases = members.get(_MERGE_KEY)
     bases = bases if isinstance(bases, list) else [bases]
     if all(isinstance(base, dict) for base in bases):
@@ -136,10 +164,16 @@ class JsonNodes:
 
     def _object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         members = dict(pairs)
-        self._has_duplicate |= len(members) < len(pairs)
+        if len(members) < len(pairs):
+            self._has_duplicate = True
+            written: dict[str, list[Any]] = {}
+            for name, value in pairs:
+                written.setdefault(name, []).append(value)
+            problem = Problem(0, (), "duplicate key")
+            members |= {name: Flawed(problem, tuple(values)) for name, values in written.items() if len(values) > 1}
         return members
 
-    def node(self, entry: Entry) -> Node:
+    def node(self, entry: Entry, tolerates: Tolerates | None = None) -> Node:
         """Raises CommandError if an object has the same key twice."""
 
         def line_at(offset: int) -> int:
@@ -155,7 +189,7 @@ class JsonNodes:
                         break
             return line_at(nearest)
 
-        if self._has_duplicate:
+        if self._has_duplicate and not (tolerates and tolerates(entry.members)):
             seen: dict[Path, int] = {}
             for path, offset in _json_places(entry.text):
                 if seen.setdefault(path, offset) != offset:

@@ -19,7 +19,9 @@ from local.seed.inputs import Inputs
 from local.seed.items import Budget, TableItems
 from local.seed.model import Seed
 from local.seed.nodes import Node, refusal
-from local.seed.remembered import environment_region
+from local.seed.references import is_service_file, scan_service
+from local.seed.remembered import Source, environment_region
+from local.seed.serverless import is_service, read_service
 from local.seed.templates import is_template, read_template
 from local.seed.workbench import is_model, read_model
 from runtime.spelling import did_you_mean
@@ -27,7 +29,9 @@ from services.imports.entries import Fault
 from services.imports.files import Reader
 
 TABLES_MAX: Final = 2500
-_DEFINITIONS: Final = "a CreateTable request, a CloudFormation or SAM template, or a NoSQL Workbench model"
+_DEFINITIONS: Final = (
+    "a CreateTable request, a CloudFormation or SAM template, a serverless.yml, or a NoSQL Workbench model"
+)
 _SCAN_MEMBERS: Final = {"Items", "Count", "ScannedCount", "LastEvaluatedKey", "NextToken"}
 _RESPONSE_MEMBERS: Final = {"ConsumedCapacity", "ResponseMetadata", "$metadata"}
 _WRITE_REQUESTS: Final = ({"PutRequest"}, {"DeleteRequest"})
@@ -48,8 +52,11 @@ def read_seed(
     """
     inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
     reader = _SeedReader(inputs, budget or Budget())
-    files = {file: syntax_of(file) for file in find_files(paths)}
+    others, doubtful = reader.read_services(find_files(paths))
+    files = {file: syntax_of(file) for file in others}
     item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
+    files |= (named := {file: syntax_of(file) for file in doubtful if reader.named_table(file)})
+    item_files += named
     inputs.check_parameters()
     reader.choose_default_table(item_files)
     for file in item_files:
@@ -61,6 +68,12 @@ def read_seed(
     return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files)
 
 
+def read_source(source: Source) -> Seed:
+    """The seed of a source. Raises CommandError."""
+    environment = {**os.environ, **source.variables}
+    return read_seed(source.paths, source.region, source.parameters, environment=environment, upload=source.upload)
+
+
 class _SeedReader:
     def __init__(self, inputs: Inputs, budget: Budget) -> None:
         self.tables: dict[str, TableItems] = {}
@@ -68,14 +81,33 @@ class _SeedReader:
         self._budget = budget
         self._default: TableItems | None = None
 
+    def read_services(self, files: Sequence[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
+        """Add the tables of Serverless Framework services, and return the files that they do not refer to.
+
+        The second list has the JSON files that merely match a path with a variable. They may hold items after all.
+        """
+        mentioned: dict[Path, bool] = {}
+        services = [file for file in files if is_service_file(file.path)]
+        for file in services:
+            mentioned |= scan_service(file.path, self._inputs)
+        for file in services:
+            # A service's shared settings may have the key `service` too.
+            if file.path.name.startswith("serverless.") or not (file.directories and _absolute(file) in mentioned):
+                self._add_tables(file, yaml_records(file, _is_lazy))
+        mentioned |= dict.fromkeys(self._inputs.included_files, True)
+        others = [file for file in files if file not in services]
+        helpers = {file for file in others if file.directories and _absolute(file) in mentioned}
+        doubtful = [file for file in sorted(helpers) if file.path.suffix == ".json" and not mentioned[_absolute(file)]]
+        return [file for file in others if file not in helpers], doubtful
+
     def read_tables(self, file: SeedFile, syntax: Syntax) -> bool:
         """Add the tables of a file. Returns false if it is a file of items instead."""
         if syntax is Syntax.YAML:
-            self._add_tables(file, yaml_records(file))
+            self._add_tables(file, yaml_records(file, _is_lazy))
             return True
         if syntax is not Syntax.JSON:
             return False
-        with closing(json_records(file)) as records:
+        with closing(json_records(file, is_template)) as records:
             first = next(records, None)
             if first is None or not (is_table(first.value) or is_template(first.value) or is_model(first.value)):
                 return False
@@ -100,9 +132,8 @@ class _SeedReader:
             return read_model(record)
         if is_table(members):
             return [read_table(record)]
-        if "service" in members and "provider" in members:
-            hint = "run `serverless package`, and use .serverless/cloudformation-template-update-stack.json"
-            raise record.refuse("a Serverless Framework file must be converted to a template first", hint)
+        if is_service(members):
+            return read_service(record, self._inputs)
         raise record.refuse(f"expected {_DEFINITIONS}", "put items in a JSON or CSV file of their own")
 
     def _add_table(self, definition: Definition) -> None:
@@ -117,14 +148,14 @@ class _SeedReader:
 
     def choose_default_table(self, item_files: Sequence[SeedFile]) -> None:
         """An only table takes files of any name, unless one has its name: then the others are for a missing table."""
-        if len(self.tables) == 1 and not any(map(self._named_table, item_files)):
+        if len(self.tables) == 1 and not any(map(self.named_table, item_files)):
             (self._default,) = self.tables.values()
 
     def read_items(self, file: SeedFile, syntax: Syntax) -> None:
         """Add the items of a file to their tables."""
         if syntax is Syntax.EMPTY:
             # The export of an empty table is an empty file.
-            if self._named_table(file) is None:
+            if self.named_table(file) is None:
                 raise refusal(f"{file}:1", "the file is empty", "remove the file, or add tables or items to it")
         elif syntax is Syntax.CSV:
             self._read_csv(file, self._table_of(file))
@@ -160,7 +191,7 @@ class _SeedReader:
                 self.tables[name].add_json(_item_of_request(request))
 
     def _table_of(self, file: SeedFile) -> TableItems:
-        if table := self._named_table(file) or self._default:
+        if table := self.named_table(file) or self._default:
             return table
         if not self.tables:
             reason = "the file does not define a table, and the seed has no table that its items could belong to"
@@ -169,7 +200,7 @@ class _SeedReader:
         example = f"{next(iter(self.tables))}.{file.path.name}"
         raise refusal(f"{file}:1", reason, f"begin the file's name with that of its table, as in {example}")
 
-    def _named_table(self, file: SeedFile) -> TableItems | None:
+    def named_table(self, file: SeedFile) -> TableItems | None:
         """The table that the file's name begins with, or else the one that a directory around it is named after."""
         parts = file.path.name.split(".")
         for name in (*(".".join(parts[:count]) for count in range(len(parts), 0, -1)), *file.directories):
@@ -184,6 +215,15 @@ class _SeedReader:
             if name and similar:
                 return self.tables[similar[0]]
         return None
+
+
+def _is_lazy(record: dict[str, Any]) -> bool:
+    """Whether only a part of the record is evaluated, so that the rest may be invalid."""
+    return is_template(record) or is_service(record)
+
+
+def _absolute(file: SeedFile) -> Path:
+    return Path(os.path.abspath(file.path))
 
 
 def _is_batch(value: Any) -> bool:

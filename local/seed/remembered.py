@@ -6,10 +6,11 @@ import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from local.errors import CommandError
+from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from runtime.files import write_whole
 
@@ -17,25 +18,63 @@ _FILE: Final = "seed.json"
 _LOADING_FILE: Final = "seed.loading"
 
 
+@dataclass(frozen=True, slots=True)
+class Source:
+    """Everything that is needed to read a seed again."""
+
+    paths: tuple[Path, ...] = ()
+    # Empty for the cluster's default.
+    region: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    # The environment variables that the tables depended on. They override those of the process that reads the seed.
+    variables: Mapping[str, str] = field(default_factory=dict)
+    # The directory that holds the files, if a client has sent them.
+    upload: Path | None = None
+
+    def overridden(self, parameters: Mapping[str, str]) -> Source:
+        """The same files, with these parameters added. Raises CommandError."""
+        if parameters and not self.paths:
+            message = f"the parameter {next(iter(parameters))!r} is given, but there is no seed"
+            raise CommandError(message, hint="specify a seed, or omit the parameter", exit_code=EXIT_USAGE)
+        return replace(self, parameters={**self.parameters, **parameters})
+
+
+def parse_parameters(pairs: Sequence[str]) -> dict[str, str]:
+    """The values of --seed-parameter by name. The last value of a name applies. Raises CommandError."""
+    parameters = {}
+    for pair in pairs:
+        name, equals, parameters[name] = pair.partition("=")
+        if not (name and equals):
+            message = f"--seed-parameter must have the form NAME=VALUE, got {pair!r}"
+            raise CommandError(message, hint="for example, pass --seed-parameter Stage=test", exit_code=EXIT_USAGE)
+    return parameters
+
+
 def environment_region(environment: Mapping[str, str] = os.environ) -> str:
     """The region that the user's AWS variables name, or "" if they name none."""
     return environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION") or ""
 
 
-def remember_seed(folder: ClusterFolder, paths: Sequence[Path], region: str = "") -> None:
-    """Record the paths and the region, by default that of the environment."""
-    record = {"paths": [str(path.absolute()) for path in paths], "region": region or environment_region()}
+def remember_seed(folder: ClusterFolder, source: Source) -> None:
+    """Record the source. Its region is by default that of the environment."""
+    record = {
+        "paths": [str(path.absolute()) for path in source.paths],
+        "region": source.region or environment_region(),
+        "parameters": dict(source.parameters),
+        "variables": dict(source.variables),
+        "upload": source.upload and str(source.upload.absolute()),
+    }
     write_whole(folder.path / _FILE, json.dumps(record, indent=1) + "\n")
 
 
 def remembered_seed(folder: ClusterFolder) -> tuple[Path, ...]:
     """The absolute paths of the seed; none if the directory was never seeded. Raises CommandError."""
-    return _read(folder)[0]
+    return remembered_source(folder).paths
 
 
 def remembered_region(folder: ClusterFolder) -> str:
     """The region of the seed, or "" for the cluster's default. Raises CommandError."""
-    return _read(folder)[1]
+    return remembered_source(folder).region
 
 
 def unfinished_seed(folder: ClusterFolder) -> tuple[Path, ...]:
@@ -55,12 +94,15 @@ def loading(folder: ClusterFolder) -> Iterator[None]:
         mark.unlink()
 
 
-def _read(folder: ClusterFolder) -> tuple[tuple[Path, ...], str]:
+def remembered_source(folder: ClusterFolder) -> Source:
+    """A source without paths if the directory was never seeded. Raises CommandError."""
     path = folder.path / _FILE
     try:
         record = json.loads(path.read_bytes())
-        return tuple(map(Path, record["paths"])), str(record["region"])
+        paths, upload = tuple(map(Path, record["paths"])), record.get("upload")
+        parameters, variables = dict(record.get("parameters", {})), dict(record.get("variables", {}))
+        return Source(paths, str(record["region"]), parameters, variables, Path(upload) if upload else None)
     except FileNotFoundError:
-        return (), ""
+        return Source()
     except (ValueError, TypeError, KeyError) as error:
         raise CommandError(f"{path} is damaged", hint="delete the file, and start the cluster with --seed") from error

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -39,41 +40,55 @@ _IGNORED: Final = (
     "ResourcePolicy",
 )
 _SIMPLE_TYPES: Final = {"String": "S", "Number": "N", "Binary": "B"}
+_TABLE_WORDS: Final = re.compile(r"::DynamoDB::(?:Global)?Table|::SimpleTable|\bKeySchema\b")
 
 
 def is_template(record: dict[str, Any]) -> bool:
     """Whether a record is a template."""
     resources = record.get("Resources")
-    types = [one.get("Type") for one in resources.values() if isinstance(one, dict)] if type(resources) is dict else []
+    members = resources if type(resources) is dict else {}
+    types = [one.get("Type") for one in members.values() if isinstance(one, dict)]
+    types += [name for name in members if name.startswith("Fn::")]
     return "AWSTemplateFormatVersion" in record or any(isinstance(kind, str) and "::" in kind for kind in types)
+
+
+def mentions_table(value: Any) -> bool:
+    """Whether a value that cannot be evaluated may define a table."""
+    return bool(_TABLE_WORDS.search(str(value)))
 
 
 def read_template(template: Node, inputs: Inputs) -> Iterator[Definition]:
     """The tables whose conditions hold. Raises CommandError."""
-    tables = _Tables(template, inputs)
+    if (macro := template["Resources"]["Fn::Transform"]).value is not None:
+        inputs.warn(f"{macro.where}: macros are not run, so any tables that this one adds are missing")
+    return read_resources(template["Resources"].members(), Evaluator([template], inputs))
+
+
+def read_resources(resources: Mapping[str, Node], values: Evaluator) -> Iterator[Definition]:
+    """The tables among these resources whose conditions hold. Raises CommandError."""
+    tables = _Tables(values)
     readers = {
         "AWS::DynamoDB::Table": tables.table,
         "AWS::DynamoDB::GlobalTable": tables.global_table,
         "AWS::Serverless::SimpleTable": tables.simple_table,
     }
-    for logical_id, resource in template["Resources"].members().items():
-        if logical_id.startswith("Fn::"):
-            if logical_id == "Fn::Transform" or any(kind in str(resource.value) for kind in readers):
-                raise resource.refuse("macros and loops are not expanded", "list the tables as separate resources")
+    for logical_id, resource in resources.items():
+        written = resource.value.get("Type") if isinstance(resource.value, dict) else None
+        if not (isinstance(written, str) and "::" in written) and not mentions_table(resource.value):
             continue
-        kind = resource["Type"].text().strip()
+        if logical_id.startswith("Fn::"):
+            raise resource.refuse("macros and loops are not expanded", "list the tables as separate resources")
+        kind = values.expanded(resource["Type"]).text().strip()
         if kind not in readers:
             if kind.lower().startswith("aws::dynamodb::"):
                 raise resource["Type"].refuse(f"unknown type {kind!r}; expected one of {', '.join(readers)}")
-        elif resource["Condition"].value is None or tables.values.condition(resource["Condition"]):
-            yield replace(readers[kind](resource["Properties"], logical_id), alias=logical_id)
+        elif resource["Condition"].value is None or values.condition(resource["Condition"]):
+            yield replace(readers[kind](values.shallow(resource["Properties"]), logical_id), alias=logical_id)
 
 
 class _Tables:
-    def __init__(self, template: Node, inputs: Inputs) -> None:
-        self.values = Evaluator(template, inputs.region)
-        self._template = template
-        self._region = inputs.region
+    def __init__(self, values: Evaluator) -> None:
+        self.values = values
 
     def table(self, properties: Node, logical_id: str) -> Definition:
         if (source := self._at(properties, "ImportSourceSpecification")).value is not None:
@@ -97,7 +112,7 @@ class _Tables:
         replicas = {region_name(self._at(one, "Region")): one for one in self._list(properties, "Replicas")}
         if not replicas:
             raise properties.refuse("Replicas is required")
-        own = replicas.get(self._region()) or next(iter(replicas.values()))
+        own = replicas.get(self.values.region()) or next(iter(replicas.values()))
         is_on_demand = self._at(properties, "BillingMode").value == PAY_PER_REQUEST
         own_indexes = {self._at(one, "IndexName").text(): one for one in self._list(own, "GlobalSecondaryIndexes")}
         indexes = []
@@ -127,7 +142,7 @@ class _Tables:
         request["KeySchema"] = [{"AttributeName": key["Name"].text(), "KeyType": "HASH"}]
         request["AttributeDefinitions"] = [{"AttributeName": key["Name"].text(), "AttributeType": kind}]
         if properties["SSESpecification"].value is None:
-            request["SSESpecification"] = self._encryption(self._template["Globals"]["SimpleTable"])
+            request["SSESpecification"] = self._encryption(self.values.entry("Globals", "SimpleTable"))
         tags = [{"Key": name, "Value": one.value} for name, one in self._at(properties, "Tags").members().items()]
         request["Tags"] = self._tags(properties.holding({"Tags": tags}))
         return define(properties.holding(request))

@@ -131,6 +131,9 @@ def test_every_method_is_documented():
         [{"a": "?"}],
         [{"a": "", "a/b": ""}],
         [{}],
+        [{"path": "../..", "files": {"a": ""}}],
+        [{"path": "a", "files": {"../a": ""}}],
+        [{"a": {"b": ""}}],
     ],
 )
 def test_an_upload_names_no_path_outside_its_directory(tmp_path, seed):
@@ -149,15 +152,15 @@ def test_the_latest_valid_upload_is_kept_and_an_edited_file_is_read_again(tmp_pa
         )
 
     for name in ("first", "second"):
-        paths = seeds.store([{"d/t.json": b64encode(table(name).encode()).decode()}], tmp_path, takes_paths=False)
+        source = seeds.store([{"d/t.json": b64encode(table(name).encode()).decode()}], tmp_path, takes_paths=False)
     with pytest.raises(CommandError):
         seeds.store([{"t.json": "!!"}], tmp_path, takes_paths=False)
-    seeds.keep_only(paths, tmp_path)
+    seeds.keep_only(source.paths, tmp_path)
     (file,) = tmp_path.rglob("t.json")
-    seed = seeds.seed_in(paths, "us-east-1")
-    assert seeds.seed_in(paths, "us-east-1") is seed
+    seed = seeds.seed_in(source)
+    assert seeds.seed_in(source) is seed
     file.write_text(table("a-third"))
-    assert [one.name for one in seeds.seed_in(paths, "us-east-1").tables] == ["a-third"]
+    assert [one.name for one in seeds.seed_in(source).tables] == ["a-third"]
 
 
 def test_endpoints_are_those_that_the_client_can_reach():

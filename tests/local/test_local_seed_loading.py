@@ -19,7 +19,7 @@ from local.harness.regions import LocalRegions, running_regions
 from local.seed.loading import INCOMPLETE_TAG, load_seed
 from local.seed.model import Seed
 from local.seed.reading import read_seed
-from local.seed.remembered import remember_seed, remembered_seed, unfinished_seed
+from local.seed.remembered import Source, remember_seed, remembered_seed, unfinished_seed
 
 pytestmark = pytest.mark.cluster
 
@@ -77,7 +77,7 @@ def test_a_failed_load_is_finished_by_the_next(root: ClusterFolder, regions: Loc
     (tmp_path / "stock.csv").write_text("id\n" + "".join(f"a{number}\n" for number in range(30)))
     (stock,) = (seed := read_seed([tmp_path])).tables
     east = regions.dynamodb(EAST)
-    remember_seed(root, [tmp_path])
+    remember_seed(root, Source((tmp_path,)))
 
     def tag_keys() -> set[str]:
         arn = east.describe_table(TableName="stock")["Table"]["TableArn"]
@@ -100,6 +100,6 @@ def test_a_failed_load_is_finished_by_the_next(root: ClusterFolder, regions: Loc
 def test_a_single_cluster_is_seeded_in_the_remembered_region(shared_cluster: LocalCluster, tmp_path: Path) -> None:
     folder = ClusterFolder(tmp_path)
     shutil.copy(ClusterFolder(shared_cluster.data).settings_path, folder.settings_path)
-    remember_seed(folder, [SEEDS / "workbench.json"], "seed-test-1")
+    remember_seed(folder, Source((SEEDS / "workbench.json",), "seed-test-1"))
     assert load_seed(read_seed(remembered_seed(folder)), folder).region == "seed-test-1"
     assert shared_cluster.dynamodb(region="seed-test-1").scan(TableName="books", ConsistentRead=True)["Count"] == 2

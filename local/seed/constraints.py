@@ -1,0 +1,34 @@
+"""Checks a given value against the constraints of a CloudFormation parameter. Pure."""
+
+from __future__ import annotations
+
+import re
+import warnings
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from local.seed.nodes import Node
+
+_NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)")
+_HINT: Final = "pass another value with --seed-parameter"
+
+
+def check_value(value: str, parameter: Node, expanded: Callable[[Node], Node]) -> None:
+    """Raises CommandError if CloudFormation would reject the value, or this element of a list."""
+    is_number = parameter["Type"].value in ("Number", "List<Number>")
+    if is_number and not _NUMBER.fullmatch(value):
+        raise parameter["Type"].refuse(f"expected a number, got {value!r}", _HINT)
+    allowed = expanded(parameter["AllowedValues"])
+    if (choices := [expanded(one).text() for one in allowed.elements()]) and value not in choices:
+        raise allowed.refuse(f"expected one of {', '.join(choices)}, got {value!r}", _HINT)
+    if (pattern := expanded(parameter["AllowedPattern"])).value is not None:
+        # Java's patterns that Python does not understand are not checked.
+        with suppress(re.error, OverflowError, RecursionError, Warning), warnings.catch_warnings(action="error"):
+            if not re.fullmatch(pattern.text(), value):
+                raise pattern.refuse(f"{value!r} does not match {pattern.value}", _HINT)
+    measure, name = (float(value), "Value") if is_number else (len(value), "Length")
+    for bound, sign in (("Min", -1), ("Max", 1)):
+        limit = expanded(parameter[bound + name])
+        if _NUMBER.fullmatch(str(limit.value)) and sign * (measure - float(limit.value)) > 0:
+            raise limit.refuse(f"{value!r} is outside the limit of {limit.value}", _HINT)
