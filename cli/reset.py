@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import sys
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -16,11 +17,13 @@ import typer
 
 from cli.console import note, say
 from cli.options import DataOption, JsonOption
+from cli.start_options import SeedParameterOption
+from dynamo.arns import use_account
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.reset.resetter import Resetter
-from local.seed.reading import read_seed
-from local.seed.remembered import remembered_region, remembered_seed
+from local.seed.reading import read_source
+from local.seed.remembered import Source, parse_parameters, remembered_region, remembered_source
 from runtime.texts import printable
 
 
@@ -31,6 +34,7 @@ def reset(
             "--seed", metavar="PATH", help="Load this file or directory instead of the cluster's seed. Repeatable."
         ),
     ] = None,
+    seed_parameter: SeedParameterOption = None,
     is_empty: Annotated[bool, typer.Option("--empty", help="Do not load the cluster's seed.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Do not ask for confirmation.")] = False,
     as_json: JsonOption = False,
@@ -47,8 +51,10 @@ def reset(
     if is_empty and seeds:
         raise CommandError("--empty and --seed cannot be combined", hint="omit one of them", exit_code=EXIT_USAGE)
     folder = ClusterFolder(data)
-    paths = () if is_empty else seeds or _own_seed(folder)
-    seed = read_seed(paths, remembered_region(folder)) if paths else None
+    use_account(folder.account_id())
+    source = Source(tuple(seeds or ())) if is_empty or seeds else _own_seed(folder)
+    source = replace(source, region=remembered_region(folder)).overridden(parse_parameters(seed_parameter or ()))
+    seed = read_source(source) if source.paths else None
     with closing(Resetter(folder)) as resetter:
         resetter.connect()
         if not (force or folder.is_temporary):
@@ -58,15 +64,15 @@ def reset(
         note(f"warning: {printable(warning)}")
     if as_json:
         deleted = [{"region": region, "table": name} for region, name in report.deleted]
-        typer.echo(json.dumps({"deleted": deleted, "seed": list(map(str, paths))}, indent=2))
+        typer.echo(json.dumps({"deleted": deleted, "seed": list(map(str, source.paths))}, indent=2))
     else:
         say(str(report))
 
 
-def _own_seed(folder: ClusterFolder) -> tuple[Path, ...]:
+def _own_seed(folder: ClusterFolder) -> Source:
     """With several regions, the seed belongs to the first one."""
     root = folder.regions_root
-    return remembered_seed(root if root is not None and root.first_cluster().path == folder.path else folder)
+    return remembered_source(root if root is not None and root.first_cluster().path == folder.path else folder)
 
 
 def _confirm(folder: ClusterFolder) -> None:

@@ -11,11 +11,13 @@ import typer
 from cli.background import access_warnings
 from cli.console_link import console_link
 from cli.start_options import (
+    AccountOption,
     ControlPortOption,
     DurabilityOption,
     PartitionsOption,
     RegionsOption,
     SeedOption,
+    SeedParameterOption,
     TemporaryConfigOption,
     TemporaryDaxOption,
     TemporarySecureOption,
@@ -33,6 +35,7 @@ from runtime.logs import LossyFile
 def run(
     command: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The command and its arguments.")],
     seed: SeedOption = None,
+    seed_parameter: SeedParameterOption = None,
     config: TemporaryConfigOption = None,
     http_port: Annotated[
         int, typer.Option("--http-port", min=0, max=65535, help="The router's HTTP port; 0 selects a free one.")
@@ -40,6 +43,7 @@ def run(
     control_port: ControlPortOption = FREE_PORT,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
+    account_id: AccountOption = None,
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
     dax: TemporaryDaxOption = False,
@@ -66,7 +70,9 @@ def run(
         dax=dax or None,
         partitions=partitions,
         durability=durability,
+        account_id=account_id,
         seeds=tuple(seed or ()),
+        seed_parameters=tuple(seed_parameter or ()),
     )
     # Taken first, because libraries may add variables of their own.
     inherited = dict(os.environ)

@@ -16,6 +16,10 @@ TemporarySecureOption = Annotated[
     bool, typer.Option("--secure", help="Enable TLS, access control and encryption at rest.")
 ]
 TemporaryDaxOption = Annotated[bool, typer.Option("--dax", help="Add a DAX cache node in each AZ.")]
+AccountOption = Annotated[
+    str | None,
+    typer.Option("--account-id", metavar="ID", help="AWS account in the ARNs of a new cluster (default: 12 zeros)."),
+]
 ControlPortOption = Annotated[
     int,
     typer.Option(
@@ -31,6 +35,15 @@ SeedOption = Annotated[
         "--seed",
         metavar="PATH",
         help="File or directory with tables and items to create at the start. Can be repeated.",
+        show_default=False,
+    ),
+]
+SeedParameterOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--seed-parameter",
+        metavar="NAME=VALUE",
+        help="Value of a parameter or variable in the seed's files, or of AWS::StackName. Can be repeated.",
         show_default=False,
     ),
 ]

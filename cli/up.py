@@ -14,7 +14,15 @@ from cli.access import link_lines, show_access
 from cli.console import out, say, show
 from cli.console_link import console_link
 from cli.options import DataOption, DaxOption, SecureOption
-from cli.start_options import ControlPortOption, DurabilityOption, PartitionsOption, RegionsOption, SeedOption
+from cli.start_options import (
+    AccountOption,
+    ControlPortOption,
+    DurabilityOption,
+    PartitionsOption,
+    RegionsOption,
+    SeedOption,
+    SeedParameterOption,
+)
 from local.compiling.background import compiling, stop_compiling
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
@@ -71,11 +79,13 @@ def up(
     secure: SecureOption = None,
     dax: DaxOption = None,
     seed: SeedOption = None,
+    seed_parameter: SeedParameterOption = None,
     temporary: Annotated[
         bool, typer.Option("--temporary", help="Start a cluster for tests, which is deleted when it stops.")
     ] = False,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
+    account_id: AccountOption = None,
     control_port: ControlPortOption = FREE_PORT,
     compiles: CompileOption = False,
 ) -> None:
@@ -98,7 +108,9 @@ def up(
         dax=dax,
         partitions=partitions,
         durability=durability,
+        account_id=account_id,
         seeds=tuple(seed or ()),
+        seed_parameters=tuple(seed_parameter or ()),
         detach=detach,
         compiles=compiles and not temporary and compiled.could_be_faster(),
     )

@@ -45,8 +45,10 @@ _EFFECTIVE: Final = (
         f"Serve the control API on this port, unless -dbPath is given (default: {CONTROL_PORT}).",
     ),
     _Flag("--seed", "PATH", "Create tables and items from this file or directory. Can be repeated."),
+    _Flag("--seed-parameter", "NAME=VALUE", "Set a parameter or variable of the seed's files. Can be repeated."),
     _Flag("--partitions", "N", "Number of partitions (default: 1)."),
     _Flag("--durability", "sync|os", "Whether writes are synced to disk (default: sync with -dbPath, else os)."),
+    _Flag("--account-id", "ID", "AWS account in the ARNs of a new cluster (default: 000000000000)."),
     _Flag("--regions", "A,B", "Run a connected cluster for each region, on consecutive ports."),
     _Flag("--config", "FILE", "Read the cluster's settings from this file."),
     _Flag("--fault-injection", "", "Enable `trizone fault` with -dbPath. It is always enabled without."),
@@ -83,7 +85,7 @@ class Launch:
 def usage() -> str:
     """The text of -help."""
     lines = [f"Usage: [-jar {JAR}] [OPTIONS]", "", "Run a Trizone cluster in place of DynamoDB Local.", ""]
-    lines += [f"  {f'{flag.name} {flag.value}':<22}{flag.help}" for flag in _EFFECTIVE]
+    lines += [f"  {f'{flag.name} {flag.value}':<29}{flag.help}" for flag in _EFFECTIVE]
     lines += ["", f"Accepted without effect: JVM options, {', '.join(flag.name for flag in _WITHOUT_EFFECT)}."]
     return "\n".join([*lines, f"Options can also be given in the environment variable {OPTIONS_VARIABLE}."])
 
@@ -108,7 +110,9 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
         dax=_switch("dax", pairs),
         partitions=_number("--partitions", given.get("--partitions"), _PARTITIONS_MAX),
         durability=_durability(given.get("--durability")),
+        account_id=given.get("--account-id"),
         seeds=tuple(Path(value) for name, value in pairs if name == "--seed"),
+        seed_parameters=tuple(value for name, value in pairs if name == "--seed-parameter"),
     )
     reasons = {flag.name: flag.help for flag in _WITHOUT_EFFECT}
     reasons |= {name: "Trizone does not run on a JVM" for name in given if _JVM_OPTION.fullmatch(name)}

@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from dynamo.arns import ACCOUNT_PATTERN
+from local.errors import EXIT_USAGE, CommandError
+
 Durability = Literal["sync", "os"]
 # As `http_port`: any free port.
 FREE_PORT = 0
@@ -26,8 +29,19 @@ class StartOptions:
     dax: bool | None = None
     partitions: int | None = None
     durability: Durability | None = None
+    account_id: str | None = None
     seeds: tuple[Path, ...] = ()
+    # Each has the form NAME=VALUE.
+    seed_parameters: tuple[str, ...] = ()
     # Whether the cluster outlives the process that starts it.
     detach: bool = False
     # Whether the hot modules are compiled in the background once the cluster serves.
     compiles: bool = False
+
+
+def checked_account(given: str) -> str:
+    """The value of `--account-id`. Raises CommandError."""
+    if not ACCOUNT_PATTERN.fullmatch(given):
+        message = f"--account-id must be 12 digits, not {given!r}"
+        raise CommandError(message, hint="for example, --account-id 111122223333", exit_code=EXIT_USAGE)
+    return given

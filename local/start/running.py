@@ -10,12 +10,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dynamo.arns import use_account
 from local.credentials import client_environment
 from local.folder import ClusterFolder
 from local.forking.client import ForkServer
 from local.invocation import DATA_VARIABLE, TRIZONE, option
 from local.ports import PortClaims
-from local.seed.remembered import remember_seed, unfinished_seed
+from local.seed.remembered import Source, parse_parameters, remember_seed, remembered_source, unfinished_seed
 from local.signals import StopRequests
 from local.start.options import StartOptions
 from local.start.plans import SINGLE, Plan, record_plan
@@ -51,6 +52,7 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
     with ExitStack() as stack:
         forks = stack.enter_context(ForkServer())
         forks.preload("node")
+        use_account(next(iter(plan.wanted.values())).account_id)
         seed = _read_seed(options, next(iter(plan.wanted)))
         if SINGLE in plan.wanted:
             root.create()
@@ -72,6 +74,8 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
                 _load_seed(seed, root, options, stops, say)
             elif paths := unfinished_seed(root):
                 again = root.commands.up + "".join(option("--seed", path) for path in paths)
+                for name, value in remembered_source(root).parameters.items():
+                    again += option("--seed-parameter", f"{name}={value}")
                 say(f"warning: the seed was not loaded completely; `{again}` finishes it")
             undo.pop_all()
         if not options.detach:
@@ -82,17 +86,18 @@ def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) ->
 
 
 def _read_seed(options: StartOptions, region: str) -> Seed | None:
-    if not options.seeds:
+    source = Source(options.seeds, region).overridden(parse_parameters(options.seed_parameters))
+    if not source.paths:
         return None
-    from local.seed.reading import read_seed
+    from local.seed.reading import read_source
 
-    return read_seed(options.seeds, region)
+    return read_source(source)
 
 
 def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, say: Say) -> None:
     from local.seed.loading import load_seed
 
-    remember_seed(root, options.seeds)
+    remember_seed(root, Source(options.seeds, "", parse_parameters(options.seed_parameters), seed.variables))
     with stops.interrupting():
         report = load_seed(seed, root)
     say(str(report))
