@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from local.credentials import DEFAULT_REGION
+from local.errors import CommandError
 from local.seed.definitions import Definition, is_table, read_table
 from local.seed.files import SeedFile, Syntax, find_files, json_records, opened, refusal_of, syntax_of, yaml_records
 from local.seed.inputs import Inputs
@@ -30,8 +31,11 @@ from services.imports.files import Reader
 
 TABLES_MAX: Final = 2500
 _DEFINITIONS: Final = (
-    "a CreateTable request, a CloudFormation or SAM template, a serverless.yml, or a NoSQL Workbench model"
+    "a CreateTable request, a CloudFormation or SAM template, a serverless.yml, a Terraform file, "
+    "or a NoSQL Workbench model"
 )
+_TERRAFORM_ENDINGS: Final = (".tf", ".tf.json")
+_VARIABLES_ENDINGS: Final = (".tfvars", ".tfvars.json")
 _SCAN_MEMBERS: Final = {"Items", "Count", "ScannedCount", "LastEvaluatedKey", "NextToken"}
 _RESPONSE_MEMBERS: Final = {"ConsumedCapacity", "ResponseMetadata", "$metadata"}
 _WRITE_REQUESTS: Final = ({"PutRequest"}, {"DeleteRequest"})
@@ -53,8 +57,10 @@ def read_seed(
     inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
     reader = _SeedReader(inputs, budget or Budget())
     others, doubtful = reader.read_services(find_files(paths))
+    others, beside_modules = reader.read_terraform(others)
     files = {file: syntax_of(file) for file in others}
     item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
+    doubtful += reader.choose_item_files(beside_modules)
     files |= (named := {file: syntax_of(file) for file in doubtful if reader.named_table(file)})
     item_files += named
     inputs.check_parameters()
@@ -62,10 +68,10 @@ def read_seed(
     for file in item_files:
         reader.read_items(file, files[file])
     if paths and not reader.tables:
-        raise refusal(str(paths[0]), "the seed defines no table", f"add {_DEFINITIONS}")
+        raise refusal(str(paths[0]), "; ".join(["the seed defines no table", *inputs.warnings]), f"add {_DEFINITIONS}")
     tables = tuple(table.table() for table in reader.tables.values())
     absolute = tuple(path.absolute() for path in paths)
-    return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files)
+    return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files, tuple(inputs.warnings))
 
 
 def read_source(source: Source) -> Seed:
@@ -99,6 +105,36 @@ class _SeedReader:
         helpers = {file for file in others if file.directories and _absolute(file) in mentioned}
         doubtful = [file for file in sorted(helpers) if file.path.suffix == ".json" and not mentioned[_absolute(file)]]
         return [file for file in others if file not in helpers], doubtful
+
+    def read_terraform(self, files: list[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
+        """Add the tables of Terraform modules, and return the other files.
+
+        The second list has the files in a module's directory that define no table, such as policies.
+        """
+        others = [file for file in files if not file.path.name.endswith(_TERRAFORM_ENDINGS + _VARIABLES_ENDINGS)]
+        own = [file for file in files if file.path.name.endswith(_TERRAFORM_ENDINGS)]
+        own += [file for file in files if file.path.name.endswith(_VARIABLES_ENDINGS) and not file.directories]
+        if not own:
+            return others, []
+        from local.seed.terraform.resources import read_terraform
+
+        definitions = read_terraform(own, self._inputs, TABLES_MAX)
+        for definition in definitions:
+            self._add_table(definition)
+        homes = {file.path.parent for file in own if file.directories and definitions}
+        others = [file for file in others if not file.directories or _absolute(file) not in self._inputs.included_files]
+        beside = [one for one in others if one.directories and homes & {*one.path.parents} and not _has_tables(one)]
+        return [file for file in others if file not in beside], beside
+
+    def choose_item_files(self, files: list[SeedFile]) -> list[SeedFile]:
+        """Those that have the name of a table. The user is told about the others."""
+        named = [
+            one for one in files if one.path.suffix not in (".yaml", ".yml") and self.named_table(SeedFile(one.path))
+        ]
+        if skipped := [str(file) for file in files if file not in named]:
+            more = f" and {len(skipped) - 3} more" if len(skipped) > 3 else ""
+            self._inputs.warn(f"skipped {', '.join(skipped[:3])}{more}: not an item file with the name of a table")
+        return named
 
     def read_tables(self, file: SeedFile, syntax: Syntax) -> bool:
         """Add the tables of a file. Returns false if it is a file of items instead."""
@@ -215,6 +251,15 @@ class _SeedReader:
             if name and similar:
                 return self.tables[similar[0]]
         return None
+
+
+def _has_tables(file: SeedFile) -> bool:
+    """Whether a file can be parsed and begins with a definition."""
+    with suppress(CommandError), closing(json_records(file, is_template)) as records:
+        first = next(iter(yaml_records(file, _is_lazy)) if syntax_of(file) is Syntax.YAML else records, None)
+        members = first.value if first and isinstance(first.value, dict) else {}
+        return is_table(members) or is_template(members) or is_model(members)
+    return False
 
 
 def _is_lazy(record: dict[str, Any]) -> bool:

@@ -1,0 +1,1 @@
+"""Reads the DynamoDB tables of Terraform modules."""

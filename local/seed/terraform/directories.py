@@ -1,0 +1,132 @@
+"""Reads the files of a Terraform module. A file that cannot be parsed matters only if it is needed. Blocking."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from local.errors import CommandError
+from local.seed.files import FILES_MAX, SeedFile, opened
+from local.seed.inputs import Inputs
+from local.seed.nodes import refusal
+from local.seed.terraform.syntax import Block, Part, Unknown, parse
+from local.seed.terraform.values import decoded
+from runtime.texts import NotText, decode
+
+FILE_BYTES_MAX: Final = 1 << 20
+_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.tf")
+_VARIABLE_FILE: Final = re.compile(r"(?:terraform|.*\.auto)\.tfvars(?:\.json)?")
+
+
+def read_bytes(path: Path, inputs: Inputs) -> bytes:
+    """The content of a file, or one byte more than `text_of` accepts. Raises CommandError."""
+    if not inputs.reach(path) or not path.is_file():
+        raise refusal(str(path), "there is no such file")
+    with opened(SeedFile(path)) as content:
+        return content.read(FILE_BYTES_MAX + 1)
+
+
+def text_of(data: bytes, path: Path) -> str:
+    """Raises CommandError."""
+    if len(data) > FILE_BYTES_MAX:
+        raise refusal(str(path), f"a file of a Terraform module can have at most {FILE_BYTES_MAX >> 20} MiB")
+    try:
+        return decode(data)
+    except NotText as error:
+        raise refusal(f"{path}:{error.line}", error.reason) from error
+
+
+class Directory:
+    """The blocks of one module's files."""
+
+    def __init__(self, path: Path, inputs: Inputs, named: Collection[Path] = ()) -> None:
+        """The `named` files take precedence over others that define the same names. Raises CommandError."""
+        self.path = path
+        self.blocks: list[Block] = []
+        # By type and labels. A provider's alias is its second label.
+        self.by_words: dict[tuple[str, ...], Block] = {}
+        self.locals: dict[str, Part] = {}
+        # The files that cannot be parsed, with their content and their error.
+        self.broken: dict[Path, tuple[bytes, CommandError]] = {}
+        self._inputs = inputs
+        try:
+            self._names = sorted(name for name in os.listdir(path) if not name.startswith("."))
+        except OSError as error:
+            raise refusal(str(path), f"cannot list the module's files: {error.strerror}", "check the path") from error
+        files = {*named, *(path / name for name in self._names if name.endswith((".tf", ".tf.json")))}
+        if len(files) > FILES_MAX:
+            raise refusal(str(path), f"a module can have at most {FILES_MAX} files")
+        for file in sorted(files, key=lambda file: (bool(_OVERRIDE.fullmatch(file.name)), file in named, file)):
+            data = b""
+            try:
+                data = read_bytes(file, inputs)
+                if file.suffix == ".json":
+                    raise refusal(f"{file}:1", "Terraform's JSON syntax is not supported in a seed")
+                for block in parse(text_of(data, file), str(file)).blocks:
+                    self._add(block, is_override=bool(_OVERRIDE.fullmatch(file.name)))
+            except CommandError as error:
+                self.broken[file] = data, error
+
+    def _add(self, block: Block, *, is_override: bool) -> None:
+        words = (*block.words, block.literal("alias")) if block.words[0] == "provider" else block.words
+        if words == ("locals",):
+            self.locals |= block.arguments
+        elif is_override and (base := self.by_words.get(words)):
+            replaced = {inner.words[-1] for inner in block.blocks}
+            base.arguments.update(block.arguments)
+            base.blocks[:] = [inner for inner in base.blocks if inner.words[-1] not in replaced] + block.blocks
+        else:
+            self.blocks.append(block)
+            self.by_words[words] = block
+
+    def check_broken_files(self, name: str) -> None:
+        """Raises Unknown if a file that cannot be parsed may define this name."""
+        for data, error in self.broken.values():
+            if name.encode() in data:
+                raise as_unknown(error)
+
+    def variable_files(self) -> list[Path]:
+        """The files that Terraform loads by itself, in ascending precedence."""
+        names = filter(_VARIABLE_FILE.fullmatch, self._names)
+        return [self.path / name for name in sorted(names, key=lambda name: ".auto." in name)]
+
+    def installed_modules(self) -> dict[str, Path]:
+        """Where `terraform init` has put the modules, by the names of their calls."""
+        with suppress(CommandError, ValueError, LookupError, TypeError, RecursionError):
+            manifest = json.loads(read_bytes(self.path / ".terraform/modules/modules.json", self._inputs))
+            return {one["Key"]: self.path / one["Dir"] for one in manifest["Modules"]}
+        return {}
+
+
+def as_unknown(error: CommandError) -> Unknown:
+    """The same error, for a value that may not be needed."""
+    return Unknown(str(error), hint=error.hint, exit_code=error.exit_code)
+
+
+class VariableFile:
+    """A .tfvars or .tfvars.json file."""
+
+    def __init__(self, path: Path, inputs: Inputs) -> None:
+        """Raises CommandError."""
+        # Expressions, or the values of a JSON file.
+        self.values: dict[str, Any] = {}
+        self._data = read_bytes(path, inputs)
+        self._error: CommandError | None = None
+        try:
+            text = text_of(self._data, path)
+            self.values = dict(decoded(text)) if path.suffix == ".json" else parse(text, str(path)).arguments
+        except CommandError as error:
+            self._error = error
+        except (ValueError, TypeError, ArithmeticError, RecursionError) as error:
+            self._error = refusal(f"{path}:{getattr(error, 'lineno', 1)}", f"expected a JSON object: {error}")
+
+    def sets(self, name: str) -> bool:
+        """Raises Unknown if the file cannot be parsed and may set the variable."""
+        if self._error and name.encode() in self._data:
+            raise as_unknown(self._error)
+        return name in self.values

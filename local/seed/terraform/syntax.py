@@ -1,0 +1,105 @@
+"""Parses HCL into blocks and expressions that know their line. The only module that imports the parser. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, TypeVar
+
+import tree_sitter
+import tree_sitter_hcl
+
+from local.errors import CommandError
+from local.seed.nodes import refusal
+
+_LANGUAGE: Final = tree_sitter.Language(tree_sitter_hcl.language())
+_BLOCK_DEPTH_MAX: Final = 30
+_Error = TypeVar("_Error", bound=CommandError)
+
+
+class Unknown(CommandError):
+    """A value cannot be determined. It can be an element of a collection, and is raised when that element is used."""
+
+
+class Invalid(CommandError):
+    """Terraform would reject the expression too. These are the errors that `try` and `can` catch."""
+
+
+@dataclass(frozen=True)
+class Part:
+    """A node of the syntax tree."""
+
+    node: tree_sitter.Node
+    file: str
+    source: bytes
+
+    @cached_property
+    def kind(self) -> str:
+        """The name of its rule in the grammar, or the token itself."""
+        return self.node.type
+
+    @cached_property
+    def text(self) -> str:
+        """Its source."""
+        return self.source[self.node.start_byte : self.node.end_byte].decode().strip()
+
+    @cached_property
+    def parts(self) -> list[Part]:
+        """Its children, without comments."""
+        return [Part(child, self.file, self.source) for child in self.node.children if child.type != "comment"]
+
+    @cached_property
+    def line(self) -> int:
+        """Its first line, from 1."""
+        return self.source.rstrip().count(b"\n", 0, self.node.start_byte) + 1
+
+    def each(self, *kinds: str) -> list[Part]:
+        """The children of these kinds."""
+        return [part for part in self.parts if part.kind in kinds]
+
+    def error(self, kind: type[_Error], reason: str, hint: str = "") -> _Error:
+        """An error at this place."""
+        error = refusal(f"{self.file}:{self.line}", reason, hint)
+        return kind(str(error), hint=error.hint, exit_code=error.exit_code)
+
+
+@dataclass(frozen=True, slots=True)
+class Block:
+    """A block or a whole file. `words` are the block's type and labels."""
+
+    part: Part
+    words: tuple[str, ...]
+    arguments: dict[str, Part]
+    blocks: list[Block]
+
+    def literal(self, name: str) -> str:
+        """An argument that must be a string or a keyword; empty if it is missing."""
+        return self.arguments[name].text.strip('"') if name in self.arguments else ""
+
+
+def parse(text: str, file: str) -> Block:
+    """The content of a file. Raises Unknown for a syntax error."""
+    source = text.replace("\r\n", "\n").encode(errors="replace") + b"\n"
+    root = part = Part(tree_sitter.Parser(_LANGUAGE).parse(source).root_node, file, source)
+    if not root.node.has_error and not root.each("object"):
+        return _block(root, 0)
+    while inner := [one for one in part.parts if one.node.has_error]:
+        part = inner[0]
+    # The parser wraps complete blocks into the error that follows them.
+    part = next((one for one in part.parts if one.kind not in ("body", "block", "attribute")), part)
+    line = source.split(b"\n")[part.line - 1].decode().strip()[:60]
+    raise part.error(Unknown, f"invalid Terraform syntax in or after {line!r}", "run `terraform validate` for details")
+
+
+def _block(part: Part, depth: int) -> Block:
+    if depth > _BLOCK_DEPTH_MAX:
+        raise part.error(Unknown, f"blocks can be nested at most {_BLOCK_DEPTH_MAX} deep")
+    block = Block(part, tuple(word.text.strip('"') for word in part.each("identifier", "string_lit")), {}, [])
+    for member in (member for body in part.each("body") for member in body.parts):
+        if member.kind == "block":
+            block.blocks.append(_block(member, depth + 1))
+        elif (name := member.parts[0].text) in block.arguments:
+            raise member.error(Unknown, f"{name} is already set on line {block.arguments[name].line}")
+        else:
+            block.arguments[name] = member.parts[-1]
+    return block

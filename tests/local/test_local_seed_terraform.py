@@ -1,0 +1,347 @@
+"""Terraform modules as seeds: the tables that they yield, and how the rest is refused."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dynamo.records import record_json
+from local.errors import EXIT_USAGE, CommandError
+from local.seed.model import Replicas, Seed
+from local.seed.reading import read_seed
+from local.seed.terraform.expressions import Evaluator, Steps
+from local.seed.terraform.syntax import parse
+from local.seed.terraform.values import Lazy, encoded
+
+pytestmark = pytest.mark.unit
+
+KEY = 'hash_key = "id"\nattribute {\nname = "id"\ntype = "S"\n}'
+
+
+def table(name: str = '"orders"', more: str = "", label: str = "this") -> str:
+    """A table whose name is on line 2, with `more` from line 3."""
+    return (
+        f'resource "aws_dynamodb_table" "{label}" {{\nname = {name}\n{more}\n'
+        f'billing_mode = "PAY_PER_REQUEST"\n{KEY}\n}}\n'
+    )
+
+
+def seed_of(folder: Path, files: dict[str, str], *paths: str, upload: Path | None = None, **parameters: str) -> Seed:
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(content)
+    return read_seed([folder / path for path in paths or ["."]], "eu-west-1", parameters, upload=upload)
+
+
+def names_of(folder: Path, files: dict[str, str], *paths: str, **parameters: Any) -> list[str]:
+    return [one.name for one in seed_of(folder, files, *paths, **parameters).tables]
+
+
+def refusal_of(folder: Path, files: dict[str, str], *paths: str, **parameters: Any) -> str:
+    with pytest.raises(CommandError) as caught:
+        seed_of(folder, files, *paths, **parameters)
+    assert caught.value.exit_code == EXIT_USAGE
+    return f"{caught.value} | {caught.value.hint}".replace(f"{folder}/", "")
+
+
+def value_of(expression: str, steps_max: int = 1000) -> Any:
+    evaluator = Evaluator(Lazy(lambda name, _: name), str, Steps(steps_max))
+    return json.loads(encoded(evaluator.value(parse(f"x = {expression}", "x.tf").arguments["x"], {})))
+
+
+# The results are those of `terraform console`.
+EXPRESSIONS = {
+    '" a ${1}  #${"b"} $${c} "': " a 1  #b ${c} ",
+    r'"\"\\n\u00e9\U0001F600\n"': '"\\né😀\n',
+    '"a  ${~ "b" ~}  c"': "abc",
+    '"${[1]}"': [1],
+    "<<-END\n    a ${1}\n      b\\n\n  END": "a 1\n  b\\n\n",
+    "true ? 1 : true ? 2 : 3": 1,
+    "(true ? false : true) ? 1 : 2": 2,
+    '10 - 2 - -7 % 3 * "2" + 1 / 4': 10.25,
+    '[1 == "1", true == 1, 1 == 1.0, [null] != null, !true || 1 < 2 && false]': [False, False, True, True, False],
+    '[for k, v in { b = 1, a = 2, c = 3 } : "${k}${v}" if v < 3]': ["a2", "b1"],
+    '{ for at, v in ["a", "b", "a"] : v => at... }': {"a": [0, 2], "b": [1]},
+    '[for k, v in toset(["b", "a", "b"]) : k]': ["a", "b"],
+    "[{ a = [1, 2] }, { a = [3, 4] }][*].a[0]": [1, 3],
+    "[{ a = [1, 2] }, { a = [3, 4] }].*.a[0]": [1, 2],
+    'merge([{ a-b = 1 }, null, { ("c") : 2 }]...)': {"a-b": 1, "c": 2},
+    "[try([{ a = 1 }.b], [1][3], null, 1), can(0), can({}.a)]": [None, True, False],
+    'format("%s-%03d-%v-%-3s%%", "a", 7, true, 1.50)': "a-007-true-1.5%",
+    '[lookup({ a = 1 }, "b", 2), coalesce("", null, "a"), element([1, 2], 3), one([])]': [2, "a", 2, None],
+    'join("-", compact(flatten([["a", [""]], null, range(3, 1)])))': "a-3-2",
+    '[replace("a_b.c", "/[^a-z.]/", ""), replace("a.b", ".", "-"), substr("hello", -3, 2)]': ["ab.c", "a-b", "ll"],
+    'jsonencode({ b = "<", a = jsondecode("[1.0]") })': '{"a":[1],"b":"\\u003c"}',
+}
+
+
+def test_expressions_have_the_values_that_terraform_gives_them() -> None:
+    assert {one: json.dumps(value_of(one)) for one in EXPRESSIONS} == {
+        one: json.dumps(value) for one, value in EXPRESSIONS.items()
+    }
+
+
+def test_work_is_bounded() -> None:
+    doubled = "[1]"
+    for _ in range(12):
+        doubled = f"[for x in [{doubled}] : [x, x]]"
+    for expression in (doubled, "[for a in range(99) : [for b in range(99) : b if false]]"):
+        with pytest.raises(CommandError, match=r"x\.tf:1: the configuration is too complex"):
+            value_of(expression)
+    with pytest.raises(CommandError, match="simple regular expressions"):
+        value_of('replace("aaaa", "/(a+)+b/", "")')
+    with pytest.raises(CommandError, match="nested too deeply"):
+        value_of("(" * 600 + "1" + ")" * 600)
+
+
+def test_a_resource_becomes_the_request_that_the_provider_sends(tmp_path: Path) -> None:
+    main = """
+    provider "aws" {
+      default_tags { tags = { team = "shop", stage = "none" } }
+    }
+    variable "indexes" {
+      type    = map(object({ keys = set(string), reads = optional(number, 3) }))
+      default = { by-day = { keys = ["shop", "day", "day"] } }
+    }
+    resource "aws_dynamodb_table" "orders" {
+      name             = "orders"
+      hash_key         = "id"
+      range_key        = "day"
+      read_capacity    = 5
+      write_capacity   = "6"
+      stream_enabled   = true
+      stream_view_type = "KEYS_ONLY"
+      dynamic "attribute" {
+        for_each = { id = "S", day = "N", shop = "B" }
+        iterator = one
+        content {
+          name = one.key
+          type = one.value
+        }
+      }
+      local_secondary_index {
+        name               = "by-shop"
+        range_key          = "shop"
+        projection_type    = "INCLUDE"
+        non_key_attributes = ["total"]
+      }
+      dynamic "global_secondary_index" {
+        for_each = var.indexes
+        content {
+          name            = global_secondary_index.key
+          projection_type = "ALL"
+          read_capacity   = global_secondary_index.value.reads
+          write_capacity  = 4
+          dynamic "key_schema" {
+            for_each = global_secondary_index.value.keys
+            content {
+              attribute_name = key_schema.key
+              key_type       = "HASH"
+            }
+          }
+        }
+      }
+      ttl {
+        enabled        = true
+        attribute_name = "expires"
+      }
+      server_side_encryption {
+        enabled     = true
+        kms_key_arn = aws_kms_key.missing.arn
+      }
+      point_in_time_recovery { enabled = var.missing }
+      replica { region_name = "us-west-2" }
+      lifecycle { ignore_changes = [read_capacity] }
+      tags = merge({ stage = "dev", built = timestamp() }, { key = aws_kms_key.missing.id })
+    }
+    """
+
+    def keys(**kinds: str) -> list[dict[str, str]]:
+        return [{"AttributeName": name, "KeyType": kind} for name, kind in kinds.items()]
+
+    (orders,) = seed_of(tmp_path, {"main.tf": "\ufeff" + main.replace("\n", "\r\n")}).tables
+    assert orders.request == {
+        "TableName": "orders",
+        "BillingMode": "PROVISIONED",
+        "AttributeDefinitions": [
+            {"AttributeName": name, "AttributeType": kind} for name, kind in (("day", "N"), ("id", "S"), ("shop", "B"))
+        ],
+        "KeySchema": keys(id="HASH", day="RANGE"),
+        "ProvisionedThroughput": {"ReadCapacityUnits": 5, "WriteCapacityUnits": 6},
+        "LocalSecondaryIndexes": [
+            {
+                "IndexName": "by-shop",
+                "KeySchema": keys(id="HASH", shop="RANGE"),
+                "Projection": {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["total"]},
+            }
+        ],
+        "GlobalSecondaryIndexes": [
+            {
+                "IndexName": "by-day",
+                "KeySchema": keys(day="HASH", shop="HASH"),
+                "Projection": {"ProjectionType": "ALL"},
+                "ProvisionedThroughput": {"ReadCapacityUnits": 3, "WriteCapacityUnits": 4},
+            }
+        ],
+        "StreamSpecification": {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"},
+        "SSESpecification": {"Enabled": True},
+        "Tags": [{"Key": "stage", "Value": "dev"}, {"Key": "team", "Value": "shop"}],
+    }
+    assert (orders.ttl_attribute, orders.replicas) == ("expires", Replicas(("eu-west-1", "us-west-2")))
+    assert orders.origin == f"{tmp_path}/main.tf:9"
+
+
+def test_variables_have_terraforms_precedence(tmp_path: Path) -> None:
+    files = {
+        "tables.tf": table('join("-", [var.a, var.b, var.c, var.d, var.e[0], local.f])'),
+        "variables.tf": "".join(f'variable "{name}" {{ default = "default" }}\n' for name in "abcd")
+        + 'variable "e" { type = list(string) }\nvariable "unused" {}\nlocals { f = "base" }',
+        "override.tf": 'locals { f = "override" }',
+        "terraform.tfvars": 'b = "file"\nc = "file"',
+        "a.auto.tfvars.json": '{"c": "auto", "d": "auto"}',
+        "prod.tfvars": 'd = "named"\ne = ["named"]',
+        "other.tf": table('"not-named"', label="other"),
+    }
+    names = names_of(tmp_path, files, "tables.tf", "prod.tfvars", e='["given"]', unused="1")
+    assert names == ["default-file-auto-named-given-override"]
+    assert names_of(tmp_path, {}, e="[1]") == ["not-named", "default-file-auto-auto-1-override"]
+    assert "takes the parameter 'unusde'" in refusal_of(tmp_path, {}, e="[1]", unusde="1")
+
+
+def test_instances_and_references(tmp_path: Path) -> None:
+    main = (
+        'data "aws_region" "this" {}\ndata "aws_caller_identity" "this" {}\nresource "random_id" "this" {}\n'
+        + table('"t-${count.index}"', "count = 2\nread_capacity = 5", "counted")
+        + table("var.missing", "count = 0", "absent")
+        + table('"${aws_dynamodb_table.counted[1].id}-${each.key}"', 'for_each = toset(["b", "a"])', "each")
+        + table('"${data.aws_region.this.name}.${data.aws_caller_identity.this.account_id}"')
+        + table('"${terraform.workspace}-${random_id.this.hex}"', label="random")
+    )
+    seed = seed_of(tmp_path, {"main.tf": main}, **{"random_id.this.hex": "0f"})
+    assert [one.name for one in seed.tables] == ["t-0", "t-1", "t-1-a", "t-1-b", "eu-west-1.000000000000", "default-0f"]
+    assert seed.region == "eu-west-1"
+    assert "ProvisionedThroughput" not in seed.tables[0].request
+
+
+def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
+    files = {
+        "main.tf": table("local.settings.name")
+        + 'locals {\nsettings = { name = "orders", queue = aws_sqs_queue.q.arn }\nloop = local.loop\n}\n'
+        + 'resource "aws_sqs_queue" "q" { count = var.missing }\n'
+        + 'module "network" {\nsource = "./network"\ncount = var.missing\n}\n'
+        + 'module "remote" { source = "acme/platform/aws" }',
+        "network/main.tf": 'resource "aws_vpc" "this" {}',
+        "broken.tf": "resource {{{",
+        "terraform.tfvars": "}",
+        "policy.json": '{"Version": "2012-10-17"}',
+        "ci/build.yml": "a: [",
+        "unused/main.tf": table("var.missing"),
+        "orders.json": '{"id": "a"}',
+        "more.yaml": "{TableName: more, KeySchema: [{AttributeName: a, KeyType: HASH}], BillingMode: PAY_PER_REQUEST,"
+        " AttributeDefinitions: [{AttributeName: a, AttributeType: S}]}",
+    }
+    seed = seed_of(tmp_path, files)
+    assert [(one.name, len(one.records)) for one in seed.tables] == [("orders", 1), ("more", 0)]
+    warnings = "\n".join(seed.warnings)
+    for skipped in ("broken.tf:1", "acme/platform/aws", "unused: skipped", "policy.json", "build.yml"):
+        assert skipped in warnings
+
+
+def test_called_modules_get_their_arguments(tmp_path: Path) -> None:
+    files = {
+        "live/main.tf": 'module "t" {\nsource = "../modules/table"\nfor_each = { a = 1 }\nname = "t-${each.key}"\n'
+        + "key = aws_kms_key.missing.arn\nsuffix = null\n}\n"
+        + 'module "far" {\nsource = "acme/table/aws"\nname = "${module.t["a"].name}-far"\n}',
+        "modules/table/main.tf": table('"${var.name}${var.suffix}"')
+        + 'variable "name" {}\nvariable "key" {}\nvariable "suffix" {\ndefault = "-x"\nnullable = false\n}\n'
+        + 'output "name" { value = aws_dynamodb_table.this.name }',
+        "live/.terraform/modules/modules.json": '{"Modules": [{"Key": "far", "Dir": ".terraform/modules/far"}]}',
+        "live/.terraform/modules/far/main.tf": table("var.name") + 'variable "name" {}',
+    }
+    assert names_of(tmp_path, files) == names_of(tmp_path, {}, "live/main.tf") == ["t-a-x", "t-a-x-far"]
+    seed = seed_of(tmp_path, {}, "live")
+    assert tmp_path / "modules/table/main.tf" in seed.references
+    message = refusal_of(tmp_path, {}, "live", upload=tmp_path / "live")
+    assert message.startswith("live/main.tf:10: cannot evaluate module.t")
+
+
+def test_the_registry_module_needs_no_installation(tmp_path: Path) -> None:
+    main = """
+    module "orders" {
+      source             = "terraform-aws-modules/dynamodb-table/aws"
+      name               = "orders"
+      hash_key           = "id"
+      attributes         = [{ name = "id", type = "N" }]
+      ttl_enabled        = true
+      ttl_attribute_name = "expires"
+      resource_policy    = data.missing.this.json
+    }
+    module "absent" {
+      source       = "terraform-aws-modules/dynamodb-table/aws"
+      create_table = false
+    }
+    resource "aws_dynamodb_table_item" "first" {
+      for_each   = jsondecode(file("${path.module}/data.json"))
+      table_name = module.orders.dynamodb_table_id
+      item       = templatefile("item.tftpl", { id = each.value })
+    }
+    resource "aws_dynamodb_table_item" "later" {
+      table_name = "orders"
+      item       = jsonencode({ id = { N = timestamp() } })
+    }
+    """
+    digits = "1234567890" * 3 + "1"
+    files = {"main.tf": main, "data.json": f'{{"a": {digits}}}', "item.tftpl": '{"id": {"N": "${id}"}}\n'}
+    seed = seed_of(tmp_path, files)
+    (orders,) = seed.tables
+    assert (orders.request["BillingMode"], orders.ttl_attribute) == ("PAY_PER_REQUEST", "expires")
+    assert orders.request["Tags"] == [{"Key": "Name", "Value": "orders"}]
+    assert [json.loads(record_json(one)) for one in orders.records] == [{"id": {"N": digits}}]
+    (warning,) = seed.warnings
+    assert warning.endswith("timestamp is not supported in a seed; aws_dynamodb_table_item.later was skipped")
+
+
+REFUSALS = {
+    "v.tf:2: the variable 'stage' has no value | pass --seed-parameter stage=VALUE": {
+        "main.tf": table('try("a-${var.stage}", "guess")'),
+        "v.tf": '\nvariable "stage" {}',
+    },
+    "main.tf:2: cannot evaluate random_id.a.hex without running Terraform | pass --seed-parameter random_id.a.hex=": {
+        "main.tf": table("random_id.a.hex") + 'resource "random_id" "a" {}'
+    },
+    "v.tf:2: invalid Terraform syntax": {"main.tf": table("var.stage"), "v.tf": 'variable "stage" {\ndefault = = 1\n}'},
+    "terraform.tfvars:1: invalid Terraform syntax": {
+        "main.tf": table("var.stage") + 'variable "stage" { default = "dev" }',
+        "terraform.tfvars": 'stage = "prod',
+    },
+    "main.tf:3: invalid Terraform syntax": {"main.tf": table(more="ttl = = 1")},
+    "main.tf:3: name is already set on line 2": {"main.tf": table(more='name = "again"')},
+    "main.tf:2: local.a refers to itself": {"main.tf": table("local.a") + "locals {\na = local.b\nb = local.a\n}"},
+    "main.tf:2: lower([]): expected a string, got a list": {"main.tf": table("lower([])")},
+    "main.tf:2: the function uuid is not supported": {"main.tf": table("uuid()")},
+    "is outside the directories": {"main.tf": table('file("../name")'), "../name": "orders"},
+    "main.tf:3: aws_dynamodb_table.this.rang_key: unknown property": {"main.tf": table(more='rang_key = "a"')},
+    "main.tf:3: aws_dynamodb_table.this.import_table: a seed cannot": {"main.tf": table(more="import_table {}")},
+    "main.tf:1: aws_dynamodb_table.this: table 'orders': ": {"main.tf": table(more='range_key = "undefined"')},
+    "read_capacity and write_capacity are required": {"main.tf": table().replace('"PAY_PER_REQUEST"', "null")},
+    "main.tf:1: the module 'cloudposse/dynamodb/aws' is not installed": {
+        "main.tf": 'module "a" { source = "cloudposse/dynamodb/aws" }'
+    },
+    "main.tf:3: the variable 'n' is not declared": {
+        "main.tf": 'module "a" {\nsource = "./a"\ncount = var.n\n}',
+        "a/main.tf": table(),
+    },
+    "main.tf:1: modules can be nested at most 20 deep": {"main.tf": 'module "a" { source = "./" }'},
+    "main.tf.json:1: Terraform's JSON syntax": {"main.tf.json": '{"resource": {"aws_dynamodb_table": {}}}'},
+    "defines no table; main.tf:1: the module 'acme/x/aws' is not installed": {
+        "main.tf": 'module "a" { source = "acme/x/aws" }'
+    },
+}
+
+
+@pytest.mark.parametrize("message", REFUSALS)
+def test_a_refusal_names_the_file_the_line_and_the_cause(tmp_path: Path, message: str) -> None:
+    assert message in refusal_of(tmp_path / "module", REFUSALS[message])
