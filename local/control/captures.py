@@ -1,0 +1,97 @@
+"""Watches what a test fixture does to the clusters, and turns layers (local.reset.layers) into seeds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from local.console_api import Json
+from local.control.cluster import ControlledCluster
+from local.errors import EXIT_USAGE, CommandError
+from local.reset.capture import Contents, read_contents
+from local.reset.changes import Position, position_of
+from local.reset.layers import Items, Layer, Place, applied, difference, id_of, items_of
+from local.seed.model import Seed
+from runtime.clock import SystemClock
+
+# The one that was used least recently is evicted. Its client then sends the layers again.
+SEEDS_CACHED_MAX: Final = 8
+_NO_SEED: Final = Seed()
+
+
+class Captures:
+    """Methods raise CommandError, Refused and Unanswered."""
+
+    def __init__(self, clusters: Mapping[str, ControlledCluster], settle: Callable[[], None]) -> None:
+        self._clusters = clusters.values()
+        self._settle = settle
+        # A value keeps the seed alive whose id is in its key.
+        self._seeds: dict[tuple[object, ...], tuple[Seed | None, Seed]] = {}
+        # The seed and the region that were last watched right after a reset, and what the clusters held then.
+        self._after_reset: tuple[Seed, str, Contents] | None = None
+        # Where the next layer starts. The contents are None if a fault kept them from being read.
+        self._position: list[Position | None] = []
+        self._contents: Contents | None = None
+        self._since_s = 0.0
+        self._faults = frozenset[int]()
+
+    def seed_with(self, seed: Seed | None, region: str, layers: Sequence[str | Layer]) -> Seed | None:
+        """The same object for the same arguments. A layer can be given by its id if that object is still cached."""
+        if not layers:
+            return seed
+        key = id(seed), region, *(one if isinstance(one, str) else id_of(one) for one in layers)
+        whole = [one for one in layers if not isinstance(one, str)]
+        if key not in self._seeds and len(whole) < len(layers):
+            raise _refusal("the cluster does not have these layers", "send the layers instead of their ids")
+        entry = self._seeds.pop(key, None) or (seed, applied(seed or _NO_SEED, self._actual(region), whole))
+        self._seeds[key] = entry
+        if len(self._seeds) > SEEDS_CACHED_MAX:
+            del self._seeds[next(iter(self._seeds))]
+        return entry[1]
+
+    def watch(self, region: str, faults: frozenset[int], *, seed: Seed | None, is_reset: bool) -> None:
+        """Start a layer. `is_reset` promises that the clusters hold exactly `seed`, which saves reading them."""
+        region, seed, position = self._actual(region), seed or _NO_SEED, self._positions()
+        self._position, earlier = [], self._position
+        if faults:
+            self._contents = None
+        elif is_reset:
+            if self._after_reset is None or self._after_reset[0] is not seed or self._after_reset[1] != region:
+                known = {(table.region or region, table.name): items_of(table) for table in seed.tables}
+                self._after_reset = seed, region, self._read(region, known) if known else Contents()
+            self._contents = self._after_reset[2]
+        elif self._contents is None or position != earlier or not all(position):
+            self._contents = self._read(region, {})
+        self._position, self._faults, self._since_s = position, faults, SystemClock().wall_ms() / 1000
+
+    def capture(self, region: str, faults: frozenset[int]) -> Json:
+        """The layer since `watch`."""
+        if not self._position:
+            raise _refusal("there is nothing to capture", "call watch first")
+        if faults - self._faults:
+            raise _refusal("a fault cannot outlast a test", "inject it in a test, or in a fixture of function scope")
+        layer = Layer()
+        if (position := self._positions()) != self._position or not (all(position) or faults):
+            if self._contents is None:
+                raise _refusal("tables cannot be captured during a fault", "set the fixture up before the fault")
+            before, after = self._contents, self._read(self._actual(region), {})
+            if others := sorted(after.others - before.others):
+                hint = "create that in a test, or in a fixture of function scope"
+                raise _refusal(f"a reset cannot restore {', '.join(others)}", hint)
+            layer = difference(before.tables, after.tables, self._since_s)
+            self._position, self._contents, self._since_s = position, after, SystemClock().wall_ms() / 1000
+        return {"id": id_of(layer), "layer": [change.model_dump(mode="json") for change in layer]}
+
+    def _actual(self, region: str) -> str:
+        return next(iter(self._clusters)).settings.shared_region or region
+
+    def _positions(self) -> list[Position | None]:
+        return [position_of(list(cluster.snapshot().statuses.values())) for cluster in self._clusters]
+
+    def _read(self, region: str, known: Mapping[Place, Items]) -> Contents:
+        self._settle()
+        return read_contents({cluster.folder: cluster.api() for cluster in self._clusters}, region, known)
+
+
+def _refusal(message: str, hint: str) -> CommandError:
+    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
