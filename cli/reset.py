@@ -60,7 +60,7 @@ def reset(
         if not (force or folder.is_temporary):
             _confirm(folder)
         report = resetter.reset(seed)
-    for warning in report.warnings:
+    for warning in (*(seed.warnings if seed else ()), *report.warnings):
         note(f"warning: {printable(warning)}")
     if as_json:
         deleted = [{"region": region, "table": name} for region, name in report.deleted]

@@ -97,6 +97,8 @@ def _read_seed(options: StartOptions, region: str) -> Seed | None:
 def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, say: Say) -> None:
     from local.seed.loading import load_seed
 
+    for warning in seed.warnings:
+        say(f"warning: {warning}")
     remember_seed(root, Source(options.seeds, "", parse_parameters(options.seed_parameters), seed.variables))
     with stops.interrupting():
         report = load_seed(seed, root)
