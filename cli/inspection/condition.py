@@ -27,20 +27,23 @@ _Member = NodeSettings | RouterSettings | CacheNodeSettings
 
 def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
     """Settings, id, lock, pid files, owner, and the data of each node."""
-    settings = None
+    settings, settings_problem = None, ""
     try:
         settings = folder.settings()
         # Raises for a file of ports that is damaged.
         folder.previous()
         yield good("settings", f"{folder.settings_path} is valid: {counted(len(settings.nodes), 'node')}")
     except CommandError as error:
+        settings_problem = str(error)
         yield _told("settings", error)
     cluster_id = ""
     try:
         cluster_id = folder.cluster_id()
         yield good("cluster id", cluster_id)
     except CommandError as error:
-        yield _told("cluster id", error)
+        # The id includes the account, so damaged settings would be reported twice.
+        if str(error) != settings_problem:
+            yield _told("cluster id", error)
     holder = folder.supervisor()
     if holder is not None:
         yield good("lock", f"held by `trizone up` (pid {holder.pid}), which supervises this cluster")

@@ -11,6 +11,7 @@ from plugin_helpers import options as plugin_options
 from pytest_trizone.server import arguments_of
 
 from access.policy import parse_policy
+from cli.inspection.condition import check_folder
 from dynamo.arns import DEFAULT_ACCOUNT, own_account, use_account
 from local.control.description import require
 from local.errors import CommandError
@@ -101,6 +102,12 @@ def test_init_keeps_the_account_for_processes_that_start_on_their_own(tmp_path: 
     # A router with other settings is not a member of this cluster.
     folder.settings_path.with_name("other.yaml").write_text(f"account_id: {OTHER}")
     assert load_cluster(folder.settings_path.with_name("other.yaml"))[1] != folder.cluster_id()
+
+
+def test_doctor_reports_damaged_settings_once(tmp_path: Path) -> None:
+    folder = prepared(tmp_path, account_id=MINE)
+    folder.settings_path.write_text(folder.settings_path.read_text().replace(MINE, "1111"))
+    assert sum("must be 12 digits" in str(finding) for finding in check_folder(folder)) == 1
 
 
 def test_a_node_refuses_the_data_of_another_account() -> None:

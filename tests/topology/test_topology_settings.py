@@ -67,6 +67,7 @@ def test_defaults_are_the_documented_ones() -> None:
     settings = load_settings(GOOD, "good")
     local_key = {"access_key_id": "local", "secret_access_key": "local"}
     assert settings.model_dump(exclude={"nodes", "routers"}) == {
+        "account_id": "000000000000",
         "cluster": {"name": "trizone"},
         "partitions": {"count": 6, "count_max": 64, "replicas": 3, "leaders": "auto"},
         "splits": SplitSettings().model_dump(),
