@@ -15,6 +15,7 @@ from access.signing import Credentials
 from local.credentials import client_tls, required_credentials, signed_headers
 from local.errors import CommandError
 from local.probe import ask_routers, no_router_text
+from runtime.wsgi import KEEP_ALIVE
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings, RouterSettings
 from wire.http_client import HttpClient, HttpError, http_url
@@ -57,11 +58,15 @@ class ConsoleApi:
         cluster_id: str,
         timeout_s: float,
         credentials: Credentials | None = None,
+        *,
+        keeps_connection: bool = False,
     ) -> None:
+        """With `keeps_connection`, it must be closed."""
+        self._headers = {KEEP_ALIVE: "true"} if keeps_connection else {}
         self._router = router
         self._url = http_url(router.http_host, router.metrics_port, settings.scheme)
         tls, self._credentials = _identity(settings, credentials)
-        self._client = HttpClient(self._url, timeout_s, tls=tls, role=ROUTER)
+        self._client = HttpClient(self._url, timeout_s, tls=tls, role=ROUTER, idle_max=int(keeps_connection))
         self._refusals = (400, 401, 403) if tls or self._credentials else (400,)
         said = self._ask("GET", "token", None, {})
         if said.get("cluster_id") != cluster_id:
@@ -77,12 +82,15 @@ class ConsoleApi:
             raise Refused("an argument is not valid UTF-8") from error
         return self._ask("POST", path, body, headers)
 
+    def close(self) -> None:
+        self._client.close()
+
     def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
         path = f"/api/{path}"
         if self._credentials is not None:
             headers = signed_headers(self._credentials, self._url, method, path, body or b"", headers)
         try:
-            response = self._client.request(method, path, body, headers)
+            response = self._client.request(method, path, body, headers | self._headers)
             answer: Json = dict(json.loads(response.body))
         except (HttpError, ValueError, TypeError) as error:
             raise Unanswered(f"no response from the admin port of {self._router.id}: {error}") from error
@@ -92,10 +100,14 @@ class ConsoleApi:
         raise Refused(text) if response.status in self._refusals else Unanswered(text)
 
 
-def best_api(settings: ClusterSettings, cluster_id: str, timeout_s: float) -> ConsoleApi:
+def best_api(
+    settings: ClusterSettings, cluster_id: str, timeout_s: float, *, keeps_connection: bool = False
+) -> ConsoleApi:
     """That of a router that takes writes, or else of one that is ready. Raises Unanswered and Refused."""
     answers = ask_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
     best = max(answers, key=lambda one: (one.takes_writes, one.ready))
     if not best.ready:
         raise Unanswered(no_router_text(answers))
-    return ConsoleApi(settings, settings.router(best.router_id), cluster_id, timeout_s)
+    return ConsoleApi(
+        settings, settings.router(best.router_id), cluster_id, timeout_s, keeps_connection=keeps_connection
+    )

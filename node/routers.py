@@ -69,6 +69,7 @@ class Routers:
         is_read = any(session.az == settings.az for session in self.sessions)
         delay_s = in_force(self._catalog.newest(), "replica_delay_ms", settings.replica_delay_ms) / 1000
         for group in groups:
-            group.is_read = is_read
-            # The catalog says where things are: nobody wants an old one.
-            group.late_commits.delay_s = 0.0 if group.group_id == CATALOG_PARTITION else delay_s
+            # Every node acts on the catalog, so it needs each change at once.
+            is_catalog = group.group_id == CATALOG_PARTITION
+            group.is_read = is_read or is_catalog
+            group.late_commits.delay_s = 0.0 if is_catalog else delay_s

@@ -94,8 +94,11 @@ class NodeService:
         if self._faults is not None:
             pipe = self._faults.links.accept_routers(pipe)
             report = self._faults.links.accept_reports(report, lambda request: str(request.node_id))
+        reports, statuses = services.repeated(report), services.repeated(self.status)
         return [
             services.stream_handler(services.DATA_PIPE, data_pb2.RouterFrame.FromString, pipe),
+            services.stream_handler(services.CONTROL_REPORTS, data_pb2.NodeReport.FromString, reports),
+            services.stream_handler(services.ADMIN_STATUSES, data_pb2.StatusRequest.FromString, statuses),
             *services.unary_handlers(
                 {
                     services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, self.status),
@@ -195,8 +198,8 @@ class NodeService:
 
     def _take(self, session: RouterSession, frame: data_pb2.RouterFrame) -> None:
         if frame.catalog_version > session.catalog_version:
+            self._tables.router_advanced(session.catalog_version, frame.catalog_version)
             session.catalog_version = frame.catalog_version
-            self._tables.changed()
         # A slice: iteration over protobuf's own list ends with an exception.
         operations = frame.operations[:]
         if not operations:

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from socketserver import TCPServer, ThreadingMixIn
 from typing import Any, Final, Protocol
-from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
+from wsgiref.headers import Headers
+from wsgiref.simple_server import ServerHandler, WSGIRequestHandler, WSGIServer
 
 from runtime.clock import SystemClock
 
@@ -21,6 +22,9 @@ ROLE: Final = "trizone.role"
 CERTIFICATE_S_LEFT: Final = "trizone.certificate_s_left"
 HANDSHAKES_MAX: Final = 32
 HANDSHAKE_S_MAX: Final = 5.0
+REQUEST_LINE_BYTES_MAX: Final = 65536
+# With this header, a successful POST leaves the connection open. Browsers, which would hold threads, cannot send it.
+KEEP_ALIVE: Final = "Keep-Alive"
 
 
 class Tls(Protocol):
@@ -77,8 +81,47 @@ class WaitingPeers:
             return True
 
 
+class Exchange(ServerHandler):
+    """One request and its response."""
+
+    request_handler: WSGIRequestHandler
+    status: str
+    headers: Headers
+
+    def cleanup_headers(self) -> None:
+        super().cleanup_headers()
+        request = self.request_handler
+        is_complete = request.command == "POST" and self.status.startswith("200") and "Content-Length" in self.headers
+        if is_complete and KEEP_ALIVE in request.headers:
+            self.headers["Connection"], request.close_connection = "keep-alive", False
+
+
 class QuietHandler(WSGIRequestHandler):
     """Handles one connection without an access log."""
+
+    exchange_type = Exchange
+    # The headers and the body of a response leave in one packet.
+    wbufsize = -1
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        self.handle_one_request()
+        while not self.close_connection:
+            self.handle_one_request()
+
+    def handle_one_request(self) -> None:
+        """As the parent's `handle`."""
+        self.close_connection = True
+        self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
+        if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:
+            self.requestline = self.request_version = self.command = ""
+            self.send_error(414)
+        elif self.parse_request():
+            server: Any = self.server
+            files: Any = self.rfile, self.wfile, self.get_stderr()
+            exchange = self.exchange_type(files[0], files[1], files[2], self.get_environ())
+            exchange.request_handler = self
+            exchange.run(server.get_app())
 
     def log_message(self, format: str, *args: Any) -> None:
         """Log nothing: Prometheus and the console poll all the time."""

@@ -7,9 +7,9 @@ no worker is started unless there is a job to stop; a backup that another cluste
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from archive.manifest import backup_root, manifest_name
@@ -30,7 +30,7 @@ from topology.members import REPLICATION, others_of, own_member
 from topology.reset import is_needed
 from topology.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import may_command, needs_finished_upgrade
+from wire.levels import EMPTYING_LEVEL, may_command, needs_finished_upgrade
 
 # How long a job gets to stop, such as a function in the middle of a batch. Then it loses its lease.
 STOP_S_MAX: Final = 3.0
@@ -51,15 +51,24 @@ class ResetRequest:
     keeps_backups: bool
     # The regions of the other clusters that are reset together with this one.
     regions: Collection[str] = ()
+    # By id, the revisions at which tables are emptied instead of deleted.
+    kept: Mapping[int, int] = field(default_factory=dict)
+    # No other router and no cache node serves clients.
+    has_one_router: bool = False
 
 
 async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[], None]) -> list[TableInfo]:
-    """Returns the deleted tables once they are gone. Raises DynamoError, StoreUnavailable and what `authorize` does."""
-    await cluster.confirm()
+    """Returns the former tables, once each is gone or is empty and ACTIVE.
+
+    Raises DynamoError, StoreUnavailable and what `authorize` does.
+    """
+    # With one router, a copy that has the tables of the previous reset has everything that clients did since.
+    if not (request.has_one_router and request.kept and request.kept.keys() <= cluster.copy.tables.by_id.keys()):
+        await cluster.confirm()
     authorize()
     _check(cluster, request)
     jobs = await _stop_jobs(cluster, request)
-    tables = _user_tables(cluster)
+    tables = user_tables(cluster)
     if is_needed(cluster.copy.catalog) or await _has_user_errors(cluster):
         # Stopping the jobs takes time, in which tables and policies may have changed.
         authorize()
@@ -68,11 +77,11 @@ async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[],
         jobs = await _stop_jobs(cluster, request)
     await _delete_jobs(cluster, jobs)
     await _close_witnesses(cluster, tables)
-    await _wait_until_gone(cluster, tables)
+    await _wait_until_settled(cluster, tables)
     return tables
 
 
-def _user_tables(cluster: Cluster) -> list[TableInfo]:
+def user_tables(cluster: Cluster) -> list[TableInfo]:
     return [table for table in cluster.copy.tables.by_id.values() if table.region != SYSTEM_REGION]
 
 
@@ -84,7 +93,7 @@ async def _has_user_errors(cluster: Cluster) -> bool:
 def _check(cluster: Cluster, request: ResetRequest) -> None:
     if not may_command(pb.CatalogCommand(reset=pb.Reset()), cluster.copy.level):
         raise validation(needs_finished_upgrade("Reset"))
-    for table in _user_tables(cluster):
+    for table in user_tables(cluster):
         for member in others_of(table.global_table) if table.global_table is not None else ():
             if not cluster.regions.is_local(member.region) and member.region not in request.regions:
                 raise validation(
@@ -95,18 +104,26 @@ def _check(cluster: Cluster, request: ResetRequest) -> None:
 
 async def _reset_catalog(cluster: Cluster, request: ResetRequest) -> None:
     command = pb.Reset(number=cluster.copy.catalog.resets + 1, keeps_backups=request.keeps_backups)
+    if cluster.copy.level >= EMPTYING_LEVEL:
+        command.MergeFrom(
+            pb.Reset(kept=request.kept, has_one_router=request.has_one_router, now_ms=cluster.clock.wall_ms())
+        )
     result = await cluster.command(pb.CatalogCommand(reset=command))
     if result.outcome != pb.CATALOG_OK:
         raise validation("a node does not support reset; run `trizone upgrade`")
 
 
-async def _wait_until_gone(cluster: Cluster, tables: list[TableInfo]) -> None:
+async def _wait_until_settled(cluster: Cluster, tables: list[TableInfo]) -> None:
+    # An emptied table keeps its uuid.
+    old_ids = {table.uuid: table.table_id for table in tables}
+
     def remaining() -> list[str]:
-        return [table.name for table in tables if table.table_id in cluster.copy.tables.by_id]
+        same = [table for table in user_tables(cluster) if table.uuid in old_ids]
+        return [table.name for table in same if table.table_id == old_ids[table.uuid] or not table.is_active]
 
     await cluster.wait_for(lambda: not remaining(), DELETE_MS_MAX)
     if names := remaining():
-        raise service_unavailable(f"table {names[0]} is still being deleted")
+        raise service_unavailable(f"table {names[0]} is still being deleted or emptied")
 
 
 async def _close_witnesses(cluster: Cluster, tables: list[TableInfo]) -> None:

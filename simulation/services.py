@@ -85,7 +85,10 @@ class NodeServices:
             machine.address,
             Server(
                 process,
-                {services.DATA_PIPE: (data_pb2.RouterFrame.FromString, service.pipe)},
+                {
+                    services.DATA_PIPE: (data_pb2.RouterFrame.FromString, service.pipe),
+                    services.CONTROL_REPORTS: (data_pb2.NodeReport.FromString, services.repeated(service.report)),
+                },
                 {
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, service.report),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, service.move),

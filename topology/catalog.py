@@ -134,6 +134,8 @@ class CatalogState:
                 return self._end_plaintext_archive(command.end_plaintext_archive)
             case "reset":
                 return self._reset(command.reset)
+            case "forget_retired":
+                return self._done(has_changed=reset.forget_retired(self._frame, command.forget_retired))
             case "set_throttling":
                 return self._set_throttling(command.set_throttling)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)

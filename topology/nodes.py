@@ -31,6 +31,7 @@ def layout_of(catalog: pb.Catalog) -> pb.Catalog:
     return pb.Catalog(
         version=catalog.version,
         level=catalog.level,
+        cleanups=catalog.cleanups,
         nodes=catalog.nodes,
         former_nodes=catalog.former_nodes,
         partitions=catalog.partitions,

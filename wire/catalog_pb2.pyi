@@ -514,7 +514,7 @@ class SplitPlan(_message.Message):
     def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
-    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id", "throttling")
+    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id", "throttling", "retired_ids", "cleanups")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -535,6 +535,8 @@ class Catalog(_message.Message):
     RESETS_FIELD_NUMBER: _ClassVar[int]
     LAST_RESET_ID_FIELD_NUMBER: _ClassVar[int]
     THROTTLING_FIELD_NUMBER: _ClassVar[int]
+    RETIRED_IDS_FIELD_NUMBER: _ClassVar[int]
+    CLEANUPS_FIELD_NUMBER: _ClassVar[int]
     version: int
     cluster_id: str
     nodes: _containers.RepeatedCompositeFieldContainer[Node]
@@ -555,7 +557,9 @@ class Catalog(_message.Message):
     resets: int
     last_reset_id: int
     throttling: _containers.RepeatedCompositeFieldContainer[Throttling]
-    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ..., throttling: _Optional[_Iterable[_Union[Throttling, _Mapping]]] = ...) -> None: ...
+    retired_ids: _containers.RepeatedScalarFieldContainer[int]
+    cleanups: int
+    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ..., throttling: _Optional[_Iterable[_Union[Throttling, _Mapping]]] = ..., retired_ids: _Optional[_Iterable[int]] = ..., cleanups: _Optional[int] = ...) -> None: ...
 
 class Throttling(_message.Message):
     __slots__ = ("table_id", "is_on", "number", "since_ms", "left", "is_frozen", "index_id", "inherits")
@@ -889,15 +893,34 @@ class SetKeyProblem(_message.Message):
     def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., problem: _Optional[_Union[KeyProblem, _Mapping]] = ...) -> None: ...
 
 class Reset(_message.Message):
-    __slots__ = ("number", "keeps_backups")
+    __slots__ = ("number", "keeps_backups", "kept", "has_one_router", "now_ms")
+    class KeptEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     KEEPS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    HAS_ONE_ROUTER_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
     number: int
     keeps_backups: bool
-    def __init__(self, number: _Optional[int] = ..., keeps_backups: bool = ...) -> None: ...
+    kept: _containers.ScalarMap[int, int]
+    has_one_router: bool
+    now_ms: int
+    def __init__(self, number: _Optional[int] = ..., keeps_backups: bool = ..., kept: _Optional[_Mapping[int, int]] = ..., has_one_router: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
+
+class ForgetRetired(_message.Message):
+    __slots__ = ("ids",)
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, ids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CatalogCommand(_message.Message):
-    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive", "reset", "set_throttling", "split_partition", "set_split")
+    __slots__ = ("bootstrap", "create_table", "delete_table", "activate_table", "forget_table", "change_table", "set_index_state", "forget_index", "set_index_delay", "move_partition", "set_replicas", "tune", "set_level", "advance_stream", "roll_over_stream", "end_recording", "end_load", "set_region_link", "set_membership", "add_node", "change_node", "set_preferred_leaders", "request_encryption", "confirm_encryption", "advance_encryption", "set_key_problem", "end_plaintext_archive", "reset", "set_throttling", "split_partition", "set_split", "forget_retired")
     BOOTSTRAP_FIELD_NUMBER: _ClassVar[int]
     CREATE_TABLE_FIELD_NUMBER: _ClassVar[int]
     DELETE_TABLE_FIELD_NUMBER: _ClassVar[int]
@@ -929,6 +952,7 @@ class CatalogCommand(_message.Message):
     SET_THROTTLING_FIELD_NUMBER: _ClassVar[int]
     SPLIT_PARTITION_FIELD_NUMBER: _ClassVar[int]
     SET_SPLIT_FIELD_NUMBER: _ClassVar[int]
+    FORGET_RETIRED_FIELD_NUMBER: _ClassVar[int]
     bootstrap: Bootstrap
     create_table: CreateTable
     delete_table: DeleteTable
@@ -960,7 +984,8 @@ class CatalogCommand(_message.Message):
     set_throttling: SetThrottling
     split_partition: SplitPartition
     set_split: SetSplit
-    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[SetThrottling, _Mapping]] = ..., split_partition: _Optional[_Union[SplitPartition, _Mapping]] = ..., set_split: _Optional[_Union[SetSplit, _Mapping]] = ...) -> None: ...
+    forget_retired: ForgetRetired
+    def __init__(self, bootstrap: _Optional[_Union[Bootstrap, _Mapping]] = ..., create_table: _Optional[_Union[CreateTable, _Mapping]] = ..., delete_table: _Optional[_Union[DeleteTable, _Mapping]] = ..., activate_table: _Optional[_Union[ActivateTable, _Mapping]] = ..., forget_table: _Optional[_Union[ForgetTable, _Mapping]] = ..., change_table: _Optional[_Union[ChangeTable, _Mapping]] = ..., set_index_state: _Optional[_Union[SetIndexState, _Mapping]] = ..., forget_index: _Optional[_Union[ForgetIndex, _Mapping]] = ..., set_index_delay: _Optional[_Union[SetIndexDelay, _Mapping]] = ..., move_partition: _Optional[_Union[MovePartition, _Mapping]] = ..., set_replicas: _Optional[_Union[SetReplicas, _Mapping]] = ..., tune: _Optional[_Union[Tuning, _Mapping]] = ..., set_level: _Optional[_Union[SetLevel, _Mapping]] = ..., advance_stream: _Optional[_Union[AdvanceStream, _Mapping]] = ..., roll_over_stream: _Optional[_Union[RollOverStream, _Mapping]] = ..., end_recording: _Optional[_Union[EndRecording, _Mapping]] = ..., end_load: _Optional[_Union[EndLoad, _Mapping]] = ..., set_region_link: _Optional[_Union[RegionLink, _Mapping]] = ..., set_membership: _Optional[_Union[SetMembership, _Mapping]] = ..., add_node: _Optional[_Union[AddNode, _Mapping]] = ..., change_node: _Optional[_Union[ChangeNode, _Mapping]] = ..., set_preferred_leaders: _Optional[_Union[SetPreferredLeaders, _Mapping]] = ..., request_encryption: _Optional[_Union[RequestEncryption, _Mapping]] = ..., confirm_encryption: _Optional[_Union[ConfirmEncryption, _Mapping]] = ..., advance_encryption: _Optional[_Union[AdvanceEncryption, _Mapping]] = ..., set_key_problem: _Optional[_Union[SetKeyProblem, _Mapping]] = ..., end_plaintext_archive: _Optional[_Union[EndPlaintextArchive, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., set_throttling: _Optional[_Union[SetThrottling, _Mapping]] = ..., split_partition: _Optional[_Union[SplitPartition, _Mapping]] = ..., set_split: _Optional[_Union[SetSplit, _Mapping]] = ..., forget_retired: _Optional[_Union[ForgetRetired, _Mapping]] = ...) -> None: ...
 
 class CatalogResult(_message.Message):
     __slots__ = ("outcome", "table", "version", "reason")

@@ -61,6 +61,10 @@ DISK_SPACE_LEVEL = 10
 DIRECTORY_IDS_LEVEL = 10
 # Nodes store the members that the catalog has for each moved group.
 KNOWN_MEMBERSHIPS_LEVEL = 10
+# Nodes send their reports over a long-lived stream.
+REPORT_STREAMS_LEVEL = 10
+# A reset can empty tables by giving them new ids, and the catalog lists the old ids until their rows are dropped.
+EMPTYING_LEVEL = 10
 
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.
@@ -71,7 +75,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | {"add_node": MEMBERSHIP_LEVEL, "change_node": MEMBERSHIP_LEVEL, "set_preferred_leaders": MEMBERSHIP_LEVEL}
     | dict.fromkeys(("request_encryption", "confirm_encryption", "advance_encryption"), ENCRYPTION_LEVEL)
     | {"reset": RESET_LEVEL, "set_throttling": CAPACITY_LEVEL}
-    | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL}
+    | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL, "forget_retired": EMPTYING_LEVEL}
 )
 
 # From here on nodes take what replication.shared_appends sends.
@@ -94,6 +98,8 @@ def may_command(command: catalog_pb2.CatalogCommand, level: int) -> bool:
         return level >= STREAMS_LEVEL
     if command.create_table.HasField("global_table") or command.change_table.HasField("global_table"):
         return level >= REGIONS_LEVEL
+    if command.reset.kept or command.reset.has_one_router:
+        return level >= EMPTYING_LEVEL
     if command.move_partition.HasField("is_stalled"):
         return level >= STALLED_MOVES_LEVEL
     if command.HasField("move_partition") and command.move_partition.partition == 0:

@@ -30,6 +30,7 @@ DAX_STATUS = "/trizone.v1.Dax/Status"
 DAX_FLUSH = "/trizone.v1.Dax/Flush"
 DAX_RELOAD = "/trizone.v1.Dax/Reload"
 ADMIN_STATUS = "/trizone.v1.Admin/Status"
+ADMIN_STATUSES = "/trizone.v1.Admin/Statuses"
 ADMIN_TRANSFER = "/trizone.v1.Admin/Transfer"
 ADMIN_SWEEP = "/trizone.v1.Admin/Sweep"
 ADMIN_SET_INDEX_DELAY = "/trizone.v1.Admin/SetIndexDelay"
@@ -41,6 +42,7 @@ ADMIN_SET_NODE = "/trizone.v1.Admin/SetNode"
 ADMIN_FINISH_UPGRADE = "/trizone.v1.Admin/FinishUpgrade"
 ADMIN_TRANSACTIONS = "/trizone.v1.Admin/Transactions"
 CONTROL_REPORT = "/trizone.v1.Control/Report"
+CONTROL_REPORTS = "/trizone.v1.Control/Reports"
 CONTROL_JOIN = "/trizone.v1.Control/Join"
 FAULTS_SET = "/trizone.v1.Faults/SetRules"
 FAULTS_CLEAR = "/trizone.v1.Faults/ClearRules"
@@ -151,6 +153,16 @@ def stream_handler(path: str, request: _Deserializer, handler: StreamHandler) ->
         response_serializer=lambda message: message.SerializeToString(),
     )
     return grpc.method_handlers_generic_handler(service, {method: rpc})
+
+
+def repeated(handler: UnaryHandler) -> StreamHandler:
+    """A bidirectional method that responds to each message like a unary one. See wire.http2.unary.RepeatedCall."""
+
+    async def serve(requests: AsyncIterator[Any], context: grpc.aio.ServicerContext[Any, Any]) -> AsyncIterator[Any]:
+        async for one in requests:
+            yield await handler(one, context)
+
+    return serve
 
 
 def unary_handlers(

@@ -6,7 +6,7 @@ Invariant: a delay or a throttle that cannot be changed without a majority is ch
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from typing import Final
 
 import grpc
@@ -20,7 +20,8 @@ from local.control.waiting import TIMEOUT_S, Waiter
 from local.errors import EXIT_USAGE, CommandError
 from local.faults import FaultClient
 from local.folder import ClusterFolder
-from local.probe import NodeProbe, ask_routers, node_channels
+from local.frequent_probe import FrequentProbe
+from local.probe import ask_routers, node_channels
 from local.splitting import hash_of_key, layout_to_split, split_progress, start_split
 from local.supervisor import Supervisor
 from local.survey import Surveyor
@@ -47,8 +48,7 @@ class ControlledCluster:
         self._certificates = operator_certificates(self.settings)
         self._applied = Fault()
         self._delays_ms: Mapping[Delay, int] = {}
-        self._connections = ExitStack()
-        self._connect()
+        self._probe = FrequentProbe(self.settings, self._cluster_id)
 
     @property
     def processes(self) -> frozenset[str]:
@@ -58,22 +58,17 @@ class ControlledCluster:
         """Notice the nodes and routers that the `trizone` command has added or removed."""
         if (members := self.folder.members()) != self._members:
             self._members, self.settings = members, self.folder.settings()
-            self._connect()
-
-    def _connect(self) -> None:
-        """Open new channels. An old one would wait for its back-off before it reached a restarted node."""
-        self._connections.close()
-        probe = NodeProbe(self.settings.nodes, self._cluster_id, self._certificates)
-        self._probe = self._connections.enter_context(probe)
+            self._probe.close()
+            self._probe = FrequentProbe(self.settings, self._cluster_id)
 
     def close(self) -> None:
-        self._connections.close()
+        self._probe.close()
 
     # --- observing
 
     def snapshot(self) -> Snapshot:
         """The nodes that respond and are not cut off."""
-        statuses = [answer.status for answer in self._probe.ask(STATUS_TIMEOUT_S) if answer.status is not None]
+        statuses = self._probe.statuses(STATUS_TIMEOUT_S)
         return Snapshot(status for status in statuses if status.az not in self._applied.cut_zones)
 
     def require_majority(self, action: str) -> None:
@@ -140,8 +135,8 @@ class ControlledCluster:
 
     def start(self, names: frozenset[str]) -> None:
         """Start those of the processes that are not running."""
-        if names and self.supervisor.start_some(sorted(names)):
-            self._connect()
+        if names:
+            self.supervisor.start_some(sorted(names))
 
     def expire_items(self) -> int:
         """Delete the expired items now, and return their number."""

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from pathlib import Path
 from typing import Annotated, Final
 
 from pydantic import StringConstraints
@@ -20,6 +19,7 @@ from dynamo.errors import DynamoError
 from local.console_api import Json, Refused, Unanswered
 from local.control import seeds
 from local.control.access import Login, control_address, control_directory
+from local.control.captures import Captures
 from local.control.cluster import ControlledCluster
 from local.control.description import description, endpoints_of, require
 from local.control.failover import Failover
@@ -29,12 +29,15 @@ from local.control.waiting import Waiter
 from local.credentials import DEFAULT_REGION, read_accounts
 from local.errors import EXIT_USAGE, CommandError, unknown_name
 from local.folder import ClusterFolder
+from local.reset.layers import Layer
 from local.reset.resetter import Resetter
-from local.seed.remembered import environment_region, remember_seed, remembered_region, remembered_seed
+from local.seed.model import Seed
+from local.seed.remembered import Source, environment_region, remember_seed, remembered_region, remembered_source
 from topology.settings import ClusterSettings
 
 METHODS: Final = (
-    *("describe", "reset", "repair", "lock", "settle", "expire_items", "split", "leader", "knows_key"),
+    *("describe", "reset", "watch", "capture", "repair", "lock"),
+    *("settle", "expire_items", "split", "leader", "knows_key"),
     *("kill", "kill_leader", "failover_after_write", "cut_zone", "cut_region", "lose_region", "throttle"),
     *("stale_reads", "delay_indexes", "delay_streams", "heal", "restart", "target"),
 )
@@ -61,8 +64,10 @@ class Controller:
         self._region = self._first_region
         self._regions = Regions(clusters, self._default, waiter)
         self._resetter = Resetter(folder)
-        self._first_seed = remembered_seed(folder)
-        self._remembered: tuple[tuple[Path, ...], str] | None = None
+        self._captures = Captures(clusters, self.settle)
+        self._loaded: Seed | None = None
+        self._first_seed = remembered_source(folder)
+        self._remembered: Source | None = None
         self._needs_repair = not is_owned
         self._ids = count(1)
         self._faults: dict[int, Fault] = {}
@@ -101,10 +106,11 @@ class Controller:
         durability: str | None = None,
         dax: bool | None = None,
         secure: bool | None = None,
+        account_id: str | None = None,
     ) -> Json:
         """What a client needs to reach the clusters, if they are as it asks."""
         needs = {"partitions": partitions, "durability": durability, "dax": dax, "secure": secure}
-        require(self._folder, {"regions": sorted(regions or ()), **needs})
+        require(self._folder, {"regions": sorted(regions or ()), "account_id": account_id, **needs})
         urls = endpoints_of({key: one.settings for key, one in self._clusters.items()}, host, endpoints or ())
         control_url = Login(self._folder, is_owned=self._is_owned).url(control_address(self._folder))
         return description(self._folder, self._seed_region(region), urls, control_url)
@@ -117,27 +123,45 @@ class Controller:
             return {"known": False}
         return {"known": bool(is_known)}
 
-    def reset(self, *, seed: list[str | dict[str, str]] | None = None, region: RegionName | None = None) -> None:
+    def reset(
+        self,
+        *,
+        seed: list[str | seeds.Upload] | None = None,
+        seed_parameters: dict[str, str] | None = None,
+        region: RegionName | None = None,
+        layers: list[str | Layer] | None = None,
+    ) -> None:
         """Repair the clusters, delete all tables and load the seed. Nothing is changed if the seed is invalid."""
         region, uploads = self._seed_region(region), control_directory(self._folder) / "seed"
         # `trizone reset` still needs the current seed if this one is invalid.
-        seeds.keep_only(self._remembered[0] if self._remembered else (), uploads)
+        seeds.keep_only(self._remembered.paths if self._remembered else (), uploads)
         try:
-            paths = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
-            loaded = seeds.seed_in(paths, region)
+            source = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
+            source = replace(source, region=region).overridden(seed_parameters or {})
+            loaded = seeds.seed_in(source)
         except CommandError as error:
             text = re.sub(rf"{re.escape(str(uploads))}/\w+/\d+/", "", str(error))
             raise CommandError(text, hint=error.hint, exit_code=error.exit_code) from error
+        layered = self._captures.seed_with(loaded, region, layers or ())
         if self._needs_repair or self._targets:
             self.repair()
         self._needs_repair, self._region = True, region
-        if self._remembered != (paths, region):
-            remember_seed(self._folder, paths, region)
-            self._remembered = paths, region
-        self._resetter.reset(loaded)
+        if self._remembered != source:
+            remember_seed(self._folder, replace(source, variables=loaded.variables) if loaded else source)
+            self._remembered = source
+        self._loaded = layered
+        self._resetter.restore(layered, [cluster.settings for cluster in self._clusters.values()])
         self._regions.forget()
         for cluster in self._clusters.values():
             cluster.throttles.forget()
+
+    def watch(self, *, is_reset: bool = False) -> None:
+        """Start a layer. `is_reset` promises that nothing has been changed since the last reset."""
+        self._captures.watch(self._region, frozenset(self._faults), seed=self._loaded, is_reset=is_reset)
+
+    def capture(self) -> Json:
+        """What has been changed since `watch` or the last capture, as a layer for `reset`."""
+        return self._captures.capture(self._region, frozenset(self._faults))
 
     def repair(self) -> None:
         """Make the clusters whole again, whatever the test did to them."""

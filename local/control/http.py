@@ -43,7 +43,6 @@ class _Refusal(Exception):
 
 class _Handler(QuietHandler):
     timeout = READ_TIMEOUT_S
-    disable_nagle_algorithm = True
 
     def get_environ(self) -> Environ:
         environ = super().get_environ() | {_CONNECTION: self.connection}

@@ -7,24 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from local.probe import NodeAnswer
 from topology.placement import CATALOG_PARTITION
+from wire.data_pb2 import NodeStatus
 
-# For each partition: its id, its leader's term, and the catalog version or the log index of the last write.
+# For each partition: its id, its leader's term, and the number of catalog changes or the log index of the last write.
 Position = frozenset[tuple[int, int, int]]
 
 
-def position_of(answers: Sequence[NodeAnswer]) -> Position | None:
+def position_of(statuses: Sequence[NodeStatus]) -> Position | None:
     """None unless every node has responded and every partition has a leader."""
-    statuses = [answer.status for answer in answers if answer.status is not None]
-    if len(statuses) < len(answers):
+    if {node.id for status in statuses for node in status.layout.nodes} - {status.node_id for status in statuses}:
         return None
     partitions = {replica.partition for status in statuses for replica in status.replicas}
     leaders = [(status, replica) for status in statuses for replica in status.replicas if replica.role == "leader"]
     if not leaders or sorted(replica.partition for _, replica in leaders) != sorted(partitions):
         return None
     return frozenset(
-        (one.partition, one.term, status.catalog_version)
+        (one.partition, one.term, status.catalog_version - status.layout.cleanups)
         if one.partition == CATALOG_PARTITION
         else (one.partition, one.term, one.written_index or one.applied_index)
         for status, one in leaders

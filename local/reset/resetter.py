@@ -6,27 +6,31 @@ in a temporary cluster.
 
 from __future__ import annotations
 
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.errors import CommandError
 from local.folder import ClusterFolder
-from local.probe import NodeProbe
+from local.frequent_probe import FrequentProbe
+from local.probe import PROBE_TIMEOUT_S
 from local.reset.changes import Position, position_of
 from runtime.plurals import counted
 from runtime.texts import printable
-from topology.certificates import operator_certificates
 
 if TYPE_CHECKING:
     from local.seed.loading import SeedLoader
     from local.seed.model import Seed
+    from topology.settings import ClusterSettings
 
 # Longer than a router waits for the tables to disappear, so that its own error arrives.
 TIMEOUT_S: Final = 100.0
 # A region that is reset later can still create a replica in one that was reset before it.
 PASSES_MAX: Final = 4
+# Loading fewer items again is quicker than asking the nodes whether they are intact.
+INTACT_ITEMS_MIN: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,37 +48,53 @@ class ResetReport:
 class _Cluster:
     """One cluster of the directory. Its methods raise CommandError."""
 
-    def __init__(self, folder: ClusterFolder, region: str, connections: ExitStack) -> None:
+    def __init__(self, folder: ClusterFolder, region: str) -> None:
         self._folder = folder
         self._name = region or "the cluster"
-        self._connections = connections
         self._api: ConsoleApi | None = None
-        self._probe: NodeProbe | None = None
+        self._probe: FrequentProbe | None = None
+        # The tables of the last seed, with the revisions at which the next reset can empty them.
+        self.kept: list[Json] = []
+
+    def close(self) -> None:
+        for connection in (self._api, self._probe):
+            if connection is not None:
+                connection.close()
+        self._api = self._probe = None
 
     def connect(self) -> ConsoleApi:
         if self._api is None:
             try:
-                self._api = best_api(self._folder.settings(), self._folder.cluster_id(), TIMEOUT_S)
+                self._api = best_api(
+                    self._folder.settings(), self._folder.cluster_id(), TIMEOUT_S, keeps_connection=True
+                )
             except (Unanswered, Refused) as error:
                 raise self._failure(error) from error
         return self._api
 
     def reset(self, request: Json) -> Json:
+        kept, self.kept = self.kept, []
+        # The routers of older versions refuse `kept`.
+        response = self._post("reset", request | {"kept": kept} if kept else request)
+        self.kept = response.get("emptied", [])
+        return response
+
+    def keep_all(self) -> None:
+        self.kept = self._post("table-revisions", {})["tables"]
+
+    def _post(self, path: str, request: Json) -> Json:
         # The router may have been stopped or restarted since the last call, and a reset can safely be repeated.
         with suppress(Unanswered, Refused):
-            return self.connect().post("reset", request)
-        self._api = None
+            return self.connect().post(path, request)
+        self.close()
         try:
-            return self.connect().post("reset", request)
+            return self.connect().post(path, request)
         except (Unanswered, Refused) as error:
             raise self._failure(error) from error
 
     def position(self) -> Position | None:
-        if self._probe is None:
-            settings = self._folder.settings()
-            probe = NodeProbe(settings.nodes, self._folder.cluster_id(), operator_certificates(settings))
-            self._probe = self._connections.enter_context(probe)
-        return position_of(self._probe.ask_members())
+        self._probe = self._probe or FrequentProbe(self._folder.settings(), self._folder.cluster_id())
+        return position_of(self._probe.statuses(PROBE_TIMEOUT_S))
 
     def _failure(self, error: Unanswered | Refused) -> CommandError:
         hint = f"check the cluster with `{self._folder.commands.status}`, then try again"
@@ -83,19 +103,19 @@ class _Cluster:
 
 
 class Resetter:
-    """Resets one cluster, or all clusters in a directory of `up --regions`, any number of times. Close it."""
+    """Resets one cluster, or all clusters in a directory of `up --regions`. Close it."""
 
     def __init__(self, folder: ClusterFolder, *, keeps_backups: bool | None = None) -> None:
         """By default, backups and KMS keys are kept unless the cluster is temporary."""
         self._folder = folder
-        self._connections = ExitStack()
         regions = folder.regions()
-        self._clusters = [_Cluster(one, name, self._connections) for name, one in (regions or {"": folder}).items()]
+        self._clusters = [_Cluster(one, name) for name, one in (regions or {"": folder}).items()]
         keeps_backups = not folder.is_temporary if keeps_backups is None else keeps_backups
         self._request = {"keep_backups": keeps_backups, "regions": list(regions)}
         self._loader: SeedLoader | None = None
-        # The seed that was loaded last, and the clusters' positions just afterwards.
-        self._loaded: tuple[Seed, list[Position | None]] | None = None
+        # The seed that `restore` loaded last, and the clusters' positions just afterwards if they were taken.
+        self._restored: Seed | None = None
+        self._restored_at: list[Position | None] = []
 
     def connect(self) -> None:
         """Raises CommandError unless every cluster is running."""
@@ -104,37 +124,66 @@ class Resetter:
 
     def reset(self, seed: Seed | None) -> ResetReport:
         """Returns when the old tables are gone and those of the seed are usable. Raises CommandError."""
-        loaded, self._loaded = self._loaded, None
-        if loaded is not None and loaded[0] is seed and all(loaded[1]) and loaded[1] == self._positions():
-            self._loaded = loaded
-            return ResetReport()
-        responses = self._empty()
+        self._forget_seed()
+        responses = self._empty(self._request)
         deleted = {(table["region"], table["name"]) for response in responses for table in response["tables"]}
         warnings = {response["warning"] for response in responses} - {""}
-        return ResetReport(tuple(sorted(deleted)), "" if seed is None else self._load(seed), tuple(sorted(warnings)))
+        seeded = "" if seed is None else str(self._get_loader().load(seed))
+        return ResetReport(tuple(sorted(deleted)), seeded, tuple(sorted(warnings)))
+
+    def restore(self, seed: Seed | None, settings: Collection[ClusterSettings]) -> None:
+        """Like `reset`, but quick when it is given the same seed again: unchanged tables only get their items back.
+
+        `settings` are the current ones of all clusters, which must run this version of Trizone.
+        """
+        if seed is None or seed is not self._restored:
+            self._forget_seed()
+        elif self._restored_at and all(self._restored_at) and self._restored_at == self._positions():
+            return
+        self._restored, self._restored_at = None, []
+        has_one_router = all(len(one.routers) == 1 and not one.dax.nodes for one in settings)
+        self._empty(self._request | {"has_one_router": has_one_router})
+        if seed is None:
+            return
+        emptied = {(table["region"], table["name"]) for cluster in self._clusters for table in cluster.kept}
+        items = sum(len(table.records) for table in seed.tables)
+        if items or len(emptied) != len(seed.tables):
+            created = self._get_loader().load(seed, emptied=emptied).created
+            for cluster in self._clusters if len(created) > len(emptied) else ():
+                cluster.keep_all()
+        # Even a test that only reads fills caches and spends budgets.
+        if items >= INTACT_ITEMS_MIN and not any(one.dax.nodes or one.capacity.throttling for one in settings):
+            self._restored_at = self._positions()
+        self._restored = seed
 
     def close(self) -> None:
-        self._connections.close()
+        for cluster in self._clusters:
+            cluster.close()
+        if self._loader is not None:
+            self._loader.close()
 
-    def _empty(self) -> list[Json]:
+    def _forget_seed(self) -> None:
+        self._restored, self._restored_at = None, []
+        for cluster in self._clusters:
+            cluster.kept = []
+
+    def _empty(self, request: Json) -> list[Json]:
         self.connect()
         responses: list[Json] = []
         for _ in range(PASSES_MAX):
-            latest = [cluster.reset(self._request) for cluster in self._clusters]
+            latest = [cluster.reset(request) for cluster in self._clusters]
             responses += latest
-            if len(latest) == 1 or not any(response["tables"] for response in latest):
+            if len(latest) == 1 or all(len(one["tables"]) == len(one.get("emptied", ())) for one in latest):
                 break
         return responses
 
-    def _load(self, seed: Seed) -> str:
+    def _get_loader(self) -> SeedLoader:
         if self._loader is None:
             # Slow to import, and many test suites have no seed.
             from local.seed.loading import SeedLoader
 
-            self._loader = self._connections.enter_context(closing(SeedLoader(self._folder)))
-        report = self._loader.load(seed)
-        self._loaded = seed, self._positions()
-        return str(report)
+            self._loader = SeedLoader(self._folder)
+        return self._loader
 
     def _positions(self) -> list[Position | None]:
         return [cluster.position() for cluster in self._clusters]

@@ -6,7 +6,7 @@ has the tag, and leaves any other existing table untouched. Loading never delete
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -101,11 +101,13 @@ class SeedLoader:
     def _cluster_of(self, region: str) -> ClusterFolder:
         return self._folder.regions().get(region) or self._folder.first_cluster()
 
-    def load(self, seed: Seed, *, is_throttled: bool | None = None) -> SeedReport:
+    def load(
+        self, seed: Seed, *, is_throttled: bool | None = None, emptied: Set[tuple[str, str]] = frozenset()
+    ) -> SeedReport:
         """Create the tables that do not exist, and return when they are usable.
 
         `is_throttled` says whether the cluster throttles new tables. By default that is `capacity.throttling`, as it
-        is after a reset.
+        is after a reset. `emptied` has the regions and names of tables that lack only their items.
         """
         if is_throttled is None:
             is_throttled = self._settings.capacity.throttling
@@ -125,7 +127,7 @@ class SeedLoader:
                 throttler = Throttler(self._cluster_of(client.region)) if is_throttled else None
                 loads[name] = _Load(client, batch_pool, throttler, has_regions=not self._settings.shared_region)
             try:
-                results = list(table_pool.map(lambda table: loads[table.region].table(table), seed.tables))
+                results = list(table_pool.map(lambda table: loads[table.region].table(table, emptied), seed.tables))
             except BaseException:
                 # The other threads then end after their current request.
                 self.close()
@@ -151,10 +153,15 @@ class _Load:
         self._pool = pool
         self._has_regions = has_regions
 
-    def table(self, table: SeedTable) -> bool:
+    def table(self, table: SeedTable, emptied: Set[tuple[str, str]]) -> bool:
         """Create or finish a table. Returns false if it was complete already."""
         try:
-            return self._create(table)
+            if (self._client.region, table.name) not in emptied:
+                return self._create(table)
+            if table.records:
+                with self._unthrottled(table.name):
+                    self._put_items(table)
+            return True
         except CommandError as error:
             hint = "fix the seed or the cluster's settings, then try again" if isinstance(error, Rejected) else ""
             reason = printable(f"{table.origin}: cannot seed the table {table.name!r}: {error}")
@@ -210,9 +217,7 @@ class _Load:
         # A strongly consistent table gets all its replicas at once, while it is empty.
         if regions and table.replicas.is_strong:
             self._add_replicas(table, regions)
-        list(self._pool.map(partial(self._client.put_all, table.name), _batches(table.records)))
-        for index, count in table.index_counts.items():
-            self._wait_for_index(table.name, index, count)
+        self._put_items(table)
         if table.ttl_attribute:
             self._enable_ttl(table)
         if table.recovery_days:
@@ -224,17 +229,27 @@ class _Load:
             for region in regions:
                 self._add_replicas(table, [region])
 
-    def _wait_for_index(self, table: str, index: str, count: int) -> None:
+    def _put_items(self, table: SeedTable) -> None:
+        list(self._pool.map(partial(self._client.put_all, table.name), _batches(table.records)))
+        for index, count in table.index_counts.items():
+            self._wait_for_index(table, index, count)
+
+    def _count(self, **request: object) -> int:
+        page = self._client.call("Scan", Select="COUNT", **request)
+        count: int = page["Count"]
+        while key := page.get("LastEvaluatedKey"):
+            page = self._client.call("Scan", Select="COUNT", ExclusiveStartKey=key, **request)
+            count += page["Count"]
+        return count
+
+    def _wait_for_index(self, table: SeedTable, index: str, count: int) -> None:
         """Global indexes are written in the background, and a test may query one at once."""
         for _ in self._client.attempts():
-            request: Json = {"TableName": table, "IndexName": index, "Select": "COUNT"}
-            found = 0
-            while request:
-                page = self._client.call("Scan", **request)
-                found += page["Count"]
-                request = request | {"ExclusiveStartKey": key} if (key := page.get("LastEvaluatedKey")) else {}
-            # An earlier load may have enabled time to live, which deletes items.
-            if found >= count or self._ttl_attribute(table):
+            missing = count - self._count(TableName=table.name, IndexName=index)
+            # Time to live may be enabled already, and have deleted items.
+            if missing > 0 and table.ttl_attribute:
+                missing -= len(table.records) - self._count(TableName=table.name, ConsistentRead=True)
+            if missing <= 0:
                 return
         raise CommandError(f"the index {index} did not receive its items in time", hint="remove any index delay")
 

@@ -53,6 +53,21 @@ def unsettled_tables(catalog: catalog_pb2.Catalog) -> list[catalog_pb2.Table]:
     ]
 
 
+def is_routine(table: catalog_pb2.Table) -> bool:
+    """Whether an unsettled table is simply being created or deleted, which concerns only leaders and routers."""
+    is_special = table.was_loaded or table.load_job_json or is_encrypting(table)
+    return table.state != catalog_pb2.TABLE_ACTIVE and not is_special
+
+
+def without_tables(catalog: catalog_pb2.Catalog) -> catalog_pb2.Catalog:
+    """What stays the same while tables are created, emptied and deleted."""
+    rest = catalog_pb2.Catalog()
+    rest.CopyFrom(catalog)
+    for name in ("version", "tables", "next_table_id", "resets", "last_reset_id", "retired_ids", "cleanups"):
+        rest.ClearField(name)
+    return rest
+
+
 def _is_dropping_for_archival(table: catalog_pb2.Table) -> bool:
     return table.key_problem.archival == catalog_pb2.ARCHIVAL_DROPPING
 
@@ -67,6 +82,20 @@ def entries_for(unsettled: Iterable[catalog_pb2.Table], applied: AppliedState) -
             # A leader with an old catalog must not bring an index back that was dropped since.
             if not applied.has_index(index.index_id) and index.index_id not in applied.dropped_tables:
                 yield log_pb2.LogEntry(begin_indexes=[_begin(table, index)])
+
+
+def drops_of_retired(catalog: catalog_pb2.Catalog, applied: AppliedState) -> Iterator[log_pb2.LogEntry]:
+    """The entry that drops the rows of all retired ids in a partition, unless they are gone."""
+    if ids := [one for one in catalog.retired_ids if one not in applied.dropped_tables]:
+        yield log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=one) for one in ids])
+
+
+def add_dropped_retired(
+    report: data_pb2.NodeReport, retired_ids: Iterable[int], partition: int, applied: AppliedState
+) -> None:
+    for retired in retired_ids:
+        if retired in applied.dropped_tables:
+            report.dropped.add(table_id=retired, partition=partition)
 
 
 def _begin(table: catalog_pb2.Table, index: catalog_pb2.Index) -> log_pb2.BeginIndex:
@@ -122,8 +151,7 @@ def add_progress(
 def has_news(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
     """Whether a report is worth sending. Routers tell the leader their catalog versions themselves.
 
-    A router that is ahead shows that this node lacks a catalog. The response to a report brings it at once, whereas a
-    follower may hear of the commit only with the next heartbeat.
+    A router that is ahead shows that this node lacks a catalog, which the response to a report brings.
     """
     is_behind = any(router.catalog_version > report.catalog_version for router in report.routers)
     return (is_behind and report != last) or _without_router_versions(report) != _without_router_versions(last)
@@ -180,8 +208,8 @@ class ReportBook:
         """What the nodes said last that reported a moment ago."""
         return [report.said for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]
 
-    def served_version(self, now: float) -> int:
-        """The lowest catalog version that anything alive serves from; 0 when nothing is alive."""
+    def served_version(self, now: float, *, by_nodes: bool = True) -> int:
+        """The lowest catalog version that any live router, and by default node, serves from; 0 if no node is alive."""
         alive = self.alive(now)
         if not alive:
             return 0
@@ -190,7 +218,8 @@ class ReportBook:
         for report in alive:
             for router in report.routers:
                 routers[router.router_id] = max(router.catalog_version, routers.get(router.router_id, 0))
-        return min([report.catalog_version for report in alive] + list(routers.values()))
+        nodes = [report.catalog_version for report in alive]
+        return min([min(nodes) if by_nodes else max(nodes), *routers.values()])
 
     def forget_all_but(self, ids: set[int]) -> None:
         """Keep only what was heard of these tables and indexes: the book does not grow for ever."""
@@ -204,8 +233,10 @@ def commands_for(
 ) -> list[catalog_pb2.CatalogCommand]:
     """What the catalog's leader proposes next, by what it heard; in the order of the tables."""
     judge = _Judge(catalog, book, now)
-    waited_for: set[int] = set()
+    waited_for = set(catalog.retired_ids)
     commands: list[catalog_pb2.CatalogCommand] = []
+    if dropped := [one for one in catalog.retired_ids if judge.is_dropped(one)]:
+        commands.append(catalog_pb2.CatalogCommand(forget_retired=catalog_pb2.ForgetRetired(ids=dropped)))
     for table in unsettled:
         if table.state == catalog_pb2.TABLE_CREATING:
             waited_for.add(table.table_id)
@@ -223,7 +254,8 @@ class _Judge:
         self._version = catalog.version
         self._partitions = [partition.id for partition in catalog.partitions if partition.id != CATALOG_PARTITION]
         self._book = book
-        self._served_version = book.served_version(now)
+        self._served_by_all = book.served_version(now)
+        self._served_by_routers = book.served_version(now, by_nodes=False)
 
     def next_steps(self, table: catalog_pb2.Table) -> Iterator[catalog_pb2.CatalogCommand]:
         """The commands that the table is ready for."""
@@ -236,16 +268,16 @@ class _Judge:
                     if index.state == catalog_pb2.INDEX_CREATING:
                         yield _reaches(table_id, index.index_id, catalog_pb2.INDEX_BACKFILLING)
         elif table.state == catalog_pb2.TABLE_CREATING:
-            is_served = self._is_served(table_id) and not table.has_unsettled_stream
+            is_served = self._is_served(table_id, by_nodes=not is_routine(table)) and not table.has_unsettled_stream
             is_served = is_served and table.encryption != catalog_pb2.ENCRYPTION_STARTING
             whole = self._book.backfilled if table.was_loaded else self._book.begun
             if is_served and all(self._everywhere(whole, index.index_id) for index in table.indexes):
                 yield catalog_pb2.CatalogCommand(activate_table=catalog_pb2.ActivateTable(table_id=table_id))
         elif table.state == catalog_pb2.TABLE_DELETING:
-            if not table.recordings and all(self._everywhere(self._book.dropped, going) for going in going_ids(table)):
+            if not table.recordings and all(map(self.is_dropped, going_ids(table))):
                 yield catalog_pb2.CatalogCommand(forget_table=catalog_pb2.ForgetTable(table_id=table_id))
         elif _is_dropping_for_archival(table):
-            if all(self._everywhere(self._book.dropped, going) for going in going_ids(table)):
+            if all(map(self.is_dropped, going_ids(table))):
                 yield _archived(table)
         else:
             for index in table.indexes:
@@ -254,7 +286,7 @@ class _Judge:
     def _next_step_of(self, table_id: int, index: catalog_pb2.Index) -> Iterator[catalog_pb2.CatalogCommand]:
         index_id = index.index_id
         if index.state == catalog_pb2.INDEX_DELETING:
-            if self._everywhere(self._book.dropped, index_id):
+            if self.is_dropped(index_id):
                 yield catalog_pb2.CatalogCommand(
                     forget_index=catalog_pb2.ForgetIndex(table_id=table_id, index_id=index_id)
                 )
@@ -269,12 +301,17 @@ class _Judge:
         elif not is_creating and is_served and self._everywhere(self._book.backfilled, index_id):
             yield _reaches(table_id, index_id, catalog_pb2.INDEX_ACTIVE)
 
+    def is_dropped(self, rows_id: int) -> bool:
+        """Whether every partition has dropped the rows of a table or an index."""
+        return self._everywhere(self._book.dropped, rows_id)
+
     def _everywhere(self, facts: set[tuple[int, int]], table_id: int) -> bool:
         return all((table_id, partition) in facts for partition in self._partitions)
 
-    def _is_served(self, table_id: int) -> bool:
+    def _is_served(self, table_id: int, *, by_nodes: bool = True) -> bool:
         """Whether everything alive serves the catalog in which this leader first saw the table or index."""
-        return self._served_version >= self._book.seen_at_version.setdefault(table_id, self._version)
+        served_version = self._served_by_all if by_nodes else self._served_by_routers
+        return served_version >= self._book.seen_at_version.setdefault(table_id, self._version)
 
 
 def _archived(table: catalog_pb2.Table) -> catalog_pb2.CatalogCommand:

@@ -16,7 +16,8 @@ from node.host import NodeHost
 from topology.moves import find, holders
 from topology.placement import CATALOG_PARTITION
 from wire import data_pb2, services
-from wire.http2.unary import UnaryChannel
+from wire.http2.unary import RepeatedCall, UnaryChannel
+from wire.levels import REPORT_STREAMS_LEVEL
 
 _CALL_TIMEOUT_S: Final = 0.5
 
@@ -36,6 +37,7 @@ class ReportSender:
         self._shape_call = shape_call
         # By address.
         self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
+        self._streams: dict[str, RepeatedCall] = {}
         self._last_leader = ""
         self._searches = 0
 
@@ -43,6 +45,7 @@ class ReportSender:
         """Returns whether the catalog's leader took the report, so that this node now has the newest catalog."""
         addresses = self._host.directory.strangers | self._host.directory.peers
         for address in [address for address in self._channels if address not in addresses.values()]:
+            self._streams.pop(address, None)
             await self._channels.pop(address).close()
         for node_id in self._candidates(list(addresses)):
             if await self._send_to(node_id, addresses[node_id], report):
@@ -63,16 +66,28 @@ class ReportSender:
         others = [node_id for node_id in known if node_id not in found]
         return [*found, others[self._searches % len(others)]] if others else found
 
-    async def _send_to(self, node_id: str, address: str, report: data_pb2.NodeReport) -> bool:
+    def _call_to(self, address: str) -> Call:
         if address not in self._channels:
-            self._channels[address] = self._open_channel(address)
+            channel = self._channels[address] = self._open_channel(address)
+            self._streams[address] = RepeatedCall(
+                channel,
+                services.CONTROL_REPORTS,
+                data_pb2.NodeReport.SerializeToString,
+                data_pb2.NodeReportReply.FromString,
+            )
+        if self._host.level >= REPORT_STREAMS_LEVEL:
+            return self._streams[address]
         call: Call = self._channels[address].unary_unary(
             services.CONTROL_REPORT,
             request_serializer=data_pb2.NodeReport.SerializeToString,
             response_deserializer=data_pb2.NodeReportReply.FromString,
         )
+        return call
+
+    async def _send_to(self, node_id: str, address: str, report: data_pb2.NodeReport) -> bool:
+        call = self._shape_call(node_id, self._call_to(address))
         try:
-            reply: data_pb2.NodeReportReply = await self._shape_call(node_id, call)(report, timeout=_CALL_TIMEOUT_S)
+            reply: data_pb2.NodeReportReply = await call(report, timeout=_CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError:
             return False
         if reply.HasField("catalog"):

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 
 import grpc
 import grpc.aio
@@ -21,11 +21,15 @@ import grpc.aio
 from node.background.lifecycle import (
     REPORT_TIMEOUT_S,
     ReportBook,
+    add_dropped_retired,
     add_progress,
     commands_for,
+    drops_of_retired,
     entries_for,
     has_news,
+    is_routine,
     unsettled_tables,
+    without_tables,
 )
 from node.background.moves import movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
@@ -52,6 +56,10 @@ log = get_logger()
 REPORT_INTERVAL_S = 0.5
 # While a backfill is under way in a partition led here: nobody tells this daemon when it ends.
 BACKFILL_INTERVAL_S = 0.05
+# Nobody waits for the rows of retired ids to go, so those of many resets are dropped together.
+RETIRED_INTERVAL_S = 0.5
+# The disk is measured at most this often.
+DISK_INTERVAL_S = 0.2
 
 
 class TableDaemon:
@@ -80,15 +88,40 @@ class TableDaemon:
         self._wake = asyncio.Event()
         self._proposed: dict[bytes, float] = {}
         self._unsettled_of_version = (0, list[catalog_pb2.Table]())
+        self._retired_dropped_at = -math.inf
         self._reported = data_pb2.NodeReport()
         self._reported_at = -REPORT_INTERVAL_S
         # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
         self.confirmed_at = -math.inf
-        host.manager.on_catalog_changed = encryption.on_progress = host.manager.births.on_birth = self.changed
+        # The last catalog version whose change was more than routine, and that catalog without its tables.
+        self._notable = (0, catalog_pb2.Catalog())
+        self._disk = (-math.inf, data_pb2.DiskReport())
+        host.manager.on_catalog_changed = self._catalog_changed
+        encryption.on_progress = host.manager.births.on_birth = self.changed
 
     def changed(self) -> None:
         """Something that reports speak of changed: do not wait for the interval."""
         self._wake.set()
+
+    def _catalog_changed(self) -> None:
+        """Tables come and go all the time in tests, so only the leaders wake up for that."""
+        catalog = self._host.catalog or catalog_pb2.Catalog()
+        rest = without_tables(catalog)
+        if rest != self._notable[1] or not all(map(is_routine, self._unsettled)):
+            self._notable = catalog.version, rest
+            self.changed()
+        elif self._unsettled and self._host.led_groups():
+            self.changed()
+
+    def router_advanced(self, before: int, version: int) -> None:
+        """A router serves from a newer catalog than `before`. Wake up only if somebody may be waiting for that."""
+        # The leader of the catalog tells its followers of each commit at once. Other nodes have to ask.
+        must_ask = version > self._host.catalog_version and CATALOG_PARTITION not in self._host.replicas
+        is_awaited = before < self._notable[0] or any(
+            one.state == catalog_pb2.TABLE_CREATING for one in self._unsettled
+        )
+        if must_ask or not before or (is_awaited and self._leads_catalog()):
+            self.changed()
 
     async def run(self) -> None:
         """Report and decide until cancelled."""
@@ -107,7 +140,7 @@ class TableDaemon:
                 # Else everything is as it was when it was reported last.
                 is_waiting = bool(self._unsettled) or self._streams.has_streams or self.membership.is_changing
                 is_waiting = is_waiting or self._is_root_key_requested or self._has_split_plans
-                is_waiting = is_waiting or self._disk_report() != self._reported.disk
+                is_waiting = is_waiting or bool(self._retired_ids) or self._disk_report() != self._reported.disk
                 is_news = was_woken or not before or before != quiescence_seen or is_waiting
                 if is_news:
                     self._propose_entries()
@@ -134,6 +167,10 @@ class TableDaemon:
         return self._unsettled_of_version[1]
 
     @property
+    def _retired_ids(self) -> Sequence[int]:
+        return self._host.catalog.retired_ids if self._host.catalog is not None else ()
+
+    @property
     def _is_root_key_requested(self) -> bool:
         catalog = self._host.catalog
         return catalog is not None and catalog.encryption.HasField("request")
@@ -156,6 +193,11 @@ class TableDaemon:
         self._proposed = {known: at for known, at in self._proposed.items() if now - at < REPORT_TIMEOUT_S}
         self._streams.begin_look(catalog)
         start_splits(self._host, catalog, now)
+        if catalog.retired_ids and now - self._retired_dropped_at >= RETIRED_INTERVAL_S:
+            self._retired_dropped_at = now
+            for group_id, state in self._led_partitions():
+                for entry in drops_of_retired(catalog, state):
+                    self._propose_once(group_id, entry)
         for group_id, state in self._led_partitions():
             # These go first, because the definition of an index has attribute names.
             for entry in steps.entries_for(self._unsettled, state.encryption.tables):
@@ -193,6 +235,7 @@ class TableDaemon:
             if group_id in silent:
                 continue
             add_progress(report, self._unsettled, group_id, state)
+            add_dropped_retired(report, self._retired_ids, group_id, state)
             steps.add_progress(report, self._unsettled, group_id, state.encryption.tables)
             self._streams.add_progress(report, group_id, state.history)
         self.membership.add_to(report)
@@ -212,7 +255,10 @@ class TableDaemon:
         host = self._host
         if host.level < DISK_SPACE_LEVEL:
             return data_pb2.DiskReport()
-        return host.space.report(has_replicas=any(group_id != CATALOG_PARTITION for group_id in host.replicas))
+        if (now := self._clock.monotonic()) - self._disk[0] >= DISK_INTERVAL_S:
+            has_replicas = any(group_id != CATALOG_PARTITION for group_id in host.replicas)
+            self._disk = now, host.space.report(has_replicas=has_replicas)
+        return self._disk[1]
 
     def _is_worth_sending(self, report: data_pb2.NodeReport, *, was_woken: bool) -> bool:
         """A call to the catalog's leader is expensive, and creating or deleting a table wakes this node many times."""

@@ -222,6 +222,7 @@ class Application:
             "/api/session": lambda: self._session(caller),
             "/api/sign-out": lambda: Reply(b"{}", headers=[console.sign_in.end_session(visitor)]),
             "/api/split": lambda: console.splits.split(_object(body)),
+            "/api/table-revisions": lambda: console.resets.revisions(),
             "/api/throttle": lambda: console.throttling.switch(_object(body)),
             "/api/throttling": lambda: console.throttling.report(),
             # For commands. Who gets this far could read the token from the page as well.

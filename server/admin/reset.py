@@ -1,4 +1,4 @@
-"""The endpoint of `trizone reset`.
+"""The endpoints of `trizone reset` and of the resets between tests.
 
 Invariants: nothing is deleted unless the caller may delete every table; only the root may delete backups and KMS keys.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
+from typing import Final
 
 import orjson
 
@@ -22,13 +23,16 @@ from server.admin.replies import Refusal
 from server.admin.rights import Rights
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset
+from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset, user_tables
+from topology.tables import TableInfo
 
 log = get_logger()
 
+_MEMBERS: Final = frozenset({"keep_backups", "regions", "kept", "has_one_router"})
+
 
 class ResetBridge(LoopBridge):
-    """Serves /api/reset."""
+    """Serves /api/reset and /api/table-revisions."""
 
     def __init__(self, cluster: Cluster, rights: Rights, wait_s: float) -> None:
         super().__init__(cluster, wait_s + 2 * STOP_S_MAX + DELETE_MS_MAX / 1000)
@@ -36,7 +40,7 @@ class ResetBridge(LoopBridge):
         self._cache_nodes = CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates)
 
     def reset(self, caller: Caller, body: Json) -> bytes:
-        """Empty the cluster. Returns the deleted `tables`, and a `warning` or "". Raises Refusal."""
+        """Empty the cluster. Returns the former `tables`, those `emptied`, and a `warning` or "". Raises Refusal."""
         request = _request_of(body)
         if not request.keeps_backups and not caller.principal.is_root:
             raise Refusal(HTTPStatus.FORBIDDEN, "only the root user may delete all backups and KMS keys")
@@ -50,7 +54,19 @@ class ResetBridge(LoopBridge):
 
     async def _reset(self, request: ResetRequest, authorize: Callable[[], None]) -> Json:
         tables = await reset(self._cluster, request, authorize)
-        return {"tables": [{"region": table.region, "name": table.name} for table in tables]}
+        uuids = {table.uuid for table in tables}
+        return {
+            "tables": [{"region": table.region, "name": table.name} for table in tables],
+            "emptied": [_revision_of(table) for table in user_tables(self._cluster) if table.uuid in uuids],
+        }
+
+    def revisions(self) -> bytes:
+        """The `tables`, in the form in which a reset takes them as `kept`. Raises Refusal."""
+        return orjson.dumps(self._run(self._revisions()))
+
+    async def _revisions(self) -> Json:
+        await self._cluster.confirm()
+        return {"tables": [_revision_of(table) for table in user_tables(self._cluster)]}
 
     def _reset_dax(self, result: Json) -> str:
         if self._run(self._forget_dax_configuration())["was_changed"]:
@@ -66,9 +82,23 @@ class ResetBridge(LoopBridge):
         return {"was_changed": await forget_configuration(self._cluster.jobs)}
 
 
+def _revision_of(table: TableInfo) -> Json:
+    return {"region": table.region, "name": table.name, "id": table.table_id, "revision": table.revision}
+
+
+def _is_revision(table: object) -> bool:
+    numbers = [table.get("id"), table.get("revision")] if isinstance(table, dict) else [None]
+    return all(type(number) is int and number > 0 for number in numbers)
+
+
 def _request_of(body: Json) -> ResetRequest:
     keeps_backups, regions = body.get("keep_backups"), body.get("regions", [])
+    kept, has_one_router = body.get("kept", []), body.get("has_one_router", False)
     has_names = isinstance(regions, list) and all(isinstance(region, str) for region in regions)
-    if not isinstance(keeps_backups, bool) or not has_names or body.keys() - {"keep_backups", "regions"}:
+    if not isinstance(keeps_backups, bool) or not has_names or body.keys() - _MEMBERS:
         raise Refusal(HTTPStatus.BAD_REQUEST, "expected keep_backups (true or false), and optionally a list of regions")
-    return ResetRequest(keeps_backups=keeps_backups, regions=regions)
+    if not isinstance(has_one_router, bool) or not isinstance(kept, list) or not all(map(_is_revision, kept)):
+        text = "expected kept to list tables with their id and revision, and has_one_router to be true or false"
+        raise Refusal(HTTPStatus.BAD_REQUEST, text)
+    revisions = {table["id"]: table["revision"] for table in kept}
+    return ResetRequest(keeps_backups=keeps_backups, regions=regions, kept=revisions, has_one_router=has_one_router)

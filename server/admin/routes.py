@@ -87,6 +87,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
     "/api/schedules": Route("POST", "trizone:UpdateBackupSchedule"),
     "/api/split": Route("POST", "trizone:SplitPartition"),
+    "/api/table-revisions": Route("POST", "trizone:ResetCluster", reads=_DESCRIBE),
     "/api/throttle": Route("POST", "trizone:UpdateThrottling", reads=_DESCRIBE),
     "/api/throttling": Route("POST", "trizone:DescribeThrottling", reads=_DESCRIBE),
 }

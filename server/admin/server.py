@@ -13,24 +13,22 @@ import sys
 import threading
 from contextlib import suppress
 from typing import Any
-from wsgiref.simple_server import ServerHandler
 
 from router.limits import LINGER_MS_MAX
 from runtime.clock import SystemClock
 from runtime.logs import get_logger
-from runtime.wsgi import Application, QuietHandler, ThreadedServer, Tls, WaitingPeers
+from runtime.wsgi import Application, Exchange, QuietHandler, ThreadedServer, Tls, WaitingPeers
 from server.admin import limits
 from server.admin.app import CONNECTION_ENDS
 
 log = get_logger()
 
-REQUEST_LINE_BYTES_MAX = 65536
 _DISCARDED_BYTES = 256 * 1024
 # For the thread of a disconnected peer to end.
 _ROOM_S_MAX = 0.5
 
 
-class _Answer(ServerHandler):
+class _Answer(Exchange):
     """One request; what fails is one log line, not a traceback on standard error."""
 
     server_software = "trizone"
@@ -69,30 +67,15 @@ class _DeadlineReader(io.RawIOBase):
 
 class _Connection(QuietHandler):
     timeout = limits.SOCKET_IDLE_S
+    exchange_type = _Answer
 
-    def setup(self) -> None:
+    def handle_one_request(self) -> None:
         """As the parent's, with a deadline for the request."""
-        super().setup()
         server: Any = self.server
         self.rfile.close()
         deadline_s = SystemClock.monotonic() + server.request_s_max
         self.rfile = io.BufferedReader(_DeadlineReader(self.connection, deadline_s, server.peers))
-
-    def handle(self) -> None:
-        """As the parent's, with threads and our log."""
-        self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
-        if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:
-            self.requestline = self.request_version = self.command = ""
-            self.send_error(414)
-            return
-        if not self.parse_request():
-            return
-        rfile: Any = self.rfile
-        wfile: Any = self.wfile
-        answer = _Answer(rfile, wfile, self.get_stderr(), self.get_environ(), multithread=True)
-        answer.request_handler = self  # type: ignore[attr-defined]
-        server: Any = self.server
-        answer.run(server.get_app())
+        super().handle_one_request()
 
     def finish(self) -> None:
         """Read on until the peer closes: a close with a body unread resets the connection, and the answer is lost."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -62,6 +63,12 @@ class UnaryChannel:
 
         return call
 
+    def stream_stream(
+        self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
+    ) -> Callable[[], PipeCall]:
+        """A bidirectional method, as grpc.aio has it."""
+        return lambda: PipeCall(self._current(), path, request_serializer, response_deserializer)
+
     def _current(self) -> PipeChannel:
         if self._channel.is_lost:
             self._channel = self._open()
@@ -78,6 +85,48 @@ class UnaryChannel:
                 await asyncio.sleep(_RECONNECT_PAUSE_S)
             else:
                 return
+
+
+class RepeatedCall:
+    """Sends requests one at a time over a long-lived stream, because a new call costs more than a small message.
+
+    It is called like a unary method. Requests must be idempotent: one that finds the stream broken is sent again.
+    """
+
+    def __init__(
+        self,
+        channel: grpc.aio.Channel | UnaryChannel,
+        path: str,
+        encode: Callable[[Any], bytes],
+        decode: Callable[[bytes], Any],
+    ) -> None:
+        self._open: Any = channel.stream_stream(path, request_serializer=encode, response_deserializer=decode)
+        self._idle: Any = None
+
+    async def __call__(self, request: Any, timeout: float) -> Any:  # noqa: ASYNC109 - as in grpc.aio
+        stream, self._idle = self._idle, None
+        try:
+            async with asyncio.timeout(timeout):
+                if stream is not None:
+                    with suppress(grpc.aio.AioRpcError, ProtocolError):
+                        return await self._ask(stream, request)
+                return await self._ask(self._open(), request)
+        except TimeoutError as error:
+            raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from error
+        except ProtocolError as error:
+            raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is closing") from error
+
+    async def _ask(self, stream: Any, request: Any) -> Any:
+        try:
+            await stream.write(request)
+            if (reply := await stream.read()) is grpc.aio.EOF:
+                raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the server has ended the stream")
+        except BaseException:
+            # A late response must not be taken for that of the next request.
+            stream.cancel()
+            raise
+        self._idle = stream
+        return reply
 
 
 async def _exchange(call: PipeCall, request: Any) -> Any:

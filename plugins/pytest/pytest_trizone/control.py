@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import ssl
+import time
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
@@ -16,6 +18,8 @@ from .errors import InvalidUsage, TrizoneError, error_of
 CONNECT_TIMEOUT_S: Final = 10.0
 # The server has shorter limits for each of its steps, with better error messages.
 RESPONSE_TIMEOUT_S: Final = 660.0
+# The server closes a connection that has been idle for 30 s.
+IDLE_S_MAX: Final = 5.0
 WHERE_IT_IS: Final = (
     "The container serves the control API on port 8999, which must be published, and `trizone up --temporary` prints "
     "its URL."
@@ -23,7 +27,7 @@ WHERE_IT_IS: Final = (
 
 
 class Server:
-    """An HTTP server. Thread-safe, because each request has a connection of its own."""
+    """An HTTP server. Thread-safe, because a connection serves one request at a time."""
 
     def __init__(self, url: str, ca_file: str) -> None:
         """Raises InvalidUsage."""
@@ -34,6 +38,8 @@ class Server:
         except ValueError:
             raise InvalidUsage("the cluster's URL must have the form http://HOST:PORT") from None
         self.name = f"{self._url.scheme}://{self._url.netloc.rpartition('@')[2]}"
+        # The connections that the server has left open, each with its process and the time of its last use.
+        self._idle: list[tuple[HTTPConnection, int, float]] = []
         try:
             self._tls = ssl.create_default_context(cafile=ca_file or None) if self._url.scheme == "https" else None
         except OSError as error:
@@ -43,23 +49,44 @@ class Server:
     def request(self, method: str, path: str, body: bytes | None = None) -> Iterator[HTTPResponse]:
         """The connection stays open until the block ends. Raises TrizoneError."""
         __tracebackhide__ = True
-        url, headers = self._url, {"Content-Type": "application/json"}
+        url, headers = self._url, {"Content-Type": "application/json", "Keep-Alive": "true"}
         if url.password is not None:
             login = f"{unquote(url.username or '')}:{unquote(url.password)}"
             headers["Authorization"] = f"Basic {b64encode(login.encode()).decode()}"
-        connection = (
+        connection = self._take_idle() or (
             HTTPSConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S, context=self._tls)
             if self._tls
             else HTTPConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S)
         )
-        with closing(connection):
+        with ExitStack() as cleanup:
+            cleanup.callback(connection.close)
             with self.reaching():
-                connection.connect()
+                if connection.sock is None:
+                    connection.connect()
                 connection.sock.settimeout(RESPONSE_TIMEOUT_S if body is not None else CONNECT_TIMEOUT_S)
                 connection.request(method, url.path.rstrip("/") + path, body, headers)
                 response = connection.getresponse()
             with response:
                 yield response
+                if method == "POST" and response.isclosed() and not response.will_close:
+                    self._idle.append((connection, os.getpid(), time.monotonic()))
+                    cleanup.pop_all()
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        while connection := self._take_idle():
+            connection.close()
+
+    def _take_idle(self) -> HTTPConnection | None:
+        while True:
+            try:
+                connection, process, used_at = self._idle.pop()
+            except IndexError:
+                return None
+            # A process that a test has forked must not read the responses of its parent.
+            if process == os.getpid() and time.monotonic() - used_at < IDLE_S_MAX:
+                return connection
+            connection.close()
 
     @contextmanager
     def reaching(self) -> Iterator[None]:
