@@ -20,7 +20,7 @@ from local.seed.templates import mentions_table
 from runtime.texts import encoding_of
 
 _DATA_ENDINGS: Final = (".yml", ".yaml", ".json")
-_SERVICE: Final = re.compile(r"""^(?:service|\s*"service")\s*:""", re.MULTILINE)
+_SERVICE: Final = re.compile(r"""^service\s*:|"service"\s*:""", re.MULTILINE)
 _FILE: Final = re.compile(r"\bfile\(([^()\n]+)\)")
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _PARAMETER: Final = re.compile(r"\b(?:opt|env|param):\s*([\w.-]+)")

@@ -4,6 +4,8 @@
 export interface Options {
   /** Files or directories with the tables and items that each test starts with. */
   seed?: string | string[];
+  /** Values for the parameters and variables of the seed's files. */
+  seedParameters?: Record<string, string>;
   /** The region of the seed, and of clients that name none. */
   region?: string;
   /** Two to eight regions, each of which gets a cluster of its own. */
@@ -83,7 +85,7 @@ export interface Cluster {
   /** Also ends the faults of the `trizone` command. */
   repair(): Promise<void>;
   /** Deletes all tables, and loads this seed or else the configured one. */
-  reset(seed?: string | string[]): Promise<void>;
+  reset(seed?: string | string[], parameters?: Record<string, string>): Promise<void>;
   knowsKey(accessKey: string, token?: string): Promise<boolean>;
 }
 

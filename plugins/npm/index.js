@@ -77,7 +77,7 @@ const cluster = {
   settle: async () => void (await call("settle")),
   heal: async () => void (await call("heal")),
   repair: async () => void (await call("repair")),
-  reset: async (seed) => session().reset(seed),
+  reset: async (seed, parameters) => session().reset(seed, parameters),
   knowsKey: async (accessKey, token) => (await call("knows_key", { access_key: accessKey, token })).known,
 };
 

@@ -49,7 +49,7 @@ def test_each_flag_without_effect_gets_one_line() -> None:
 
 
 def test_the_command_adds_to_the_variable_and_overrides_it() -> None:
-    variable = "--seed '/my seed' -port 1 --secure --partitions 4 --regions a,b"
+    variable = "--seed '/my seed' -port 1 --secure --partitions 4 --regions a,b --seed-parameter Stage=a=b"
     launch = parse(
         shlex.split(
             "--seed /more -port 2 --no-secure --dax --durability sync --fault-injection --account-id 111122223333"
@@ -66,6 +66,7 @@ def test_the_command_adds_to_the_variable_and_overrides_it() -> None:
         durability="sync",
         account_id="111122223333",
         seeds=(Path("/my seed"), Path("/more")),
+        seed_parameters=("Stage=a=b",),
     )
 
 

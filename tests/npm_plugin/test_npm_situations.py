@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from npm_project import WAIT_S, Project, running_cluster
+from pytest_trizone.uploads import uploads_of
 
 from local.harness.waiting import wait_until
 from local.seed.files import find_files
@@ -101,6 +102,7 @@ def test_wrong_options_are_refused_by_name(project: Project) -> None:
     cases: dict[str, dict[str, object]] = {
         "unknown option seeds": {"seeds": []},
         "option seed must be": {"seed": [1]},
+        "option seedParameters must be": {"seedParameters": {"Size": 1}},
         "option regions must be": {"regions": ["us-east-1"]},
         "option region must be one of": {"region": "a", "regions": ["b", "c"]},
         "option partitions must be": {"partitions": "2"},
@@ -152,6 +154,25 @@ def test_without_a_seed_a_running_cluster_loads_its_own(project: Project, secure
     configuration = {"testEnvironment": "trizone-test/jest", "testRegex": "first.test.cjs$", "testTimeout": 60_000}
     arguments = ("--config", json.dumps(configuration), "-t", "only the seed")
     assert "1 passed" in project.run("jest", *arguments, **connecting(secure))
+
+
+def test_both_plugins_upload_the_same_referenced_files(project: Project) -> None:
+    files = {
+        "api/serverless.yml": "service: a\ncustom: ${file(../config/${opt:stage, 'dev'}.yml)}\nkey: ${file(key.pem)}",
+        "config/dev.yml": "${file(tables.yml)}",
+        "api/tables.yml": "${file(serverless.yml)}",
+        "live/main.tf": 'source = "../module"',
+        "module/main.tf": 'file("${path.module}/keys.json")',
+    }
+    files |= dict.fromkeys(["live/a.auto.tfvars", "module/keys.json"], "")
+    for name, content in (files | dict.fromkeys(["api/key.pem", "live/prod.tfvars"], "")).items():
+        (project.path / name).parent.mkdir(exist_ok=True)
+        (project.path / name).write_text(content)
+    code = """require("./node_modules/trizone-test/lib/seed.js").readSeed(["api/serverless.yml", "live"])
+        .then((seed) => console.log(JSON.stringify(seed)))"""
+    seed = json.loads(project.evaluate(code))
+    assert {name for one in seed for name in one["files"]} == set(files)
+    assert seed == uploads_of([project.path / "api/serverless.yml", project.path / "live"])
 
 
 def test_an_upload_has_the_files_that_the_server_would_read(project: Project) -> None:

@@ -13,10 +13,15 @@ const isText = (value) => typeof value === "string" && value !== "";
 const isTexts = (value) => isText(value) || (Array.isArray(value) && value.every(isText));
 /** @param {unknown} value */
 const isRegion = (value) => typeof value === "string" && /^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/i.test(value);
+/** @param {unknown} value */
+const isParameters = (value) =>
+  Object.prototype.toString.call(value) === "[object Object]" &&
+  Object.values(Object(value)).every((one) => typeof one === "string");
 
 /** @type {Record<string, Rule>} */
 const RULES = {
   seed: ["a path or a list of paths", isTexts],
+  seedParameters: ["an object whose values are strings", isParameters],
   region: ["a region name", isRegion],
   regions: ["a list of at least two region names", (v) => Array.isArray(v) && v.length > 1 && v.every(isRegion)],
   partitions: ["a whole number of at least 1", (v) => Number.isInteger(v) && v >= 1],
@@ -49,7 +54,7 @@ function checkOptions(options) {
 /** @param {Options} options @param {string} root @param {NodeJS.ProcessEnv} env */
 function settingsOf(options, root, env) {
   checkOptions(options);
-  const { seed, partitions, durability, dax, secure, config, reset = "test" } = options;
+  const { seed, seedParameters, partitions, durability, dax, secure, config, reset = "test" } = options;
   const connect = options.connect ?? env.TRIZONE_CONNECT;
   const listed = options.connectEndpoints ?? env.TRIZONE_CONNECT_ENDPOINTS ?? "";
   const endpoints = String(listed).match(/[^\s,]+/g) ?? undefined;
@@ -67,7 +72,8 @@ function settingsOf(options, root, env) {
     .filter(([, value]) => value)
     .map(([name, value]) => (value === true ? `--${name}` : `--${name.replace("_", "-")}=${value}`));
   const caFiles = [env.AWS_CA_BUNDLE, env.NODE_EXTRA_CA_CERTS];
-  return { root, seed, reset, connect, endpoints, region, needs, flags, caFile: caFiles.find(Boolean) };
+  const caFile = caFiles.find(Boolean);
+  return { root, seed, seedParameters, reset, connect, endpoints, region, needs, flags, caFile };
 }
 
 module.exports = { checkOptions, settingsOf };

@@ -4,7 +4,12 @@ const { readdir, readFile, stat } = require("node:fs/promises");
 const path = require("node:path");
 const { TrizoneError } = require("./errors.js");
 
-const ENDING = /\.(json|jsonl|ndjson|yaml|yml|csv|tsv|template)(\.gz|\.zst)?$/i;
+const ENDING = /\.(json|jsonl|ndjson|yaml|yml|csv|tsv|template|tf)(\.gz|\.zst)?$/i;
+// Other files, such as private keys, are never sent.
+const REFERENCED = /\.(json|ya?ml|tf|tfvars|[cm]?js|ts)$/;
+const SERVICE = /^\ufeff?service\s*:|"service"\s*:/m;
+const INNERMOST_VARIABLE = /\$\{[^{}]*\}/;
+const MODULE_FILES = ["*.tf", "*.tf.json", "terraform.tfvars*", "*.auto.tfvars*"];
 const FILES_MAX = 1000;
 // In Base64, this is the limit of a request.
 const BYTES_MAX = 48 << 20;
@@ -22,28 +27,82 @@ async function* filesIn(directory) {
   }
 }
 
+/** The paths that match, where * is any text. @param {string} pattern @returns {Promise<string[]>} */
+async function matches(pattern) {
+  if (!pattern.includes("*")) return [pattern];
+  const literals = path.basename(pattern).split(/\*+/);
+  const name = new RegExp(`^${literals.map((text) => text.replace(/[^\w]/g, "\\$&")).join(".*")}$`);
+  const found = [];
+  for (const directory of await matches(path.dirname(pattern))) {
+    const names = (await readdir(directory).catch(() => [])).filter((one) => literals[0] || !one.startsWith("."));
+    found.push(...names.filter((one) => name.test(one)).map((one) => path.join(directory, one)));
+  }
+  return found;
+}
+
+/**
+ * The files that a Terraform file or a Serverless Framework service refers to, each with the service's directory.
+ * @param {string} file @param {Buffer} content @param {string} service
+ * @returns {AsyncGenerator<[string, string]>}
+ */
+async function* references(file, content, service) {
+  if (!service && !/\.(ya?ml|tf)$/.test(file) && path.basename(file) !== "serverless.json") return;
+  const text = content.toString().replaceAll("${path.module}", ".");
+  const names = [...text.matchAll(/\bfile\(([^()\n]+)\)/g)].map((match) => match[1].trim().replace(/^['"]|['"]$/g, ""));
+  if (file.endsWith(".tf")) {
+    const modules = [...text.matchAll(/\bsource\s*=\s*"(\.\.?\/[^"]*)"/g)];
+    names.push(...MODULE_FILES, ...modules.map((match) => `${match[1]}/*.tf`));
+  } else if (service || SERVICE.test(text)) service ||= path.dirname(file);
+  else return;
+  for (let name of names) {
+    while (INNERMOST_VARIABLE.test(name)) name = name.replace(INNERMOST_VARIABLE, "*");
+    for (const match of await matches(path.resolve(service || path.dirname(file), name))) {
+      if (REFERENCED.test(match) && (await stat(match).catch(() => undefined))?.isFile()) yield [match, service];
+    }
+  }
+}
+
 /** The `seed` argument of `reset`. @param {string[]} paths */
 async function readSeed(paths) {
   let [count, bytes] = [0, 0];
   const seed = [];
-  for (const given of paths) {
-    /** @type {Record<string, string>} */
-    const files = {};
+  for (const given of paths.map((one) => path.resolve(one))) {
+    /** @type {Map<string, Buffer>} */
+    const contents = new Map();
+    /** Keyed by file and service, so that a cycle ends. @type {Map<string, [string, string]>} */
+    const pending = new Map();
+    /** @param {string} file */
+    const read = async (file) => {
+      const info = await stat(file);
+      if (!info.isFile()) throw new Error(`${file} is not a regular file`);
+      if (++count > FILES_MAX || (bytes += info.size) > BYTES_MAX) {
+        throw new Error(`at most ${FILES_MAX} files and ${BYTES_MAX >> 20} MiB can be sent to a running cluster`);
+      }
+      const content = await readFile(file);
+      contents.set(file, content);
+      return content;
+    };
     try {
       for await (const file of (await stat(given)).isDirectory() ? filesIn(given) : [given]) {
-        const info = await stat(file);
-        if (!info.isFile()) throw new Error(`${file} is not a regular file`);
-        if (++count > FILES_MAX || (bytes += info.size) > BYTES_MAX) {
-          throw new Error(`at most ${FILES_MAX} files and ${BYTES_MAX >> 20} MiB can be sent to a running cluster`);
-        }
-        // The directory's own name is kept, because it can name a table.
-        files[path.relative(path.dirname(given), file).replaceAll(path.sep, "/")] = await readFile(file, "base64");
+        await read(file);
+        pending.set(`${file},`, [file, ""]);
       }
-      if (!Object.keys(files).length) throw new Error("the directory has no JSON, YAML or CSV files");
+      const own = contents.size;
+      if (!own) throw new Error("the directory has no JSON, YAML, CSV or Terraform files");
+      for (const [file, service] of pending.values()) {
+        for await (const entry of references(file, contents.get(file) ?? (await read(file)), service)) {
+          pending.set(String(entry), entry);
+        }
+      }
+      // The directory's own name is kept, because it can name a table.
+      let root = path.dirname(given);
+      const nameOf = (/** @type {string} */ file) => path.relative(root, file).replaceAll(path.sep, "/");
+      while ([...contents.keys()].some((file) => nameOf(file).startsWith("../"))) root = path.dirname(root);
+      const files = Object.fromEntries([...contents].map(([file, data]) => [nameOf(file), data.toString("base64")]));
+      seed.push(contents.size === own ? files : { path: nameOf(given), files });
     } catch (error) {
       throw new TrizoneError(`${given}: cannot read the seed: ${/** @type {Error} */ (error).message}`);
     }
-    seed.push(files);
   }
   return seed;
 }

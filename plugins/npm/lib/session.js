@@ -83,29 +83,36 @@ class Session {
     for (const undo of this.#undo.splice(0).reverse()) undo();
   }
 
-  /** @param {string | string[]} [seed] */
-  async reset(seed) {
-    await this.#load(seed).catch((error) => this.#replace(error, seed));
+  /** @param {string | string[]} [seed] @param {Record<string, string>} [parameters] */
+  async reset(seed, parameters) {
+    await this.#load(seed, parameters).catch((error) => this.#replace(error, seed, parameters));
   }
 
-  /** @param {string | string[]} [other] a seed that replaces the one in the options */
-  async #load(other) {
-    const { root, seed: configured, connect } = this.#settings;
+  /**
+   * @param {string | string[]} [other] a seed that replaces the one in the options, and its parameters
+   * @param {Record<string, string>} [parameters]
+   */
+  async #load(other, parameters) {
+    const { root, seed: configured, seedParameters, connect } = this.#settings;
     const given = other ?? configured;
     const paths = given === undefined ? undefined : [given].flat().map((file) => path.resolve(root, file));
     const seed = paths && connect ? await (other ? readSeed(paths) : (this.#upload ??= readSeed(paths))) : paths;
-    await this.control.call("reset", { seed, region: this.description.region });
+    const all = other ? parameters : (parameters ?? seedParameters) && { ...seedParameters, ...parameters };
+    await this.control.call("reset", { seed, seed_parameters: all, region: this.description.region });
     this.hasFaults = false;
   }
 
-  /** Replaces an own cluster that is beyond repair. @param {any} error @param {string | string[]} [seed] */
-  async #replace(error, seed) {
+  /**
+   * Replaces an own cluster that is beyond repair.
+   * @param {any} error @param {string | string[]} [seed] @param {Record<string, string>} [parameters]
+   */
+  async #replace(error, seed, parameters) {
     const isBroken = this.control.origin && error instanceof TrizoneError && [0, 503].includes(error.status);
     if (this.#settings.connect || !isBroken) throw error;
     const previous = this.#routers();
     await this.#attach(true);
     await Promise.all(previous.map((router, index) => forward(router, this.#routers()[index])));
-    await this.#load(seed);
+    await this.#load(seed, parameters);
   }
 
   /** @param {boolean} isBroken */

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import os
-import re
-from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
@@ -15,11 +13,8 @@ from .addresses import Addresses
 from .control import WHERE_IT_IS, Control, Server
 from .errors import InvalidUsage, TrizoneError
 from .options import Options
+from .uploads import uploads_of
 
-# In Base64, this still fits into a request.
-SEED_BYTES_MAX: Final = 47 << 20
-# The server ignores all other files in a directory. `cdk.out` tells it that the directory is the output of `cdk synth`.
-_SEED_FILE: Final = re.compile(r"[^.].*\.(json|jsonl|ndjson|ya?ml|csv|tsv|template)(\.gz|\.zst)?|cdk\.out", re.I)
 _HEALTH_BYTES_MAX: Final = 4096
 
 
@@ -76,24 +71,7 @@ class RunningCluster:
     def seed(self, paths: Sequence[Path]) -> list[object]:
         """The content of the files, because the cluster may not be able to read them."""
         __tracebackhide__ = True
-        try:
-            files = [dict(_files_of(path)) for path in paths]
-            if sum(file.stat().st_size for some in files for file in some.values()) > SEED_BYTES_MAX:
-                raise InvalidUsage(f"a seed for a running cluster can have at most {SEED_BYTES_MAX >> 20} MiB")
-            return [{name: b64encode(file.read_bytes()).decode() for name, file in some.items()} for some in files]
-        except OSError as error:
-            raise InvalidUsage(f"{error.filename}: cannot read the seed: {error.strerror}") from None
+        return uploads_of(paths)
 
     def close(self) -> None:
         """The cluster keeps running."""
-
-
-def _files_of(path: Path) -> Iterator[tuple[str, Path]]:
-    if not path.is_dir():
-        yield path.name, path
-        return
-    for directory, inner, names in os.walk(path):
-        is_cdk_output = "cdk.out" in names
-        inner[:] = [one for one in inner if (one.startswith("assembly-") if is_cdk_output else one[0] != ".")]
-        for file in (Path(directory, name) for name in sorted(names) if _SEED_FILE.fullmatch(name)):
-            yield f"{path.resolve().name}/{file.relative_to(path).as_posix()}", file

@@ -34,6 +34,7 @@ test("throttling and delays are in force until they are healed", async () => {
   await cluster.kill("r1");
   await cluster.restart("r1");
   await cluster.repair();
+  await expect(cluster.reset(undefined, { Stage: "test" })).rejects.toThrow(/takes the parameter 'Stage'/);
 });
 
 let before;
