@@ -37,7 +37,7 @@ def spelling(called_as: str, folder: Path, on_path: str | None) -> str:
     return str(below) if len(below.parts) > 1 else f"./{below}"
 
 
-def option(name: str, path: Path) -> str:
+def option(name: str, path: Path | str) -> str:
     """` --name path` as a shell takes it."""
     return f" {name} {shlex.quote(str(path))}"
 
