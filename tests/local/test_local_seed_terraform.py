@@ -74,6 +74,7 @@ EXPRESSIONS = {
     '[lookup({ a = 1 }, "b", 2), coalesce("", null, "a"), element([1, 2], 3), one([])]': [2, "a", 2, None],
     'join("-", compact(flatten([["a", [""]], null, range(3, 1)])))': "a-3-2",
     '[replace("a_b.c", "/[^a-z.]/", ""), replace("a.b", ".", "-"), substr("hello", -3, 2)]': ["ab.c", "a-b", "ll"],
+    "[setintersection([3, 1, 2], [2, 3]), setsubtract([3, 1], [3])]": [[2, 3], [1]],
     'jsonencode({ b = "<", a = jsondecode("[1.0]") })': '{"a":[1],"b":"\\u003c"}',
 }
 
@@ -199,7 +200,7 @@ def test_variables_have_terraforms_precedence(tmp_path: Path) -> None:
         "tables.tf": table('join("-", [var.a, var.b, var.c, var.d, var.e[0], local.f])'),
         "variables.tf": "".join(f'variable "{name}" {{ default = "default" }}\n' for name in "abcd")
         + 'variable "e" { type = list(string) }\nvariable "unused" {}\nlocals { f = "base" }',
-        "override.tf": 'locals { f = "override" }',
+        "override.tf": '# Old line ends\rlocals { f = "override" }',
         "terraform.tfvars": 'b = "file"\nc = "file"',
         "a.auto.tfvars.json": '{"c": "auto", "d": "auto"}',
         "prod.tfvars": 'd = "named"\ne = ["named"]',
@@ -232,7 +233,7 @@ def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
         + 'locals {\nsettings = { name = "orders", queue = aws_sqs_queue.q.arn }\nloop = local.loop\n}\n'
         + 'resource "aws_sqs_queue" "q" { count = var.missing }\n'
         + 'module "network" {\nsource = "./network"\ncount = var.missing\n}\n'
-        + 'module "remote" { source = "acme/platform/aws" }',
+        + 'module "remote" { source = "acme/dynamodb-alarms/aws" }',
         "network/main.tf": 'resource "aws_vpc" "this" {}',
         "broken.tf": "resource {{{",
         "terraform.tfvars": "}",
@@ -246,7 +247,7 @@ def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
     seed = seed_of(tmp_path, files)
     assert [(one.name, len(one.records)) for one in seed.tables] == [("orders", 1), ("more", 0)]
     warnings = "\n".join(seed.warnings)
-    for skipped in ("broken.tf:1", "acme/platform/aws", "unused: skipped", "policy.json", "build.yml"):
+    for skipped in ("broken.tf:1", "acme/dynamodb-alarms/aws", "unused: skipped", "policy.json", "build.yml"):
         assert skipped in warnings
 
 

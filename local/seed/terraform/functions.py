@@ -10,6 +10,7 @@ import re
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from decimal import Decimal
+from functools import partial, reduce
 from math import ceil, floor
 from typing import Any, Final
 
@@ -88,6 +89,11 @@ def _slice(values: list[Any], start: int, end: int) -> list[Any]:
     return values[start:end]
 
 
+def _filtered(values: list[Any], others: list[Any], *, is_shared: bool) -> list[Any]:
+    texts = set(map(encoded, others))
+    return to_set(one for one in values if (encoded(one) in texts) == is_shared)
+
+
 def _one(values: list[Any]) -> Any:
     if len(values) > 1:
         raise ValueError(f"expected at most one element, got {len(values)}")
@@ -143,6 +149,8 @@ FUNCTIONS: Final[dict[str, tuple[str, Callable[..., Any]]]] = {
     "range": ("ii*", _range),
     "replace": ("sss", _replace),
     "sensitive": ("a", known),
+    "setintersection": ("ll*", lambda *lists: reduce(partial(_filtered, is_shared=True), lists, lists[0])),
+    "setsubtract": ("ll", partial(_filtered, is_shared=False)),
     "setunion": ("ll*", lambda *lists: to_set(one for values in lists for one in values)),
     "sha256": ("s", lambda value: hashlib.sha256(value.encode()).hexdigest()),
     "slice": ("lii", _slice),

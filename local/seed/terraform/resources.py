@@ -26,6 +26,7 @@ from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
 from topology.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
+_TABLE_SOURCE: Final = re.compile(r"dynamo(?:db)?(?:[-_]tables?)?(?![\w-])", re.IGNORECASE)
 _TABLE_BLOCK: Final = re.compile(rb'aws_dynamodb_table["\s]')
 
 
@@ -131,7 +132,7 @@ class _Finder:
         source, is_local = block.literal("source"), local_source(call.module.directory, block)
         reason = f"the module {source!r} {'is missing' if is_local else 'is not installed'}"
         hint = "add its directory to the seed" if is_local else "run `terraform init`"
-        if "dynamo" in source.lower() or "hash_key" in block.arguments:
+        if _TABLE_SOURCE.search(source) or "hash_key" in block.arguments:
             raise block.part.error(CommandError, f"{reason}, so its tables are unknown", hint)
         self._inputs.warn(str(block.part.error(CommandError, f"{reason}; if it has tables, {hint}")))
 
@@ -194,7 +195,8 @@ class _Arguments:
                 self._places[path[1:end]] for end in range(len(path), 0, -1) if path[1:end] in self._places
             ).line
 
-        block, tags = self._instance.block, {}
+        block = self._instance.block
+        tags: dict[str, str] = {}
         if provider := self._instance.module.provider():
             for defaults in (one for one in provider.block.blocks if one.words == ("default_tags",)):
                 tags |= _tags(replace(provider, block=defaults))

@@ -79,7 +79,7 @@ class Block:
 
 def parse(text: str, file: str) -> Block:
     """The content of a file. Raises Unknown for a syntax error."""
-    source = text.replace("\r\n", "\n").encode(errors="replace") + b"\n"
+    source = text.replace("\r\n", "\n").replace("\r", "\n").encode(errors="replace") + b"\n"
     root = part = Part(tree_sitter.Parser(_LANGUAGE).parse(source).root_node, file, source)
     if not root.node.has_error and not root.each("object"):
         return _block(root, 0)
