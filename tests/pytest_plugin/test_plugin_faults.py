@@ -35,10 +35,11 @@ def shared() -> Iterator[SharedCluster]:
         yield one
 
 
-@pytest.fixture(scope="module")
-def _trizone_shared(shared: SharedCluster) -> SharedCluster:
-    """Replaces the plugin's own, which would keep the cluster until the end of the session."""
-    return shared
+@pytest.fixture
+def trizone_cluster(shared: SharedCluster) -> Iterator[Cluster]:
+    """Replaces the plugin's own, which would keep a cluster from the start of the session to its end."""
+    with as_a_test(shared) as cluster:
+        yield cluster
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from textwrap import dedent
 
 import psutil
 import pytest
-from plugin_helpers import ORDERS
+from plugin_helpers import ORDERS, run_wide_project
 
 from local.harness.waiting import wait_until
 
@@ -61,7 +61,9 @@ def test_the_plugin_costs_nothing_until_it_is_used(tmp_path: Path) -> None:
 def test_workers_share_no_table_and_moto_still_serves_s3(tmp_path: Path) -> None:
     (tmp_path / "orders.yaml").write_text(repr(ORDERS))
     tests = """
+        import os, unittest
         import boto3, pytest
+        from moto import mock_aws
         TABLE = boto3.resource("dynamodb", region_name="eu-west-1").Table("orders")
 
         @pytest.mark.parametrize("key", "abcd")
@@ -74,17 +76,47 @@ def test_workers_share_no_table_and_moto_still_serves_s3(tmp_path: Path) -> None
             assert boto3.client("dynamodb").list_tables()["TableNames"] == []
 
         def test_with_moto(trizone_cluster):
-            from moto import mock_aws
-
             with mock_aws():
                 s3 = boto3.client("s3", region_name="us-east-1")
                 s3.create_bucket(Bucket="files")
                 assert len(s3.list_buckets()["Buckets"]) == 1
                 assert boto3.client("dynamodb").list_tables()["TableNames"] == ["orders"]
+
+        @pytest.fixture(scope="session", autouse=True)
+        def region():
+            os.environ["AWS_DEFAULT_REGION"] = "eu-west-1"
+
+        @mock_aws
+        class TestDecorated(unittest.TestCase):
+            @classmethod
+            def setUpClass(cls):
+                TABLE.put_item(Item={"id": "class"})
+
+            def setUp(self):
+                boto3.client("s3", region_name="us-east-1").create_bucket(Bucket="files")
+                TABLE.put_item(Item={"id": "method"})
+
+            def test_it(self):
+                assert boto3.client("dynamodb").scan(TableName="orders", ConsistentRead=True)["Count"] == 2
+                assert len(boto3.client("s3").list_buckets()["Buckets"]) == 1
+
+        @pytest.mark.no_trizone
+        @mock_aws
+        def test_exempt():
+            assert boto3.client("dynamodb").list_tables()["TableNames"] == []
     """
-    ini = "trizone_seed = orders.yaml\ntrizone_region = eu-west-1\n"
+    ini = "trizone_seed = orders.yaml\ntrizone_autouse = true\n"
     output = output_of(tmp_path, tests, "-p", "xdist", "-n", "2", ini=ini)
-    assert "6 passed" in output, output
+    assert "8 passed" in output, output
+
+
+def test_set_up_of_every_scope_reaches_the_cluster_and_is_restored_for_each_test(tmp_path: Path) -> None:
+    output, strays = run_wide_project(tmp_path)
+    assert "17 passed, 2 errors" in output, output
+    assert "what resources did for each test: a reset cannot restore the KMS key" in output
+    assert ", the backup first" in output
+    assert "what fault did for each test: a fault cannot outlast a test" in output
+    assert strays == ["outside-set-up", "outside-test", "outside-tear-down"]
 
 
 def test_a_cluster_that_cannot_start_says_why(tmp_path: Path) -> None:
@@ -100,14 +132,22 @@ def test_a_cluster_that_cannot_start_says_why(tmp_path: Path) -> None:
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill -9"])
 def test_nothing_is_left_when_pytest_is_stopped(tmp_path: Path, number: signal.Signals) -> None:
     tests = """
-        import threading
+        import pathlib, threading
+        import boto3, pytest
 
-        def test_it(trizone_cluster):
+        @pytest.fixture(scope="session")
+        def orders():
+            table = boto3.resource("dynamodb", endpoint_url="http://127.0.0.1:1").create_table(**ORDERS)
+            yield table
+            pathlib.Path("torn-down").write_text(table.delete()["TableDescription"]["TableName"])
+
+        def test_it(trizone_cluster, orders):
+            orders.delete()
             trizone_cluster.kill("n2")
             print(trizone_cluster.data_directory, flush=True)
             threading.Event().wait()
     """
-    with start(tmp_path, tests, "-s") as run:
+    with start(tmp_path, tests.replace("ORDERS", repr(ORDERS)), "-s") as run:
         try:
             directory = Path(run.stdout.readline().strip())
             assert (directory / "cluster.yaml").exists()
@@ -115,6 +155,7 @@ def test_nothing_is_left_when_pytest_is_stopped(tmp_path: Path, number: signal.S
         finally:
             os.killpg(run.pid, number)
         run.communicate()
+    assert [file.read_text() for file in tmp_path.glob("torn-down")] == ["orders"] * (number == signal.SIGINT)
 
     def is_running(process: psutil.Process) -> bool:
         try:

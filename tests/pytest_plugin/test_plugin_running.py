@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import psutil
 import pytest
-from plugin_helpers import ORDERS, as_a_test, count_of, increment, options
+from plugin_helpers import ORDERS, as_a_test, count_of, increment, options, run_wide_project
 from pytest_trizone import TrizoneError
 from pytest_trizone.control import Control
 from pytest_trizone.shared import SharedCluster
@@ -68,6 +68,13 @@ def test_the_clusters_own_seed_is_the_default_and_others_are_uploaded(shared, tm
         as_a_test(shared, [tmp_path / "missing.json"]),
     ):
         pass
+
+
+def test_workers_that_take_turns_keep_the_tables_of_their_own_fixtures(container, tmp_path):
+    arguments = ("-p", "xdist", "-n", "2", "--dist=loadfile", "case_1_methods.py", "case_2_scopes.py")
+    output, strays = run_wide_project(tmp_path, *arguments, TRIZONE_CONNECT=container.connect)
+    assert "13 passed in" in output, output
+    assert strays == ["outside-set-up", "outside-test", "outside-tear-down"]
 
 
 def test_it_survives_the_loss_of_every_process_and_a_split(container, shared):

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import json
+import os
+import shutil
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
-import pytest
+from pytest_trizone.lifecycle import Lifecycle
 from pytest_trizone.options import Options
 from pytest_trizone.shared import SharedCluster
 
@@ -44,9 +49,44 @@ def options(**changes: Any) -> Options:
 def as_a_test(
     shared: SharedCluster, seed: Sequence[Path] | None = (), note: Callable[[str], None] = print
 ) -> Iterator[Cluster]:
-    """What the fixture does around one test."""
-    with pytest.MonkeyPatch.context() as monkeypatch, shared.for_test(seed, monkeypatch, note) as cluster:
-        yield cluster
+    """What the plugin does around one test."""
+    lifecycle = Lifecycle(lambda: shared.options)
+    lifecycle.shared = shared
+    try:
+        lifecycle.begin_test(lambda: seed, note)
+        lifecycle.use_cluster()
+        lifecycle.start_test()
+        lifecycle.check_test()
+        with shared.for_test() as cluster:
+            yield cluster
+    finally:
+        lifecycle.end_test()
+
+
+def run_wide_project(directory: Path, *arguments: str, **variables: str) -> tuple[str, list[str]]:
+    """The output of tests/pytest_plugin/wide_project, and the tables named in requests that did not reach a cluster."""
+    shutil.copytree(Path(__file__).parents[1] / "pytest_plugin" / "wide_project", directory, dirs_exist_ok=True)
+    (directory / "as_conftest.py").rename(directory / "conftest.py")
+    (directory / "shop" / "as_init.py").rename(directory / "shop" / "__init__.py")
+    strays = []
+
+    class StandIn(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            strays.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))).get("TableName"))
+            self.send_response_only(200)
+            self.end_headers()
+
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "PYTEST_"))}
+    environment |= {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AWS_EC2_METADATA_DISABLED": "true", **variables}
+    command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "--tb=short", "-p", "trizone", *arguments]
+    with HTTPServer(("127.0.0.1", 0), StandIn) as aws:
+        threading.Thread(target=aws.serve_forever, args=(0.05,)).start()
+        environment["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{aws.server_port}"
+        try:
+            ended = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
+        finally:
+            aws.shutdown()
+    return ended.stdout + ended.stderr, strays
 
 
 def trizone(*arguments: str) -> str:

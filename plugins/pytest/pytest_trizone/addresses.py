@@ -30,7 +30,7 @@ class Addresses:
 
     @property
     def root_key(self) -> tuple[str, str]:
-        return self.environment["AWS_ACCESS_KEY_ID"] or "", self.environment["AWS_SECRET_ACCESS_KEY"] or ""
+        return self.environment.get("AWS_ACCESS_KEY_ID") or "", self.environment.get("AWS_SECRET_ACCESS_KEY") or ""
 
     @property
     def ca_file(self) -> str | None:
@@ -46,5 +46,22 @@ class Addresses:
         if any(name.lower() in ("http_proxy", "https_proxy", "all_proxy") for name in current):
             for name, other in (("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")):
                 direct = current.get(name) or current.get(other)
-                changes[name] = direct if direct == "*" else f"{direct},{host}" if direct else host
+                is_listed = direct == "*" or host in (direct or "").split(",")
+                changes[name] = direct if is_listed else f"{direct},{host}" if direct else host
         return changes
+
+
+_CLOSED_PORT = "http://127.0.0.1:1"
+# Stands for a cluster that could not be started, so that requests fail instead of reaching AWS.
+NOWHERE = Addresses(
+    cluster_id="",
+    region="",
+    data_directory="",
+    environment={
+        **dict.fromkeys(("AWS_ENDPOINT_URL_DYNAMODB", "AWS_ENDPOINT_URL_DYNAMODB_STREAMS"), _CLOSED_PORT),
+        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "false",
+    },
+    checks_signatures=False,
+    zones={},
+    endpoints={"": [_CLOSED_PORT]},
+)

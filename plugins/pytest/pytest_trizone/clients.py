@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import threading
+from contextlib import closing
+from functools import cache
 from importlib import import_module
 from typing import Any
 
 from .addresses import Addresses
+from .environment import Overlay
 from .errors import InvalidUsage
 
 
+@cache
 def installed(module: str) -> Any:
     """The module, or None if the project does not have it."""
     try:
@@ -19,7 +23,7 @@ def installed(module: str) -> Any:
 
 
 class Clients:
-    """Call `prepare` before each test, and close it at the end. Thread-safe."""
+    """Call `prepare` before each test, and `close` when the cluster ends. Thread-safe."""
 
     def __init__(self) -> None:
         """Imports boto3, or else botocore, which comes with aiobotocore."""
@@ -28,21 +32,22 @@ class Clients:
         self._session: Any = None
         self._handler_count = 0
         self._shared: dict[tuple[str, str, str], Any] = {}
+        # Those of redirected requests (pytest_trizone.redirect).
+        self.connections: dict[tuple[object, ...], Any] = {}
 
     @property
     def has_botocore(self) -> bool:
         return self._botocore is not None
 
     def prepare(self) -> Any:
-        """Returns a boto3 session that has already loaded the service models, or None without boto3.
-
-        The test's environment must be set.
-        """
+        """Returns a boto3 session that has already loaded the service models, or None without boto3."""
         if not self.has_botocore:
             return None
         # Importing moto adds a handler, and a session that lacks it would send moto's requests to AWS.
         if self._handler_count != (count := len(import_module("botocore.handlers").BUILTIN_HANDLERS)):
-            self._session = self._boto3.Session() if self._boto3 else self._botocore.Session()
+            # Creating a session reads the profile, which a test must not depend on.
+            with closing(Overlay(dict.fromkeys(("AWS_PROFILE", "AWS_DEFAULT_PROFILE")))):
+                self._session = self._boto3.Session() if self._boto3 else self._botocore.Session()
             self._handler_count = count
         # An earlier test may have had other credentials in its environment.
         (self._session._session if self._boto3 else self._session)._credentials = None
@@ -82,3 +87,6 @@ class Clients:
     def close(self) -> None:
         for (kind, _, _), one in self._shared.items():
             (one if kind == "client" else one.meta.client).close()
+        self._shared.clear()
+        while self.connections:
+            self.connections.popitem()[1].close()

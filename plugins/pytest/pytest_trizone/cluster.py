@@ -72,14 +72,15 @@ class _FailoverFault(Fault):
 
 
 class Cluster:
-    """A running cluster that holds only the seed and what this test has written.
+    """A running cluster that holds only the seed, and what this test and its fixtures have written.
 
     A fault is in force when its method returns, so a test never needs to sleep. Methods raise TrizoneError, and can be
     called from any thread. `region` selects the cluster if `trizone_regions` is set, and defaults to `self.region`.
     """
 
-    def __init__(self, control: Control, addresses: Addresses, get_client: Callable[..., Any]) -> None:
-        self._control: Control | None = control
+    def __init__(self, control: Control | None, addresses: Addresses, get_client: Callable[..., Any]) -> None:
+        self._control = control
+        self._has_called = False
         self._addresses = addresses
         self._get_client = get_client
 
@@ -261,12 +262,16 @@ class Cluster:
         __tracebackhide__ = True
         if (control := self._control) is None:
             raise InvalidUsage("the test that requested this trizone_cluster has ended")
+        self._has_called = True
         return control.call(method, **arguments)
 
     def _inject(self, method: str, **arguments: object) -> Fault:
         __tracebackhide__ = True
         response = self._call(method, **arguments)
         return Fault(response["target"], lambda: self._call("heal", fault=response["fault"]))
+
+    def _move_to(self, control: Control, addresses: Addresses) -> None:
+        self._control, self._addresses = control, addresses
 
     def _end(self) -> None:
         self._control = None

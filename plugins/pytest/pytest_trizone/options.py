@@ -15,6 +15,7 @@ from .errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
 MARKER: Final = "trizone(seed=PATHS): load these files instead of those in trizone_seed; [] loads none"
+EXEMPTING_MARKER: Final = "no_trizone: exempt this test from trizone_autouse"
 _INT_TYPE_SINCE: Final = (8, 4)
 _REGION_NAME: Final = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?")
 
@@ -38,6 +39,7 @@ class Options:
 
 def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) -> None:
     """Declare the ini options. A type that this pytest does not know would break every run, so "paths" is not used."""
+    parser.addini("trizone_autouse", "give every test the cluster, unless it is marked no_trizone", type="bool")
     parser.addini("trizone_seed", "files with the tables and items that each test starts with", type="args")
     parser.addini("trizone_region", f"region of the seed and the clients (default: AWS_REGION or {DEFAULT_REGION})")
     parser.addini("trizone_regions", "regions that each get a cluster of their own", type="args")

@@ -1,19 +1,21 @@
 """The entry point that pytest loads in every project that has the plugin or the server installed.
 
-Invariant: until a test requests the fixture, it starts no process and imports only the standard library.
+Invariant: unless a selected test uses the cluster, it starts no process and imports only the standard library.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
-from contextlib import closing
 
 import pytest
 
 from .cluster import Cluster
-from .options import MARKER, add_options, read_options, seed_paths
-from .shared import SharedCluster
+from .environment import DEFAULT_SESSION
+from .hooks import Hooks
+from .lifecycle import Lifecycle
+from .options import EXEMPTING_MARKER, MARKER, add_options
+
+_HOOKS = "trizone-hooks"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -23,25 +25,39 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+    config.addinivalue_line("markers", EXEMPTING_MARKER)
+    config.pluginmanager.register(Hooks(config), _HOOKS)
+
+
+def _lifecycle(config: pytest.Config) -> Lifecycle:
+    hooks = config.pluginmanager.get_plugin(_HOOKS)
+    assert isinstance(hooks, Hooks)
+    return hooks.lifecycle
 
 
 @pytest.fixture(scope="session")
-def _trizone_shared(pytestconfig: pytest.Config) -> Iterator[SharedCluster]:
-    with closing(SharedCluster(read_options(pytestconfig, os.environ))) as shared:
-        yield shared
+def _trizone_lasting_cluster(pytestconfig: pytest.Config) -> Cluster:
+    """What a fixture of a wider scope gets when it requests trizone_cluster."""
+    return _lifecycle(pytestconfig).shared.lasting
 
 
 @pytest.fixture
-def trizone_cluster(
-    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, _trizone_shared: SharedCluster
-) -> Iterator[Cluster]:
-    """A local DynamoDB cluster without the tables of other tests. All DynamoDB clients are redirected to it."""
+def trizone_cluster(pytestconfig: pytest.Config, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """A local DynamoDB cluster without the tables of other tests. All DynamoDB clients are redirected to it.
+
+    Fixtures of any scope can request it.
+    """
     __tracebackhide__ = True
-    seed = seed_paths(request.config, request.node.get_closest_marker("trizone"))
-
-    def note(line: str) -> None:
-        request.node.add_report_section("hint", "trizone", line)
-
-    # Sharing the test's monkeypatch undoes its changes to the environment and ours in the right order.
-    with _trizone_shared.for_test(seed, monkeypatch, note) as cluster:
+    lifecycle = _lifecycle(pytestconfig)
+    lifecycle.use_cluster()
+    lifecycle.check_test()
+    # Earlier fixtures may have set these variables. The test's monkeypatch undoes both changes in the right order.
+    for name, value in lifecycle.shared.variables().items():
+        if name == DEFAULT_SESSION:
+            monkeypatch.setattr(name, value)
+        elif value is None:
+            monkeypatch.delenv(name, raising=False)
+        else:
+            monkeypatch.setenv(name, value)
+    with lifecycle.shared.for_test() as cluster:
         yield cluster

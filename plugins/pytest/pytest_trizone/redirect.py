@@ -9,6 +9,7 @@ Requests are signed as root, unless the cluster checks signatures and the client
 
 from __future__ import annotations
 
+import os
 import socket
 import threading
 from collections.abc import Callable
@@ -27,6 +28,8 @@ from .addresses import Addresses
 from .clients import installed
 
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
+# The oldest is evicted, and closes its connections when its last request has ended.
+POOLS_MAX: Final = 16
 
 
 def _note_endpoint(client: Any, arguments: dict[str, Any]) -> Any:
@@ -39,17 +42,21 @@ class Redirect:
     """In force from its creation until it is closed."""
 
     def __init__(
-        self, addresses: Addresses, uses_region: Callable[[str], None], knows_key: Callable[[str, str], bool]
+        self,
+        addresses: Addresses,
+        connections: dict[tuple[object, ...], Any],
+        uses_region: Callable[[str], None],
+        knows_key: Callable[[str, str], bool],
     ) -> None:
-        """`knows_key` says whether an access key and its session token belong to the cluster."""
+        """`connections` outlive it. `knows_key` says whether an access key and its token belong to the cluster."""
         self._addresses = addresses
         self._uses_region = uses_region
         self._knows_key = knows_key
         self._lock = threading.Lock()
-        # Both are keyed by the Endpoint object of a client that was redirected.
+        # Keyed by the Endpoint object of a client that was redirected.
         self._configs: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
         # A client's own connections may use a proxy, and do not trust the cluster's certificate.
-        self._connections: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+        self._connections = connections
         self._patches = pytest.MonkeyPatch()
         try:
             self._patch_botocore()
@@ -160,21 +167,22 @@ class Redirect:
         return key == (self._addresses.root_key[0], "") or self._knows_key(*key)
 
     def _connections_of(self, endpoint: Any) -> Any:
+        config = self._configs[endpoint]
+        # A process that a test has forked must not read the responses of its parent.
+        key = os.getpid(), config.connect_timeout, config.read_timeout, config.max_pool_connections
         with self._lock:
-            if endpoint not in self._connections:
-                config = self._configs[endpoint]
-                self._connections[endpoint] = URLLib3Session(
+            if key not in self._connections:
+                if len(self._connections) >= POOLS_MAX:
+                    del self._connections[next(iter(self._connections))]
+                self._connections[key] = URLLib3Session(
                     verify=self._addresses.ca_file or True,
                     timeout=(config.connect_timeout, config.read_timeout),
                     max_pool_connections=config.max_pool_connections,
                     # botocore sends headers and body separately, so Nagle's algorithm would add 40 ms to each request.
                     socket_options=[(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)],
                 )
-            return self._connections[endpoint]
+            return self._connections[key]
 
     def close(self) -> None:
         """Give the libraries their methods back."""
         self._patches.undo()
-        with self._lock:
-            for connections in list(self._connections.values()):
-                connections.close()

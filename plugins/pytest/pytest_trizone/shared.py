@@ -1,27 +1,27 @@
-"""The cluster that all tests of one pytest process share, and what happens before and after each of them.
+"""The cluster that all tests of one pytest process share.
 
-Invariant: a test starts with a whole cluster that holds only its seed. A cluster that cannot be made so is replaced.
+Invariant: a reset leaves a whole cluster with only the given seed and layers. One that cannot be made so is replaced.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-import pytest
-
-from .addresses import Addresses
+from .addresses import NOWHERE, Addresses
 from .clients import Clients
 from .cluster import Cluster
 from .control import Control
+from .environment import DEFAULT_SESSION
 from .errors import InvalidUsage, TrizoneError
 from .options import Options
 from .running import RunningCluster
+from .scopes import Layer
 from .server import OwnCluster
 
 KEYS_CACHED_MAX: Final = 256
@@ -32,65 +32,120 @@ class _Connection:
     source: OwnCluster | RunningCluster
     control: Control
     addresses: Addresses
-    clients: Clients
 
 
 class SharedCluster:
-    """Starts or connects to its cluster when the first test needs it; close it. Methods raise TrizoneError."""
+    """Starts or connects to its cluster when it is first needed; close it. Methods raise TrizoneError."""
 
     def __init__(self, options: Options) -> None:
-        self._options = options
+        self.options = options
+        # For wide fixtures. It stays valid when the cluster is replaced.
+        self.lasting = Cluster(None, NOWHERE, self._get_client)
         self._connection: _Connection | None = None
+        # Those of the latest cluster, even if it has failed.
+        self._addresses = NOWHERE
+        self._turn: ExitStack | None = None
+        self._is_broken = False
         # Starting again for each test would only repeat this error, slowly.
         self._invalid = ""
 
-    @contextmanager
-    def for_test(
-        self, seed: Sequence[Path] | None, monkeypatch: pytest.MonkeyPatch, note: Callable[[str], None]
-    ) -> Iterator[Cluster]:
-        """Prepare the cluster and redirect all clients to it. `note` adds a line to the report of a failed test.
+    @cached_property
+    def _clients(self) -> Clients:
+        return Clients()
 
-        Without `seed`, the cluster loads the one that it was started with.
-        """
-        __tracebackhide__ = True
-        with ExitStack() as stack:
-            connection = self._reset(seed, stack)
-            stack.callback(self._repair, connection.control)
-            addresses, clients = connection.addresses, connection.clients
-            for name, value in addresses.changes_to(os.environ).items():
-                if value is None:
-                    monkeypatch.delenv(name, raising=False)
-                else:
-                    monkeypatch.setenv(name, value)
-            if session := clients.prepare():
-                # The old session may have cached real credentials, and must not cache ours.
-                monkeypatch.setattr("boto3.DEFAULT_SESSION", session)
-            cluster = Cluster(connection.control, addresses, partial(clients.get, addresses))
-            stack.callback(cluster._end)
-            if clients.has_botocore:
-                stack.enter_context(_redirected(connection, cluster, note))
-            yield cluster
+    @property
+    def has_connected(self) -> bool:
+        return self._addresses is not NOWHERE
 
-    def _reset(self, seed: Sequence[Path] | None, stack: ExitStack) -> _Connection:
+    def reconfigure(self, options: Options) -> None:
+        self.close()
+        self.options, self._invalid = options, ""
+
+    def take_turn(self) -> _Connection:
+        """Keep other clients of a running cluster waiting until `end_turn`."""
         __tracebackhide__ = True
-        is_replaceable = self._connection is not None and not self._options.connect
         connection = self._connection = self._connection or self._connect()
-        files = None if seed is None else connection.source.seed(seed)
-        stack.enter_context(connection.source.turn())
+        if self._turn is None:
+            turn = ExitStack()
+            turn.enter_context(connection.source.turn())
+            self._turn = turn
+        return connection
+
+    def end_turn(self) -> None:
+        """The next reset repairs a cluster of our own, but others must not find a shared one broken."""
+        turn, self._turn = self._turn, None
+        if turn is not None:
+            with turn:
+                if self.options.connect:
+                    self._repair()
+
+    def call(self, method: str, **arguments: object) -> dict[str, Any]:
+        return self.take_turn().control.call(method, **arguments)
+
+    def reset(self, seed: Sequence[Path] | None, layers: Sequence[Layer] = ()) -> None:
+        """Without `seed`, the cluster loads the one that it was started with."""
+        __tracebackhide__ = True
+        if self._is_broken:
+            self.close()
+        is_replaceable = self._connection is not None and not self.options.connect
+        source = (self._connection or self.take_turn()).source
+        files = None if seed is None else source.seed(seed)
+        reset = partial(self.call, "reset", seed=files, region=self.options.region)
         try:
-            connection.control.call("reset", seed=files, region=self._options.region)
+            # An older cluster rejects the argument `layers`.
+            with suppress(InvalidUsage) if layers else nullcontext():
+                reset(**{"layers": [layer["id"] for layer in layers]} if layers else {})
+                return
+            reset(layers=[layer["layer"] for layer in layers])
         except TrizoneError as error:
             if isinstance(error, InvalidUsage) or not is_replaceable:
                 raise
             self.close()
-            return self._reset(seed, stack)
-        return connection
+            self.reset(seed, layers)
 
-    def _repair(self, control: Control) -> None:
+    def variables(self) -> dict[str, Any]:
+        """What points subprocesses and new clients at the cluster (pytest_trizone.environment)."""
+        values: dict[str, Any] = self._addresses.changes_to(os.environ)
+        if session := self._clients.prepare():
+            # The old session may have cached real credentials, and must not cache ours.
+            values[DEFAULT_SESSION] = session
+        return values
+
+    def redirected(self, on_request: Callable[[str], None]) -> AbstractContextManager[object]:
+        """Redirect the clients of this process. `on_request` gets each request's region, and can refuse it."""
+        if not self._clients.has_botocore:
+            return nullcontext()
+        from .redirect import Redirect
+
+        def knows_key(access_key: str, token: str) -> bool:
+            return bool(self.call("knows_key", access_key=access_key, token=token)["known"])
+
+        cached = lru_cache(KEYS_CACHED_MAX)(knows_key)
+        return closing(Redirect(self._addresses, self._clients.connections, on_request, cached))
+
+    @contextmanager
+    def for_test(self) -> Iterator[Cluster]:
+        """The value of trizone_cluster. Its faults end with the block."""
+        cluster = Cluster(self.take_turn().control, self._addresses, self._get_client)
+        self.lasting._has_called = False
         try:
-            control.call("repair")
+            yield cluster
+        finally:
+            cluster._end()
+            if cluster._has_called or self.lasting._has_called:
+                self._repair()
+
+    def _get_client(self, *arguments: Any) -> Any:
+        __tracebackhide__ = True
+        return self._clients.get(self._addresses, *arguments)
+
+    def _repair(self) -> None:
+        """A broken cluster is kept until the next reset, because tear-down code may still need its tables."""
+        try:
+            if self._connection is not None and not self._is_broken:
+                self._connection.control.call("repair")
         except TrizoneError:
-            self.close()
+            self._is_broken = True
 
     def _connect(self) -> _Connection:
         __tracebackhide__ = True
@@ -98,42 +153,25 @@ class SharedCluster:
             raise InvalidUsage(self._invalid)
         try:
             with ExitStack() as undo:
-                source = (RunningCluster if self._options.connect else OwnCluster)(self._options)
+                source = (RunningCluster if self.options.connect else OwnCluster)(self.options)
                 undo.callback(source.close)
                 # boto3 is imported while the cluster starts.
-                clients = Clients()
-                connection = _Connection(source, *source.connect(), clients)
+                self._clients.prepare()
+                connection = _Connection(source, *source.connect())
                 undo.pop_all()
         except InvalidUsage as error:
             self._invalid = str(error)
             raise
+        self._addresses = connection.addresses
+        self.lasting._move_to(connection.control, connection.addresses)
         return connection
 
     def close(self) -> None:
         """Stop the cluster and delete its files, unless it was already running."""
+        self.end_turn()
+        self._is_broken = False
         if self._connection is not None:
             connection, self._connection = self._connection, None
-            connection.clients.close()
+            self._clients.close()
+            connection.control.close()
             connection.source.close()
-
-
-@contextmanager
-def _redirected(connection: _Connection, cluster: Cluster, note: Callable[[str], None]) -> Iterator[None]:
-    from .redirect import Redirect
-
-    expected = set(cluster.regions)
-
-    def uses_region(region: str) -> None:
-        if region not in expected:
-            expected.add(region)
-            note(
-                f"A client used {region}, but the seed and trizone_cluster.client are in {cluster.region}. Each "
-                f"region has its own tables, so you may need the ini option trizone_region = {region}."
-            )
-
-    @lru_cache(KEYS_CACHED_MAX)
-    def knows_key(access_key: str, token: str) -> bool:
-        return bool(connection.control.call("knows_key", access_key=access_key, token=token)["known"])
-
-    with closing(Redirect(connection.addresses, uses_region, knows_key)):
-        yield

@@ -1,0 +1,56 @@
+"""Sets environment variables for a while, without undoing what fixtures do to them meanwhile."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import Any, Final
+
+REGION_VARIABLES: Final = frozenset({"AWS_REGION", "AWS_DEFAULT_REGION"})
+# It is treated as one more variable.
+DEFAULT_SESSION: Final = "boto3.DEFAULT_SESSION"
+
+
+class Overlay:
+    """In force from its creation until it is closed. None removes a variable."""
+
+    def __init__(self, values: Mapping[str, Any]) -> None:
+        self._values = dict(values)
+        self._earlier = {name: _get(name) for name in values}
+        for name, value in values.items():
+            if value != self._earlier[name]:
+                _put(name, value)
+        self._regions = {name: _stored(name) for name in REGION_VARIABLES & values.keys()}
+
+    def release_changed(self) -> set[str]:
+        """The variables that others have set. A fixture often sets the region that is already there, which counts."""
+        changed = {name for name, value in self._values.items() if _get(name) != value}
+        repeated = {name for name, stored in self._regions.items() if _stored(name) is not stored} - changed
+        for name in repeated:
+            del self._values[name], self._regions[name]
+        return changed | repeated
+
+    def close(self) -> None:
+        """Restore the variables that have this overlay's value. Call it again if others have put such values back."""
+        for name, value in self._values.items():
+            if value != self._earlier[name] and _get(name) == value:
+                _put(name, self._earlier[name])
+
+
+def _get(name: str) -> Any:
+    return sys.modules["boto3"].DEFAULT_SESSION if name == DEFAULT_SESSION else os.environ.get(name)
+
+
+def _put(name: str, value: Any) -> None:
+    if name == DEFAULT_SESSION:
+        vars(sys.modules["boto3"])["DEFAULT_SESSION"] = value
+    elif value is None:
+        del os.environ[name]
+    else:
+        os.environ[name] = value
+
+
+def _stored(name: str) -> object:
+    """An object that each assignment to the variable replaces."""
+    return os.environ.get(name) if sys.platform == "win32" else os.environb.get(name.encode())

@@ -1,0 +1,169 @@
+"""Tells the life cycle which test or wide fixture pytest is running.
+
+pytest turns setup_module, setUpClass and their like into fixtures, so they need nothing of their own. The exception is
+the setup_module of a package.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
+from typing import Any, Final
+
+import pytest
+
+from .lifecycle import Lifecycle
+from .options import read_options, seed_paths
+
+FIXTURE: Final = "trizone_cluster"
+_PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_module|tearDownModule)\b")
+
+
+class Hooks:
+    """The plugin's hooks for one pytest process."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        try:
+            self._is_autouse = bool(config.getini("trizone_autouse"))
+        except (TypeError, ValueError) as error:
+            raise pytest.UsageError(f"trizone_autouse: {error}") from None
+        self._config = config
+        self.lifecycle = Lifecycle(partial(read_options, config, os.environ))
+        config.add_cleanup(self.lifecycle.close)
+        with suppress(AttributeError):
+            self._allow_wide_requests()
+
+    def _allow_wide_requests(self) -> None:
+        """A fixture can request only those that live as long as itself, so a wide one gets a twin of trizone_cluster.
+
+        pytest has no hook for this. Without the private method, it reports a ScopeMismatch.
+        """
+        look_up = pytest.FixtureRequest._get_active_fixturedef
+
+        def get_active_fixturedef(request: pytest.FixtureRequest, argname: str) -> Any:
+            __tracebackhide__ = True
+            is_wide_request = argname == FIXTURE and request.scope != "function"
+            if is_wide_request or argname in self._requesters():
+                self.lifecycle.use_cluster()
+            return look_up(request, "_trizone_lasting_cluster" if is_wide_request else argname)
+
+        patch = pytest.MonkeyPatch()
+        patch.setattr(pytest.FixtureRequest, "_get_active_fixturedef", get_active_fixturedef)
+        self._config.add_cleanup(patch.undo)
+
+    def _requesters(self) -> list[str]:
+        return [one.name for one in self.lifecycle.scopes.fixtures if one.requests_cluster]
+
+    def _uses_cluster(self, item: pytest.Item) -> bool:
+        if not hasattr(item, "_fixtureinfo"):
+            return False
+        if self._is_autouse and item.get_closest_marker("no_trizone") is None:
+            return True
+        # A project may have a fixture of its own with this name.
+        is_requested = any(_package_of(one) == __package__ for one in _definitions(item, FIXTURE))
+        return is_requested or any(_definitions(item, name) for name in self._requesters())
+
+    @cached_property
+    def _wanted(self) -> dict[object, set[object]]:
+        """By class, module, package and session, the fixtures of its selected tests that use the cluster."""
+        wanted: dict[object, set[object]] = defaultdict(set)
+        item: Any
+        for item in filter(self._uses_cluster, self._session.items):
+            fixtures = [None, *(one for name in item.fixturenames for one in _definitions(item, name))]
+            for node in item.listchain()[:-1]:
+                wanted[node].update(fixtures)
+        return wanted
+
+    @contextmanager
+    def _setting_up(self, name: str, node: Any, definition: object, owner: Any) -> Iterator[None]:
+        """`owner` is the object whose `addfinalizer` the fixture calls. That may be long after its set-up."""
+        add, is_session = owner.addfinalizer, node is self._session
+        with self.lifecycle.setting_up(
+            name, is_wanted=lambda: definition in self._wanted.get(node, ()), is_session=is_session
+        ) as fixture:
+            add(partial(self.lifecycle.end_scope, fixture))
+            owner.addfinalizer = lambda finalizer: add(partial(self.lifecycle.tear_down, fixture, finalizer))
+            yield
+
+    def pytest_collectstart(self, collector: Any) -> None:
+        if isinstance(collector, pytest.Package) and _has_set_up(collector):
+            vars(collector)["setup"] = partial(self._set_up_package, collector, collector.setup)
+
+    def _set_up_package(self, package: Any, set_up: Callable[[], None]) -> None:
+        try:
+            with self._setting_up(f"{package.nodeid}::setup_module", package, None, package):
+                set_up()
+        finally:
+            vars(package).pop("addfinalizer", None)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Iterator[None]:
+        # Outside a class, a fixture of class scope lasts for one test.
+        if isinstance(request.node, pytest.Item):
+            self.lifecycle.start_test()
+            yield
+        elif _is_built_in(fixturedef):
+            yield
+        else:
+            with self._setting_up(fixturedef.argname, request.node, fixturedef, request):
+                yield
+
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        """Runs after pytest has evaluated the skip markers, and before it sets up the fixtures."""
+        __tracebackhide__ = True
+        self._session = item.session
+        self.lifecycle.begin_test(
+            lambda: seed_paths(item.config, item.get_closest_marker("trizone")),
+            partial(item.add_report_section, "hint", "trizone"),
+        )
+        if self._uses_cluster(item):
+            self.lifecycle.use_cluster()
+
+    @pytest.hookimpl(specname="pytest_runtest_setup", trylast=True)
+    def pytest_runtest_setup_last(self) -> None:
+        __tracebackhide__ = True
+        self.lifecycle.start_test()
+        self.lifecycle.check_test()
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_teardown(self) -> Iterator[None]:
+        yield
+        self.lifecycle.end_test()
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_sessionfinish(self) -> None:
+        """After Ctrl-C, pytest tears the fixtures down just before this."""
+        self.lifecycle.close()
+
+
+def _definitions(item: Any, name: str) -> list[Any]:
+    """The fixture with this name that the test uses, and the overridden ones that it requests in turn."""
+    used = []
+    for definition in reversed(item._fixtureinfo.name2fixturedefs.get(name, ())):
+        used.append(definition)
+        if name not in definition.argnames:
+            break
+    return used
+
+
+def _package_of(definition: Any) -> str:
+    return str(getattr(definition.func, "__module__", "")).partition(".")[0]
+
+
+def _is_built_in(definition: Any) -> bool:
+    """The fixtures that pytest makes of a project's set-up methods begin with an underscore."""
+    package = _package_of(definition)
+    return package == __package__ or (package in ("_pytest", "xdist") and not definition.argname.startswith("_"))
+
+
+def _has_set_up(package: Any) -> bool:
+    try:
+        # Before pytest 8, a package's path is that file.
+        file = package.path if package.path.is_file() else package.path / "__init__.py"
+        return bool(_PACKAGE_SET_UP.search(file.read_bytes()))
+    except (AttributeError, OSError):
+        return False

@@ -1,0 +1,263 @@
+"""Decides, for each step of a pytest run, whether clients reach the cluster and what the cluster holds.
+
+Invariant: while code runs for a test that uses the cluster, no DynamoDB request goes elsewhere, even if the cluster has
+failed. pytest does not survive an error around a fixture's set-up, so such an error is raised when the test starts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+from .environment import REGION_VARIABLES, Overlay
+from .errors import InvalidUsage, TrizoneError
+from .options import Options
+from .scopes import Scopes, WideFixture
+from .shared import SharedCluster
+
+
+@dataclass(slots=True)
+class _Test:
+    # Raises InvalidUsage.
+    find_seed: Callable[[], Sequence[Path] | None] = lambda: None
+    # Adds a line to its report.
+    note: Callable[[str], None] = lambda _: None
+    uses_cluster: bool = False
+    # Whether its wide fixtures are set up, except for those that it gets with getfixturevalue.
+    has_started: bool = False
+    noted_regions: set[str] = field(default_factory=set)
+
+
+class Lifecycle:
+    """One for each pytest process; close it."""
+
+    def __init__(self, read_options: Callable[[], Options]) -> None:
+        self.scopes = Scopes()
+        self._read_options = read_options
+        self._test = _Test()
+        # The wide fixtures whose code is running, innermost last, and those of them that are being set up.
+        self._running: list[WideFixture] = []
+        self._setting_up: list[WideFixture] = []
+        self._overlay: Overlay | None = None
+        # The values that a fixture may have saved in its set-up, and may put back in its tear-down.
+        self._saved: dict[WideFixture, Overlay] = {}
+        self._redirection = ExitStack()
+        self._failure: TrizoneError | None = None
+        self._has_run_a_test = False
+
+    @cached_property
+    def shared(self) -> SharedCluster:
+        """Raises InvalidUsage."""
+        return SharedCluster(self._read_options())
+
+    def close(self) -> None:
+        self.end_test()
+        if "shared" in vars(self):
+            self.shared.close()
+
+    # --- Tests
+
+    def begin_test(self, find_seed: Callable[[], Sequence[Path] | None], note: Callable[[str], None]) -> None:
+        self._test = _Test(find_seed, note)
+
+    def use_cluster(self) -> None:
+        """The current test uses the cluster, and so do the fixtures that are being set up. Raises TrizoneError."""
+        __tracebackhide__ = True
+        test, late = self._test, [one for one in self._setting_up if not one.is_redirected]
+        for fixture in self._setting_up:
+            fixture.requests_cluster = True
+        if test.uses_cluster:
+            return
+        seed, shared = test.find_seed(), self.shared
+        test.uses_cluster = True
+        self._lift()
+        if late or not self._setting_up:
+            self._reset(seed)
+        for fixture in late:
+            fixture.is_redirected = True
+            self._watch(fixture)
+        if test.has_started:
+            self.scopes.note_test()
+        self._point()
+        # A fixture of session scope may still start a container and set TRIZONE_CONNECT.
+        if shared.has_connected and not self._running:
+            self.check_cluster()
+
+    def start_test(self) -> None:
+        """Call it when the test's wide fixtures are set up."""
+        test = self._test
+        if test.has_started or self._running:
+            return
+        test.has_started = True
+        if test.uses_cluster:
+            self._has_run_a_test = True
+            if not self.scopes.is_reset:
+                self._lift()
+                self._reset(test.find_seed())
+                self._point()
+        self.scopes.note_test()
+
+    def check_test(self) -> None:
+        """Raises TrizoneError if the test uses the cluster, and that does not hold what it should."""
+        __tracebackhide__ = True
+        if self._test.uses_cluster:
+            self.check_cluster()
+            for fixture in self.scopes.fixtures:
+                if fixture.problem:
+                    raise InvalidUsage(f"cannot keep what {fixture.name} did for each test: {fixture.problem}")
+        else:
+            self._end_turn()
+
+    def check_cluster(self) -> None:
+        __tracebackhide__ = True
+        if self._failure is not None:
+            raise self._failure.with_traceback(None)
+
+    def end_test(self) -> None:
+        self._test, self._failure = _Test(), None
+        self._point()
+        self._end_turn()
+
+    def _end_turn(self) -> None:
+        self.scopes.note_test()
+        if "shared" in vars(self):
+            self.shared.end_turn()
+
+    # --- Wide fixtures
+
+    @contextmanager
+    def setting_up(self, name: str, *, is_wanted: Callable[[], bool], is_session: bool) -> Iterator[WideFixture]:
+        """`is_wanted` says whether a later test that uses the cluster also uses this set-up."""
+        fixture = WideFixture(name, self._test.uses_cluster or (is_wanted() and self._has_options()))
+        self._lift()
+        if self._setting_up:
+            self._capture(self._setting_up[-1])
+        self.scopes.fixtures.append(fixture)
+        self._running.append(fixture)
+        self._setting_up.append(fixture)
+        if fixture.is_redirected:
+            self._watch(fixture)
+        self._point()
+        try:
+            yield fixture
+        finally:
+            self._lift()
+            self._running.pop()
+            self._capture(self._setting_up.pop())
+            if is_session and fixture.is_redirected and not (self._has_run_a_test or self._running):
+                self._read_options_again()
+            self._point()
+
+    def tear_down(self, fixture: WideFixture, finalizer: Callable[[], object]) -> None:
+        """Run a finalizer where the fixture's set-up ran, whichever test has just ended."""
+        __tracebackhide__ = True
+        self._lift()
+        self._running.append(fixture)
+        try:
+            if fixture.is_redirected:
+                self._failure = None
+                if self.scopes.can_tear_down(fixture):
+                    self._attempt(self.shared.take_turn)
+                else:
+                    self._reset(fixture.seed)
+                self.scopes.note_tear_down()
+            self._point()
+            finalizer()
+        finally:
+            self._lift()
+            if fixture in self._saved:
+                self._saved[fixture].close()
+            self._running.pop()
+            self._point()
+
+    def end_scope(self, fixture: WideFixture) -> None:
+        self.scopes.remove(fixture)
+        self._saved.pop(fixture, None)
+
+    def _has_options(self) -> bool:
+        """If the options are wrong, no test can use the cluster."""
+        with suppress(InvalidUsage):
+            return bool(self.shared)
+        return False
+
+    def _read_options_again(self) -> None:
+        """A fixture of session scope can choose the region or the cluster with environment variables."""
+        with suppress(InvalidUsage):
+            if (options := self._read_options()) != self.shared.options or not self.shared.has_connected:
+                self.shared.reconfigure(options)
+                self._failure = None
+                self.scopes.note_test()
+
+    def _watch(self, fixture: WideFixture) -> None:
+        test = self._test
+        with suppress(InvalidUsage):
+            fixture.seed = test.find_seed()
+        if not self.scopes.can_set_up and not (test.has_started and test.uses_cluster):
+            self._reset(fixture.seed)
+        self._call_for(fixture, "watch", is_reset=self.scopes.is_reset)
+
+    def _capture(self, fixture: WideFixture) -> None:
+        if fixture.is_redirected and not fixture.problem:
+            self._call_for(fixture, "capture")
+        if fixture.problem.startswith("unknown method") and not fixture.has_sent_requests:
+            # An older cluster still serves the fixtures that do not need it.
+            fixture.problem = ""
+        if fixture.problem:
+            self.scopes.note_test()
+
+    def _call_for(self, fixture: WideFixture, method: str, **arguments: object) -> None:
+        try:
+            if self._failure is None and (response := self.shared.call(method, **arguments)):
+                self.scopes.add_layer(fixture, response)
+        except TrizoneError as error:
+            fixture.problem = str(error)
+
+    # --- The cluster and the clients
+
+    def _reset(self, seed: Sequence[Path] | None) -> None:
+        self.scopes.note_test()
+        self._attempt(lambda: self.shared.reset(seed, self.scopes.layers))
+        if self._failure is None:
+            self.scopes.note_reset()
+
+    def _attempt(self, step: Callable[[], object]) -> None:
+        try:
+            if self._failure is None:
+                step()
+        except TrizoneError as error:
+            self._failure = error
+
+    def _lift(self) -> None:
+        """Restore the environment, which a new cluster must not inherit. Clients stay redirected until `_point`."""
+        overlay, self._overlay = self._overlay, None
+        if overlay is not None:
+            if self._running and self._running[-1] in self._setting_up:
+                self._running[-1].variables |= overlay.release_changed()
+                self._saved.setdefault(self._running[-1], overlay)
+            overlay.close()
+
+    def _point(self) -> None:
+        """Redirect the clients or leave them alone, as the code that runs next requires."""
+        self._lift()
+        self._redirection.close()
+        if self._running[-1].is_redirected if self._running else self._test.uses_cluster:
+            kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}
+            kept |= self._running[-1].variables if self._running else set()
+            self._redirection.enter_context(self.shared.redirected(self._on_request))
+            self._overlay = Overlay({name: one for name, one in self.shared.variables().items() if name not in kept})
+
+    def _on_request(self, region: str) -> None:
+        __tracebackhide__ = True
+        self.check_cluster()
+        for fixture in self._setting_up:
+            fixture.has_sent_requests = True
+        default, test = self.shared.options.region, self._test
+        if region not in (default, *self.shared.options.regions, *test.noted_regions):
+            test.noted_regions.add(region)
+            test.note(
+                f"A client used {region}, but the seed and trizone_cluster.client are in {default}. Each "
+                f"region has its own tables, so you may need the ini option trizone_region = {region}."
+            )

@@ -1,0 +1,96 @@
+"""Which tables and items belong to which wide fixture, and when the cluster has to be reset. Pure.
+
+A wide fixture has class, module, package or session scope. What its set-up changes in the cluster is a layer. Scopes do
+not always end in the reverse order of their set-ups, so a layer holds only the changes of its own fixture.
+
+Invariant: a test starts with its seed, and with the layers of the fixtures that have not been torn down.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any
+
+# The response to `capture`.
+Layer = Mapping[str, Any]
+
+
+@dataclass(eq=False, slots=True)
+class WideFixture:
+    """One set-up of a wide fixture, until it has been torn down."""
+
+    name: str
+    # Whether its set-up and tear-down reach the cluster.
+    is_redirected: bool
+    # Whether it has requested trizone_cluster. pytest forgets that if it was done with getfixturevalue.
+    requests_cluster: bool = False
+    has_sent_requests: bool = False
+    seed: Sequence[Path] | None = None
+    # The plugin's environment variables that its set-up has changed.
+    variables: set[str] = field(default_factory=set)
+    # Why its changes could not be captured.
+    problem: str = ""
+
+
+class _State(Enum):
+    RESET = auto()
+    # Set-ups have added layers since the reset.
+    EXTENDED = auto()
+    # Tear-downs have run since the reset.
+    REDUCED = auto()
+    UNKNOWN = auto()
+
+
+class Scopes:
+    """The wide fixtures of one pytest process, and what has happened in its cluster since the last reset."""
+
+    def __init__(self) -> None:
+        self.fixtures: list[WideFixture] = []
+        self._layers: list[tuple[WideFixture, Layer]] = []
+        self._state = _State.UNKNOWN
+
+    @property
+    def layers(self) -> list[Layer]:
+        """In the order in which they were captured."""
+        return [layer for _, layer in self._layers]
+
+    @property
+    def is_reset(self) -> bool:
+        """Whether a test can start. After a set-up it cannot, or its streams and budgets would differ from others'."""
+        return self._state is _State.RESET
+
+    @property
+    def can_set_up(self) -> bool:
+        return self._state in (_State.RESET, _State.EXTENDED)
+
+    def can_tear_down(self, fixture: WideFixture) -> bool:
+        """A tear-down must find what its set-up created, minus what the tear-downs just before it have removed."""
+        return self._state is not _State.UNKNOWN or all(owner is not fixture for owner, _ in self._layers)
+
+    def note_reset(self) -> None:
+        self._state = _State.RESET
+
+    def note_test(self) -> None:
+        """A test, or another client, may change anything from here on."""
+        self._state = _State.UNKNOWN
+
+    def note_tear_down(self) -> None:
+        if self.can_set_up:
+            self._state = _State.REDUCED
+
+    def add_layer(self, fixture: WideFixture, layer: Layer) -> None:
+        if layer["layer"]:
+            self._layers.append((fixture, layer))
+            if self.is_reset:
+                self._state = _State.EXTENDED
+
+    def remove(self, fixture: WideFixture) -> None:
+        """Call it when the fixture's scope has ended."""
+        self.fixtures.remove(fixture)
+        kept = [entry for entry in self._layers if entry[0] is not fixture]
+        if len(kept) < len(self._layers):
+            self.note_tear_down()
+        self._layers = kept

@@ -1,0 +1,135 @@
+"""Which layers a test starts with, what they do to a seed, and what is left of the environment afterwards."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+from unittest import mock
+
+import pytest
+from plugin_helpers import ORDERS
+from pydantic import TypeAdapter
+from pytest_trizone.environment import Overlay
+from pytest_trizone.scopes import Scopes, WideFixture
+
+from local.control.captures import SEEDS_CACHED_MAX, Captures
+from local.errors import CommandError
+from local.reset.layers import Layer, TableSettings, TableState, applied, by_key, difference, id_of, items_of
+from local.seed.model import Seed
+
+pytestmark = pytest.mark.unit
+
+EAST = "us-east-1"
+
+
+def set_up(scopes: Scopes, name: str, *, changes: bool = True) -> WideFixture:
+    fixture = WideFixture(name, is_redirected=True)
+    scopes.fixtures.append(fixture)
+    scopes.add_layer(fixture, {"id": name, "layer": [name] * changes})
+    return fixture
+
+
+def test_a_scope_can_end_before_one_that_began_later() -> None:
+    scopes = Scopes()
+    module, _, _ = set_up(scopes, "module"), set_up(scopes, "session"), set_up(scopes, "idle", changes=False)
+    assert [layer["id"] for layer in scopes.layers] == ["module", "session"]
+    scopes.note_reset()
+    scopes.remove(module)
+    assert [layer["id"] for layer in scopes.layers] == ["session"]
+    assert not scopes.can_set_up
+
+
+def test_only_a_fixture_that_changes_something_costs_a_reset() -> None:
+    scopes = Scopes()
+    scopes.note_reset()
+    idle = set_up(scopes, "idle", changes=False)
+    assert scopes.is_reset
+    first, second = set_up(scopes, "first"), set_up(scopes, "second")
+    assert (scopes.is_reset, scopes.can_set_up) == (False, True)
+    scopes.note_test()
+    assert (scopes.can_tear_down(idle), scopes.can_tear_down(second)) == (True, False)
+    scopes.note_tear_down()
+    assert not scopes.can_tear_down(second)
+    scopes.note_reset()
+    scopes.note_tear_down()
+    assert (scopes.can_tear_down(first), scopes.can_set_up) == (True, False)
+
+
+def tables(*, created_s: float = 0.0, ttl: str = "", **keys: str) -> dict[tuple[str, str], TableState]:
+    """Each letter is an item, and a capital one is in the index."""
+
+    def item(key: str) -> dict[str, Any]:
+        return {"id": {"S": key.lower()}} | ({"owner": {"S": "ann"}} if key.isupper() else {})
+
+    return {
+        (EAST, name): TableState(
+            TableSettings(request=ORDERS | {"TableName": name}, ttl_attribute=ttl),
+            by_key(ORDERS, map(item, letters)),
+            created_s,
+        )
+        for name, letters in keys.items()
+    }
+
+
+def layer_of(before: Any, after: Any) -> Layer:
+    """As it returns from a client."""
+    layer = difference(before, after, since_s=1.0)
+    returned = TypeAdapter(Layer).validate_python([change.model_dump(mode="json") for change in layer])
+    assert id_of(returned) == id_of(layer)
+    return returned
+
+
+def contents(seed: Seed) -> dict[str, Any]:
+    return {table.name: items_of(table) for table in seed.tables}
+
+
+def expected(**keys: str) -> dict[str, Any]:
+    return {name: table.items for (_, name), table in tables(**keys).items()}
+
+
+def test_a_layer_holds_only_its_own_changes() -> None:
+    seed = applied(Seed(), EAST, [layer_of({}, tables(kept="ab", gone="a", idle="a"))])
+    layer = layer_of(tables(kept="abc", gone="a", idle="a", other="a"), tables(kept="AcD", idle="a", other="a", new=""))
+    layered = applied(seed, EAST, [layer])
+    assert contents(layered) == expected(kept="AD", idle="a", new="")
+    assert [table.index_counts for table in layered.tables if table.records and table.name == "kept"] == [
+        {"by_owner": 2}
+    ]
+    assert contents(applied(Seed(), EAST, [layer])) == expected(kept="AD", new="")
+
+
+def test_a_table_keeps_its_items_when_it_is_redefined_but_not_when_it_is_replaced() -> None:
+    first = layer_of({}, tables(orders="a"))
+    redefined = applied(Seed(), EAST, [first, layer_of(tables(orders=""), tables(orders="", ttl="ends"))])
+    assert (contents(redefined), redefined.tables[0].ttl_attribute) == (expected(orders="a"), "ends")
+    replaced = layer_of(tables(orders="b"), tables(orders="b", created_s=2.0))
+    assert contents(applied(Seed(), EAST, [first, replaced])) == expected(orders="b")
+
+
+def test_a_layer_that_does_not_fit_the_seed_is_refused() -> None:
+    layer = layer_of({}, tables(orders="a"))
+    layer[0].put[0]["id"] = {"N": "1"}
+    with pytest.raises(CommandError, match=r"table 'orders'.*id"):
+        applied(Seed(), EAST, [layer])
+
+
+def test_layers_are_known_by_their_ids_until_they_are_evicted() -> None:
+    captures = Captures({"": mock.Mock(**{"settings.shared_region": ""})}, lambda: None)
+    first, *others = (layer_of({}, tables(**{f"table{number}": ""})) for number in range(SEEDS_CACHED_MAX + 1))
+    assert captures.seed_with(None, EAST, [first]) is captures.seed_with(None, EAST, [id_of(first)])
+    for layer in others:
+        captures.seed_with(None, EAST, [layer])
+    with pytest.raises(CommandError, match="does not have these layers"):
+        captures.seed_with(None, EAST, [id_of(first)])
+
+
+def test_what_a_fixture_sets_outlasts_the_overlay_and_can_still_be_undone() -> None:
+    with mock.patch.dict(os.environ, {"KEY": "real", "PROFILE": "work"}, clear=True):
+        overlay = Overlay({"KEY": "ours", "PROFILE": None, "AWS_REGION": EAST, "AWS_DEFAULT_REGION": EAST})
+        os.environ |= {"KEY": "testing", "AWS_DEFAULT_REGION": EAST}
+        assert overlay.release_changed() == {"KEY", "AWS_DEFAULT_REGION"}
+        overlay.close()
+        assert os.environ == {"KEY": "testing", "PROFILE": "work", "AWS_DEFAULT_REGION": EAST}
+        os.environ["KEY"] = "ours"
+        overlay.close()
+        assert os.environ["KEY"] == "real"

@@ -1,0 +1,15 @@
+"""Only the session's and the package's tables are left, and the session ends after a test without the cluster."""
+
+import os
+
+from wide_tables import contents, delete
+
+
+def test_earlier_scopes_have_ended(trizone_cluster, whole):
+    assert contents() == {"seeded": "s", "whole": "w", "package": "p"}
+    delete("whole")
+    delete("package")
+
+
+def test_without_the_cluster():
+    assert "AWS_ENDPOINT_URL_DYNAMODB" not in os.environ
