@@ -98,72 +98,73 @@ def test_work_is_bounded() -> None:
         value_of("(" * 600 + "1" + ")" * 600)
 
 
-def test_a_resource_becomes_the_request_that_the_provider_sends(tmp_path: Path) -> None:
-    main = """
-    provider "aws" {
-      default_tags { tags = { team = "shop", stage = "none" } }
+ORDERS = """
+provider "aws" {
+  default_tags { tags = { team = "shop", stage = "none" } }
+}
+variable "indexes" {
+  type    = map(object({ keys = set(string), reads = optional(number, 3) }))
+  default = { by-day = { keys = ["shop", "day", "day"] } }
+}
+resource "aws_dynamodb_table" "orders" {
+  name             = "orders"
+  hash_key         = "id"
+  range_key        = "day"
+  read_capacity    = 5
+  write_capacity   = "6"
+  stream_enabled   = true
+  stream_view_type = "KEYS_ONLY"
+  dynamic "attribute" {
+    for_each = { id = "S", day = "N", shop = "B" }
+    iterator = one
+    content {
+      name = one.key
+      type = one.value
     }
-    variable "indexes" {
-      type    = map(object({ keys = set(string), reads = optional(number, 3) }))
-      default = { by-day = { keys = ["shop", "day", "day"] } }
-    }
-    resource "aws_dynamodb_table" "orders" {
-      name             = "orders"
-      hash_key         = "id"
-      range_key        = "day"
-      read_capacity    = 5
-      write_capacity   = "6"
-      stream_enabled   = true
-      stream_view_type = "KEYS_ONLY"
-      dynamic "attribute" {
-        for_each = { id = "S", day = "N", shop = "B" }
-        iterator = one
+  }
+  local_secondary_index {
+    name               = "by-shop"
+    range_key          = "shop"
+    projection_type    = "INCLUDE"
+    non_key_attributes = ["total"]
+  }
+  dynamic "global_secondary_index" {
+    for_each = var.indexes
+    content {
+      name            = global_secondary_index.key
+      projection_type = "ALL"
+      read_capacity   = global_secondary_index.value.reads
+      write_capacity  = 4
+      dynamic "key_schema" {
+        for_each = global_secondary_index.value.keys
         content {
-          name = one.key
-          type = one.value
+          attribute_name = key_schema.key
+          key_type       = "HASH"
         }
       }
-      local_secondary_index {
-        name               = "by-shop"
-        range_key          = "shop"
-        projection_type    = "INCLUDE"
-        non_key_attributes = ["total"]
-      }
-      dynamic "global_secondary_index" {
-        for_each = var.indexes
-        content {
-          name            = global_secondary_index.key
-          projection_type = "ALL"
-          read_capacity   = global_secondary_index.value.reads
-          write_capacity  = 4
-          dynamic "key_schema" {
-            for_each = global_secondary_index.value.keys
-            content {
-              attribute_name = key_schema.key
-              key_type       = "HASH"
-            }
-          }
-        }
-      }
-      ttl {
-        enabled        = true
-        attribute_name = "expires"
-      }
-      server_side_encryption {
-        enabled     = true
-        kms_key_arn = aws_kms_key.missing.arn
-      }
-      point_in_time_recovery { enabled = var.missing }
-      replica { region_name = "us-west-2" }
-      lifecycle { ignore_changes = [read_capacity] }
-      tags = merge({ stage = "dev", built = timestamp() }, { key = aws_kms_key.missing.id })
     }
-    """
+  }
+  ttl {
+    enabled        = true
+    attribute_name = "expires"
+  }
+  server_side_encryption {
+    enabled     = true
+    kms_key_arn = aws_kms_key.missing.arn
+  }
+  point_in_time_recovery { enabled = var.missing }
+  replica { region_name = "us-west-2" }
+  lifecycle { ignore_changes = [read_capacity] }
+  tags = merge({ stage = "dev", built = timestamp() }, { key = aws_kms_key.missing.id })
+}
+"""
 
+
+def test_a_resource_becomes_the_request_that_the_provider_sends(tmp_path: Path) -> None:
     def keys(**kinds: str) -> list[dict[str, str]]:
         return [{"AttributeName": name, "KeyType": kind} for name, kind in kinds.items()]
 
-    (orders,) = seed_of(tmp_path, {"main.tf": "\ufeff" + main.replace("\n", "\r\n")}).tables
+    (orders,) = seed_of(tmp_path, {"main.tf": "\ufeff" + ORDERS.replace("\n", "\r\n")}).tables
     assert orders.request == {
         "TableName": "orders",
         "BillingMode": "PROVISIONED",
