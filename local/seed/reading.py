@@ -63,12 +63,12 @@ def read_seed(
     doubtful += reader.choose_item_files(beside_modules)
     files |= (named := {file: syntax_of(file) for file in doubtful if reader.named_table(file)})
     item_files += named
-    inputs.check_parameters()
     reader.choose_default_table(item_files)
     for file in item_files:
         reader.read_items(file, files[file])
     if paths and not reader.tables:
         raise refusal(str(paths[0]), "; ".join(["the seed defines no table", *inputs.warnings]), f"add {_DEFINITIONS}")
+    inputs.check_parameters()
     tables = tuple(table.table() for table in reader.tables.values())
     absolute = tuple(path.absolute() for path in paths)
     return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files, tuple(inputs.warnings))

@@ -40,7 +40,7 @@ def _text_of(path: Path) -> str:
 
 def is_service_file(path: Path) -> bool:
     """Whether a file looks like the configuration of a service. It is not parsed. Raises CommandError."""
-    return (path.suffix in (".yml", ".yaml") or path.name == "serverless.json") and bool(
+    return (path.suffix.lower() in (".yml", ".yaml") or path.name.lower() == "serverless.json") and bool(
         _SERVICE.search(_text_of(path))
     )
 
