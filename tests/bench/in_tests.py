@@ -34,6 +34,7 @@ TRIZONE = Path(sys.executable).with_name("trizone")
 SILENCE_S = 120.0
 FIRST_RESPONSE, IDLE_MEMORY = "Command to first response (s)", "Memory after the start (MB)"
 FIXTURE, MEMORY, WALL = "Set-up and tear-down of a test (ms)", "Memory after the suite (MB)", "Whole suite (s)"
+OWN_TABLES = "Whole suite, with a new table and index in each test (s)"
 UP, RUN, HELP, VERSION = (
     "`trizone up` (s)",
     "`trizone run -- true` (s)",
@@ -160,6 +161,7 @@ def measure(tools: Sequence[Server], versions: Mapping[str, Up], parent: Path, r
         say(f"running the suite against {tool.title}")
         for row, figure in run_suite(tool, parent).items():
             samples[row][tool.title].append(figure)
+        samples[OWN_TABLES][tool.title].append(run_suite(tool, parent, ["--own-tables", "-o", "trizone_seed="])[WALL])
     return samples
 
 
@@ -178,7 +180,7 @@ def table(rows: Mapping[str, Mapping[str, Sequence[float]]], others: Sequence[st
 
 def report(samples: Samples, peers: Sequence[str]) -> list[str]:
     """Trizone against its peers, then its commands against the base."""
-    compared = {row: samples[row] for row in (FIRST_RESPONSE, FIXTURE, WALL, IDLE_MEMORY, MEMORY)}
+    compared = {row: samples[row] for row in (FIRST_RESPONSE, FIXTURE, WALL, OWN_TABLES, IDLE_MEMORY, MEMORY)}
     # The base may have no temporary clusters, so its plain `up` is what they are compared with.
     temporary = samples[UP] | {Up.title: samples[FIRST_RESPONSE][Up.title]}
     commands = {"`trizone up --temporary` (s)": temporary} | {row: samples[row] for row in (UP, RUN, HELP, VERSION)}

@@ -14,7 +14,8 @@ from local.signals import StopRequests
 
 @pytest.mark.unit
 def test_the_report_has_medians_and_the_ratio_of_trizone_to_each_other_column() -> None:
-    samples = {row: {"Trizone": [1, 2, 9], "moto": [8]} for row in (FIRST_RESPONSE, FIXTURE, WALL, IDLE_MEMORY, MEMORY)}
+    compared = (FIRST_RESPONSE, FIXTURE, WALL, in_tests.OWN_TABLES, IDLE_MEMORY, MEMORY)
+    samples = {row: {"Trizone": [1, 2, 9], "moto": [8]} for row in compared}
     samples |= {row: {"Trizone": [3], BASE: [4]} for row in (UP, HELP, VERSION)} | {RUN: {"Trizone": [5]}}
     lines = in_tests.report(samples, ["moto"])
     assert lines[0] == "| Measurement | Trizone | moto | Ratio to moto |"

@@ -145,17 +145,18 @@ def test_user_errors_are_forgotten_even_if_there_was_no_table(
         assert count() == 0
 
 
-def test_a_seed_is_loaded_again_only_after_a_change(db: Any, resetter: Resetter, seed_path: Path) -> None:
-    seed = read_seed([seed_path])
-    resetter.reset(seed)
-    for change in (lambda: db.put_item(TableName="seeded", Item=KEY), lambda: make_table(db, "other")):
-        db.scan(TableName="seeded", ConsistentRead=True)
-        # An election counts as a change too, so one attempt may not be enough.
-        wait_until(lambda: not resetter.reset(seed).deleted, timeout_s=30, what="a reset that keeps the seed")
-        change()
-        assert resetter.reset(seed).deleted
-        assert db.list_tables()["TableNames"] == ["seeded"]
-        assert db.scan(TableName="seeded", ConsistentRead=True)["Items"] == []
+def test_an_encrypted_table_is_emptied_behind_dax(
+    cluster: LocalCluster, db: Any, resetter: Resetter, seed_path: Path
+) -> None:
+    seed, identities = read_seed([seed_path]), set()
+    with dax_client(cluster, retries=True) as dax:
+        for _ in range(3):
+            resetter.restore(seed, [cluster.settings])
+            identities.add(db.describe_table(TableName="seeded")["Table"]["TableId"])
+            assert "Item" not in dax.get_item(TableName="seeded", Key=KEY)
+            assert db.scan(TableName="seeded")["Items"] == []
+            dax.put_item(TableName="seeded", Item=KEY)
+    assert len(identities) == 1
 
 
 def test_a_user_cannot_delete_more_than_the_policies_allow(cluster: LocalCluster, db: Any, resetter: Resetter) -> None:

@@ -10,11 +10,14 @@ import pytest
 from node.background.lifecycle import (
     REPORT_TIMEOUT_S,
     ReportBook,
+    add_dropped_retired,
     add_progress,
     commands_for,
+    drops_of_retired,
     entries_for,
     has_news,
     unsettled_tables,
+    without_tables,
 )
 from wire import catalog_pb2 as pb
 from wire import data_pb2
@@ -228,19 +231,20 @@ def test_the_catalogs_leader_waits_for_every_partition(case: str) -> None:
     assert decided(catalog, book) == ([(expected, subject, REACHED.get(case, 0))] if expected is not None else [])
 
 
-@pytest.mark.parametrize("what", ["a table", "an index"])
+@pytest.mark.parametrize("what", ["a table", "a loaded table", "an index"])
 def test_what_is_new_is_not_active_before_everything_alive_serves_it(what: str) -> None:
-    is_table = what == "a table"
+    is_table = what != "an index"
     catalog = (
         catalog_of(pb.TABLE_CREATING, WAITING)
         if is_table
         else catalog_of(pb.TABLE_ACTIVE, [(FIRST, pb.INDEX_BACKFILLING)])
     )
+    catalog.tables[0].was_loaded = what == "a loaded table"
     book = ReportBook()
     done = Partition(begun={*ALL}, backfilled={*ALL})
     told(book, catalog, dict.fromkeys(PARTITIONS, done))
     book.take(data_pb2.NodeReport(node_id="n2", catalog_version=4), 0.0)
-    assert decided(catalog, book) == []
+    assert bool(decided(catalog, book)) == (what == "a table"), "a node that leads nothing need not know a new table"
     # Said by a node that serves it, of a router that does not.
     behind = data_pb2.NodeReport(node_id="n2", catalog_version=5)
     behind.routers.add(router_id="r1", catalog_version=4)
@@ -305,6 +309,32 @@ def test_a_newer_catalog_on_a_router_is_worth_a_report_only_if_this_node_lacks_i
 
     assert not has_news(said(2, r1=2), said(2, r1=1))
     assert has_news(said(2, r1=1), said(1, r1=1))
-    assert has_news(said(1, r1=2), said(1, r1=1)), "CreateTable waits until this node has fetched the catalog"
+    assert has_news(said(1, r1=2), said(1, r1=1)), "this node has to fetch the catalog"
     assert not has_news(said(1, r1=2), said(1, r1=2))
     assert has_news(said(2), said(2, r1=1)), "the leader must stop waiting for a router that has gone"
+
+
+def test_a_retired_id_is_forgotten_only_after_every_partition_has_dropped_it() -> None:
+    catalog, book = catalog_of(pb.TABLE_ACTIVE), ReportBook()
+    catalog.retired_ids[:] = [7, 8]
+    (entry,) = drops_of_retired(catalog, Partition(dropped_tables={7}))
+    assert [drop.table_id for drop in entry.drop_tables] == [8]
+    assert not list(drops_of_retired(catalog, Partition(dropped_tables={7, 8})))
+
+    forgotten = []
+    for partition, dropped in ((1, {7, 8}), (2, {7}), (3, {7, 8}), (2, {7, 8})):
+        report = data_pb2.NodeReport(node_id="n1")
+        add_dropped_retired(report, catalog.retired_ids, partition, Partition(dropped_tables=dropped))
+        book.take(report, 0.0)
+        forgotten.append(
+            [one for command in commands_for(catalog, [], book, 0.0) for one in command.forget_retired.ids]
+        )
+    assert forgotten == [[], [], [7], [7, 8]]
+
+
+def test_only_changes_of_tables_and_their_ids_are_routine() -> None:
+    emptied = catalog_of(pb.TABLE_CREATING, version=6)
+    emptied.MergeFrom(pb.Catalog(resets=1, last_reset_id=9, next_table_id=11, retired_ids=[9], cleanups=1))
+    assert without_tables(emptied) == without_tables(catalog_of(pb.TABLE_DELETING))
+    emptied.replica_delay_ms = 5
+    assert without_tables(emptied) != without_tables(catalog_of(pb.TABLE_DELETING))

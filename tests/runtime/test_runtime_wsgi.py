@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import socket
 import urllib.request
+from contextlib import closing
 from functools import partial
+from http.client import HTTPConnection
 
 import pytest
 
@@ -27,5 +29,33 @@ def test_a_server_starts_without_a_reverse_dns_lookup(server_class, monkeypatch:
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{server.server_port}/", timeout=30) as response:
             assert response.read() == b"hello"
+    finally:
+        server.stop()
+
+
+def echo(environ, start_response):
+    """Like the real applications, it refuses a request without reading its body."""
+    is_known = environ["PATH_INFO"] == "/"
+    start_response("200 OK" if is_known else "404 Not Found", [])
+    return [environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"] or 0)) if is_known else b""]
+
+
+@pytest.mark.parametrize("server_class", [ThreadedServer, partial(AdminServer, tls=None, request_s_max=30)])
+def test_only_a_successful_post_that_asks_for_it_keeps_its_connection(server_class) -> None:
+    server = server_class("127.0.0.1", 0, echo)
+    server.start()
+
+    def is_kept(method: str, path: str, headers: dict[str, str]) -> bool:
+        connection.request(method, path, b"body" if method == "POST" and path == "/" else None, headers)
+        with connection.getresponse() as response:
+            assert response.read() == (b"body" if (method, path) == ("POST", "/") else b"")
+        return connection.sock is not None
+
+    try:
+        with closing(HTTPConnection("127.0.0.1", server.server_port, timeout=30)) as connection:
+            assert all(is_kept("POST", "/", {"Keep-Alive": "true"}) for _ in range(3))
+            assert not is_kept("POST", "/missing", {"Keep-Alive": "true"})
+            assert not is_kept("GET", "/", {"Keep-Alive": "true"})
+            assert not is_kept("POST", "/", {"Connection": "keep-alive"})
     finally:
         server.stop()

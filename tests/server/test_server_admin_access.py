@@ -66,6 +66,7 @@ ACTIONS = {
     "/api/root-key": "trizone:RotateRootKey",
     "/api/schedules": "trizone:UpdateBackupSchedule",
     "/api/split": "trizone:SplitPartition",
+    "/api/table-revisions": "trizone:ResetCluster",
     "/api/throttle": "trizone:UpdateThrottling",
     "/api/throttling": "trizone:DescribeThrottling",
 }

@@ -6,10 +6,10 @@ import pytest
 
 from topology.catalog import CatalogState
 from topology.members import find_departure
-from topology.reset import is_needed
+from topology.reset import RETIRED_IDS_MAX, is_needed
 from topology.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
-from wire.levels import RESET_LEVEL, may_command
+from wire.levels import EMPTYING_LEVEL, RESET_LEVEL, may_command
 
 pytestmark = pytest.mark.unit
 
@@ -96,3 +96,87 @@ def test_a_replica_that_was_being_added_can_no_longer_be_created() -> None:
 def test_older_programs_never_get_the_command() -> None:
     assert may_command(reset(1), RESET_LEVEL)
     assert not may_command(reset(1), RESET_LEVEL - 1)
+    for command in (emptying({2: 1}), emptying({}, has_one_router=True), forget_retired(2)):
+        assert may_command(command, EMPTYING_LEVEL)
+        assert not may_command(command, EMPTYING_LEVEL - 1)
+
+
+def emptying(kept: dict[int, int], *, has_one_router: bool = False) -> pb.CatalogCommand:
+    return pb.CatalogCommand(reset=pb.Reset(number=1, kept=kept, has_one_router=has_one_router, now_ms=777))
+
+
+def forget_retired(*ids: int) -> pb.CatalogCommand:
+    return pb.CatalogCommand(forget_retired=pb.ForgetRetired(ids=ids))
+
+
+def seeded(**fields: object) -> pb.Table:
+    key = pb.KeyAttribute(name="pk", type=pb.KEY_S)
+    usual = {"state": pb.TABLE_ACTIVE, "revision": 3, "created_at_ms": 5, "settings_json": b"{}", "uuid": "u"}
+    return pb.Table(table_id=2, name="seeded", region="eu", partition_key=key, **usual | fields)
+
+
+INDEX = pb.Index(index_id=3, name="index", kind=pb.INDEX_GLOBAL, state=pb.INDEX_ACTIVE)
+
+
+@pytest.mark.parametrize("has_one_router", [False, True])
+def test_an_unchanged_table_gets_a_new_id_and_is_active_at_once_with_one_router(has_one_router: bool) -> None:
+    state = state_with(pb.Catalog(tables=[seeded()]))
+    state.apply(emptying({2: 3}, has_one_router=has_one_router))
+    expected = seeded(revision=1, created_at_ms=777, state=pb.TABLE_ACTIVE if has_one_router else pb.TABLE_CREATING)
+    expected.table_id = 9
+    assert list(state.catalog.tables) == [JOBS, expected]
+    assert (state.catalog.retired_ids, state.catalog.next_table_id) == ([2], 10)
+
+
+def test_indexes_streams_and_hash_keys_of_an_emptied_table_are_new() -> None:
+    own = pb.Stream(stream_id=6, table_id=2, state=pb.STREAM_ENABLED, created_at_ms=42, rollovers=3)
+    others = [
+        pb.Stream(stream_id=4, table_id=2, state=pb.STREAM_DISABLED),
+        pb.Stream(stream_id=5, table_id=2, state=pb.STREAM_ENABLED, consumer="kinesis"),
+    ]
+    old = seeded(indexes=[INDEX], encryption=pb.ENCRYPTED, hash_key=b"old")
+    state = state_with(pb.Catalog(tables=[old], streams=[*others, own], encryption={"secret": b"s" * 32}))
+    state.apply(emptying({2: 3}, has_one_router=True))
+    (table,), (stream,) = state.catalog.tables[1:], state.catalog.streams
+    assert (table.state, table.encryption, table.has_unsettled_stream) == (
+        pb.TABLE_CREATING,
+        pb.ENCRYPTION_STARTING,
+        True,
+    )
+    assert [(index.index_id, index.state) for index in table.indexes] == [(10, pb.INDEX_CREATING)]
+    assert len({b"", b"old", table.hash_key, table.indexes[0].hash_key}) == 4
+    assert (stream.stream_id, stream.table_id, stream.created_at_ms, stream.rollovers) == (11, 9, 42, 0)
+    assert (state.catalog.retired_ids, state.catalog.next_table_id) == ([2, 3], 12)
+
+
+@pytest.mark.parametrize(
+    "catalog",
+    [
+        pb.Catalog(tables=[seeded(state=pb.TABLE_DELETING)]),
+        pb.Catalog(tables=[seeded(recordings=["recovery"])]),
+        pb.Catalog(tables=[seeded(global_table=GROUP)]),
+        pb.Catalog(tables=[seeded(key=pb.TableKey(arn="key"))]),
+        pb.Catalog(tables=[seeded(encryption=pb.ENCRYPTION_PURGING)]),
+        pb.Catalog(tables=[seeded(indexes=[pb.Index(index_id=3, state=pb.INDEX_BACKFILLING)])]),
+        pb.Catalog(tables=[seeded()], retired_ids=range(100, 100 + RETIRED_IDS_MAX)),
+    ],
+)
+def test_a_table_that_others_must_hear_of_is_deleted_in_the_usual_way(catalog: pb.Catalog) -> None:
+    state = state_with(catalog)
+    state.apply(emptying({2: 3}, has_one_router=True))
+    assert [(table.table_id, table.state) for table in state.catalog.tables[1:]] == [(2, pb.TABLE_DELETING)]
+    assert 2 not in state.catalog.retired_ids
+
+
+@pytest.mark.parametrize("has_one_router", [False, True])
+def test_a_changed_table_is_not_kept(has_one_router: bool) -> None:
+    state = state_with(pb.Catalog(tables=[seeded(revision=4)]))
+    state.apply(emptying({2: 3}, has_one_router=has_one_router))
+    left = [table.state for table in state.catalog.tables[1:]], state.catalog.retired_ids
+    assert left == (([], [2]) if has_one_router else ([pb.TABLE_DELETING], []))
+
+
+def test_forgetting_retired_ids_can_be_repeated_and_is_counted() -> None:
+    state = state_with(pb.Catalog(retired_ids=[2, 3]))
+    assert [state.apply(forget_retired(2, 7)).version for _ in range(2)] == [2, 2]
+    assert (state.catalog.retired_ids, state.catalog.cleanups) == ([3], 1)

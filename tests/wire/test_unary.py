@@ -12,11 +12,17 @@ import grpc
 import grpc.aio
 import pytest
 import uvloop
+from google.protobuf.wrappers_pb2 import BytesValue
 
 from wire.http2.server import PipeServer
-from wire.http2.unary import UnaryChannel
+from wire.http2.unary import RepeatedCall, UnaryChannel
+from wire.services import repeated, stream_handler
 
-pytestmark = [pytest.mark.integration, pytest.mark.parametrize("new_server", [PipeServer, grpc.aio.server])]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.parametrize("new_server", [PipeServer, grpc.aio.server]),
+    pytest.mark.parametrize("is_repeated", [False, True]),
+]
 
 PATIENCE_S = 30
 # The second is what grpcio answers while it stops.
@@ -36,10 +42,15 @@ async def echo(request: bytes, context: Any) -> bytes:
     return request
 
 
+async def echo_message(request: bytes, context: Any) -> BytesValue:
+    return BytesValue(value=await echo(request, context))
+
+
 @asynccontextmanager
 async def serving(new_server: Callable[[], Any], port: int = 0) -> AsyncIterator[int]:
     server, method = new_server(), grpc.unary_unary_rpc_method_handler(echo, bytes, bytes)
-    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("Test", {"Echo": method})])
+    echoes = stream_handler("/Repeated/Echo", bytes, repeated(echo_message))
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("Test", {"Echo": method}), echoes])
     port = server.add_insecure_port(f"127.0.0.1:{port}")
     await server.start()
     try:
@@ -49,10 +60,13 @@ async def serving(new_server: Callable[[], Any], port: int = 0) -> AsyncIterator
 
 
 @asynccontextmanager
-async def calling(port: int) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
+async def calling(port: int, is_repeated: bool) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
     channel = UnaryChannel(f"127.0.0.1:{port}")
     try:
-        yield channel.unary_unary("/Test/Echo", request_serializer=bytes, response_deserializer=bytes)
+        if is_repeated:
+            yield RepeatedCall(channel, "/Repeated/Echo", bytes, lambda reply: BytesValue.FromString(reply).value)
+        else:
+            yield channel.unary_unary("/Test/Echo", request_serializer=bytes, response_deserializer=bytes)
     finally:
         await channel.close()
 
@@ -64,8 +78,10 @@ async def status_of(call: Awaitable[Any]) -> grpc.StatusCode:
 
 
 @on_loop
-async def test_answers_of_any_size_follow_refusals_and_time_outs(new_server: Callable[[], Any]) -> None:
-    async with serving(new_server) as port, calling(port) as call:
+async def test_answers_of_any_size_follow_refusals_and_time_outs(
+    new_server: Callable[[], Any], is_repeated: bool
+) -> None:
+    async with serving(new_server) as port, calling(port, is_repeated) as call:
         # More than may be open at once, and one beyond the first credit.
         for request in [b"", b"x" * 1_000_000, *[b"%d" % number for number in range(150)]]:
             assert await call(request, timeout=PATIENCE_S) == request
@@ -75,12 +91,15 @@ async def test_answers_of_any_size_follow_refusals_and_time_outs(new_server: Cal
 
 
 @on_loop
-async def test_a_server_that_is_back_is_called_again(new_server: Callable[[], Any]) -> None:
+async def test_a_server_that_is_back_is_called_again(new_server: Callable[[], Any], is_repeated: bool) -> None:
     async with AsyncExitStack() as stack:
         async with serving(new_server) as port:
-            call = await stack.enter_async_context(calling(port))
+            call = await stack.enter_async_context(calling(port, is_repeated))
             assert await call(b"first", timeout=PATIENCE_S) == b"first"
         for _ in range(2):
             assert await status_of(call(b"away", timeout=PATIENCE_S)) in GONE
         async with serving(new_server, port):
             assert await call(b"back", timeout=PATIENCE_S) == b"back"
+        async with serving(new_server, port):
+            if is_repeated:
+                assert await call(b"unnoticed", timeout=PATIENCE_S) == b"unnoticed"

@@ -23,10 +23,21 @@ TABLE = {
     "AttributeDefinitions": [{"AttributeName": "code", "AttributeType": "S"}],
     "KeySchema": [{"AttributeName": "code", "KeyType": "HASH"}],
 }
+INDEXED_TABLE = TABLE | {
+    "AttributeDefinitions": [*TABLE["AttributeDefinitions"], {"AttributeName": "owner", "AttributeType": "S"}],
+    "GlobalSecondaryIndexes": [
+        {
+            "IndexName": "ByOwner",
+            "KeySchema": [{"AttributeName": "owner", "KeyType": "HASH"}],
+            "Projection": {"ProjectionType": "ALL"},
+        }
+    ],
+}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tool", choices=("trizone", "moto", "dynamodb-local"))
+    parser.addoption("--own-tables", action="store_true", help="each test creates and deletes a table with an index")
     parser.addoption("--figures", type=Path, help="the JSON file that receives the measurements")
 
 
@@ -41,16 +52,16 @@ def client() -> Any:
 
 @pytest.fixture
 def empty_table(request: pytest.FixtureRequest) -> Iterator[None]:
-    tool = request.config.getoption("tool")
+    tool, has_own_table = request.config.getoption("tool"), request.config.getoption("own_tables")
     if tool == "trizone":
         request.getfixturevalue("trizone_cluster")
-    else:
-        client().create_table(**TABLE)
+    if has_own_table or tool != "trizone":
+        client().create_table(**INDEXED_TABLE if has_own_table else TABLE)
     yield
-    if tool == "moto":
-        urllib.request.urlopen(os.environ["AWS_ENDPOINT_URL"] + "/moto-api/reset", data=b"", timeout=30).close()
-    elif tool == "dynamodb-local":
+    if has_own_table or tool == "dynamodb-local":
         client().delete_table(TableName=TABLE["TableName"])
+    elif tool == "moto":
+        urllib.request.urlopen(os.environ["AWS_ENDPOINT_URL"] + "/moto-api/reset", data=b"", timeout=30).close()
 
 
 class Measurements:

@@ -1,0 +1,169 @@
+"""The resets between tests, on a cluster with one router: what a test left behind is gone, and the seed is back."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+from in_process_cli import run_trizone
+
+from local.folder import ClusterFolder
+from local.frequent_probe import FrequentProbe
+from local.harness.clients import make_table
+from local.harness.cluster import LocalCluster
+from local.harness.waiting import wait_until
+from local.reset.resetter import INTACT_ITEMS_MIN, Resetter
+from local.seed.reading import read_seed
+
+pytestmark = pytest.mark.cluster
+
+ITEM = {"pk": {"S": "mine"}, "owner": {"S": "ada"}}
+PLAIN = {
+    "TableName": "plain",
+    "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+    "ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1},
+}
+RICH = {
+    "TableName": "rich",
+    "BillingMode": "PAY_PER_REQUEST",
+    "KeySchema": PLAIN["KeySchema"],
+    "AttributeDefinitions": [{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "owner")],
+    "StreamSpecification": {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"},
+    "GlobalSecondaryIndexes": [
+        {
+            "IndexName": "by-owner",
+            "KeySchema": [{"AttributeName": "owner", "KeyType": "HASH"}],
+            "Projection": {"ProjectionType": "ALL"},
+        }
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
+    return make_cluster(overrides={"partitions": {"count": 2}, "durability": "os"})
+
+
+@pytest.fixture
+def db(cluster: LocalCluster) -> Any:
+    return cluster.dynamodb(retries=True)
+
+
+@pytest.fixture
+def restorer(cluster: LocalCluster, tmp_path: Path) -> Iterator[Callable[..., Callable[[], None]]]:
+    """Makes a function that restores the two tables, with a number of items in `rich`."""
+
+    def make(items: int) -> Callable[[], None]:
+        (tmp_path / "tables.json").write_text(json.dumps([PLAIN, RICH]))
+        (tmp_path / "rich.json").write_text(json.dumps([{"pk": f"k{n}", "owner": "grace"} for n in range(items)]))
+        seed = read_seed([tmp_path])
+        return lambda: resetter.restore(seed, [cluster.settings])
+
+    with closing(Resetter(ClusterFolder(cluster.data), keeps_backups=False)) as resetter:
+        yield make
+
+
+def keys(db: Any, table: str, **more: str) -> list[str]:
+    return sorted(item["pk"]["S"] for item in db.scan(TableName=table, **more)["Items"])
+
+
+def described(db: Any, member: str, table: str = "rich") -> Any:
+    return db.describe_table(TableName=table)["Table"].get(member)
+
+
+def recorded_keys(cluster: LocalCluster, arn: str) -> list[str]:
+    streams, found = cluster.client("dynamodbstreams"), []
+    for shard in streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]:
+        start = streams.get_shard_iterator(StreamArn=arn, ShardId=shard["ShardId"], ShardIteratorType="TRIM_HORIZON")
+        found += streams.get_records(ShardIterator=start["ShardIterator"])["Records"]
+    return sorted(record["dynamodb"]["Keys"]["pk"]["S"] for record in found)
+
+
+def test_items_index_entries_records_and_tokens_are_gone_but_the_tables_stay(cluster, db, restorer) -> None:
+    restore, identities = restorer(2), set()
+    for _ in range(3):
+        restore()
+        arn = described(db, "LatestStreamArn")
+        identities.add((described(db, "TableId"), described(db, "TableId", "plain"), arn))
+        assert db.list_tables()["TableNames"] == ["plain", "rich"]
+        assert keys(db, "plain") == []
+        assert keys(db, "rich", IndexName="by-owner") == ["k0", "k1"]
+        wait_until(lambda arn=arn: recorded_keys(cluster, arn) == ["k0", "k1"], timeout_s=30, what="the seed's records")
+        puts = [{"Put": {"TableName": name, "Item": ITEM}} for name in ("plain", "rich")]
+        db.transact_write_items(TransactItems=puts, ClientRequestToken="the-same")
+        assert db.get_item(TableName="plain", Key={"pk": ITEM["pk"]}, ConsistentRead=True)["Item"] == ITEM
+        db.delete_item(TableName="rich", Key={"pk": {"S": "k0"}})
+        make_table(db, "extra")
+    assert len(identities) == 1
+
+
+def test_a_changed_or_deleted_table_is_created_again_and_then_kept(db, restorer) -> None:
+    restore = restorer(1)
+    for change in (
+        lambda: db.update_table(TableName="rich", DeletionProtectionEnabled=True),
+        lambda: db.delete_table(TableName="rich"),
+    ):
+        restore()
+        old, untouched = described(db, "TableId"), described(db, "TableId", "plain")
+        change()
+        restore()
+        new = described(db, "TableId")
+        assert new != old
+        assert (described(db, "DeletionProtectionEnabled"), keys(db, "rich")) == (False, ["k0"])
+        restore()
+        assert (described(db, "TableId"), described(db, "TableId", "plain")) == (new, untouched)
+
+
+def test_a_large_seed_is_loaded_again_only_after_a_write(db, restorer) -> None:
+    restore = restorer(INTACT_ITEMS_MIN)
+
+    def is_left_alone() -> bool:
+        before = described(db, "CreationDateTime")
+        restore()
+        return described(db, "CreationDateTime") == before
+
+    restore()
+    # An election counts as a change too, so one attempt may not be enough.
+    wait_until(is_left_alone, timeout_s=30, what="a reset that keeps the seed")
+    db.put_item(TableName="rich", Item=ITEM)
+    assert not is_left_alone()
+    assert len(keys(db, "rich")) == INTACT_ITEMS_MIN
+
+
+def test_a_test_that_only_reads_leaves_no_spent_budget(make_cluster, tmp_path: Path) -> None:
+    capacity = {"throttling": True, "initial_s": 5}
+    cluster = make_cluster(overrides={"partitions": {"count": 1}, "durability": "os", "capacity": capacity})
+    (tmp_path / "tables.json").write_text(json.dumps(PLAIN))
+    items = [{"pk": f"k{n}", "text": "x" * 20_000} for n in range(INTACT_ITEMS_MIN)]
+    (tmp_path / "plain.json").write_text(json.dumps(items))
+    db, seed = cluster.dynamodb(retries=False), read_seed([tmp_path])
+    with closing(Resetter(ClusterFolder(cluster.data), keeps_backups=False)) as resetter:
+        for _ in range(3):
+            resetter.restore(seed, [cluster.settings])
+            assert db.scan(TableName="plain", ConsistentRead=True)["Count"]
+            with pytest.raises(ClientError, match="ProvisionedThroughputExceededException"):
+                db.scan(TableName="plain", ConsistentRead=True)
+
+
+def test_old_rows_are_dropped_across_a_split_and_a_crash(cluster, db, restorer) -> None:
+    restore = restorer(2)
+    with closing(FrequentProbe(cluster.settings, ClusterFolder(cluster.data).cluster_id())) as probe:
+
+        def cleanups() -> int:
+            return max(status.layout.cleanups for status in probe.statuses(5.0))
+
+        for disturb in (lambda: run_trizone("partition", "split", "1", "--data", cluster.data), lambda: cluster.kill("n1")):
+            restore()
+            db.put_item(TableName="rich", Item=ITEM)
+            disturb()
+            before = cleanups()
+            restore()
+            assert keys(db, "rich", ConsistentRead=True) == ["k0", "k1"]
+            wait_until(lambda before=before: cleanups() > before, timeout_s=30, what="the old ids to be forgotten")
+        assert len(probe.statuses(5.0)[0].layout.partitions) == 4
