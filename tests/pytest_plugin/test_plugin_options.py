@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from pytest_trizone.options import add_options, read_options, seed_paths
+from pytest_trizone.options import Seed, add_options, read_options, seed_of
 
 from local.control.faults import Fault, combined, delay_ms_of
 from local.errors import CommandError
@@ -68,11 +68,22 @@ def test_options_are_read_as_an_older_pytest_returns_them() -> None:
 
 
 def test_the_marker_replaces_the_seed() -> None:
-    assert seed_paths(config(), None) == [Path("/project/ini")]
-    assert seed_paths(config(), pytest.mark.trizone(seed="a.json").mark) == [Path("/project/a.json")]
+    assert seed_of(config(), []) == Seed([Path("/project/ini")])
+    assert seed_of(config(), [pytest.mark.trizone(seed="a.json").mark]) == Seed([Path("/project/a.json")])
     for wrong in (pytest.mark.trizone("a.json"), pytest.mark.trizone(seed=[], dax=True), pytest.mark.trizone(seed=1)):
         with pytest.raises(testing.TrizoneError, match="takes only paths"):
-            seed_paths(config(), wrong.mark)
+            seed_of(config(), [wrong.mark])
+
+
+def test_the_closest_parameters_apply_as_far_out_as_the_paths() -> None:
+    ini, marker = config(seed_parameters=["A=ini", "B=x=y"]), pytest.mark.trizone
+    inner, outer = marker(seed_parameters={"A": "test"}).mark, marker(seed="a", seed_parameters={"A": "", "C": ""}).mark
+    assert seed_of(ini, [inner]) == Seed([Path("/project/ini")], {"A": "test", "B": "x=y"})
+    assert seed_of(ini, [inner, outer]) == Seed([Path("/project/a")], {"A": "test", "C": ""})
+    with pytest.raises(testing.TrizoneError, match="expected NAME=VALUE"):
+        seed_of(config(seed_parameters=["A"]), [])
+    with pytest.raises(testing.TrizoneError, match="dict of strings"):
+        seed_of(ini, [marker(seed_parameters={"A": 1}).mark])
 
 
 def test_a_failure_to_heal_does_not_hide_the_error_of_the_test() -> None:

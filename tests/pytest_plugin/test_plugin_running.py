@@ -61,6 +61,11 @@ def test_the_clusters_own_seed_is_the_default_and_others_are_uploaded(shared, tm
     for seed, names in ((None, ["orders"]), ([tmp_path / "other.json"], ["other"]), ([], []), (None, ["orders"])):
         with as_a_test(shared, seed) as cluster:
             assert cluster.client.list_tables()["TableNames"] == names
+    (tmp_path / "serverless.yml").write_text("service: a\nresources: ${file(tables.yml)}")
+    table = {"Type": "AWS::Serverless::SimpleTable", "Properties": {"TableName": "notes-${sls:stage}"}}
+    (tmp_path / "tables.yml").write_text(json.dumps({"Resources": {"Notes": table}}))
+    with as_a_test(shared, [tmp_path / "serverless.yml"], stage="test") as cluster:
+        assert cluster.client.list_tables()["TableNames"] == ["notes-test"]
     with pytest.raises(TrizoneError, match=r"^broken\.json:1"), as_a_test(shared, [tmp_path / "broken.json"]):
         pass
     with (

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_trizone.lifecycle import Lifecycle
-from pytest_trizone.options import Options
+from pytest_trizone.options import Options, Seed
 from pytest_trizone.shared import SharedCluster
 
 from local.harness.waiting import wait_until
@@ -47,13 +47,13 @@ def options(**changes: Any) -> Options:
 
 @contextmanager
 def as_a_test(
-    shared: SharedCluster, seed: Sequence[Path] | None = (), note: Callable[[str], None] = print
+    shared: SharedCluster, seed: Sequence[Path] | None = (), note: Callable[[str], None] = print, **parameters: str
 ) -> Iterator[Cluster]:
     """What the plugin does around one test."""
     lifecycle = Lifecycle(lambda: shared.options)
     lifecycle.shared = shared
     try:
-        lifecycle.begin_test(lambda: seed, note)
+        lifecycle.begin_test(lambda: Seed(seed, parameters), note)
         lifecycle.use_cluster()
         lifecycle.start_test()
         lifecycle.check_test()

@@ -17,7 +17,7 @@ from typing import Any, Final
 import pytest
 
 from .lifecycle import Lifecycle
-from .options import read_options, seed_paths
+from .options import read_options, seed_of
 
 FIXTURE: Final = "trizone_cluster"
 _PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_module|tearDownModule)\b")
@@ -117,7 +117,7 @@ class Hooks:
         __tracebackhide__ = True
         self._session = item.session
         self.lifecycle.begin_test(
-            lambda: seed_paths(item.config, item.get_closest_marker("trizone")),
+            lambda: seed_of(item.config, item.iter_markers("trizone")),
             partial(item.add_report_section, "hint", "trizone"),
         )
         if self._uses_cluster(item):

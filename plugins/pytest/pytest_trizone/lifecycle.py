@@ -6,15 +6,14 @@ failed. pytest does not survive an error around a fixture's set-up, so such an e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 
 from .environment import REGION_VARIABLES, Overlay
 from .errors import InvalidUsage, TrizoneError
-from .options import Options
+from .options import Options, Seed
 from .scopes import Scopes, WideFixture
 from .shared import SharedCluster
 
@@ -22,7 +21,7 @@ from .shared import SharedCluster
 @dataclass(slots=True)
 class _Test:
     # Raises InvalidUsage.
-    find_seed: Callable[[], Sequence[Path] | None] = lambda: None
+    find_seed: Callable[[], Seed] = Seed
     # Adds a line to its report.
     note: Callable[[str], None] = lambda _: None
     uses_cluster: bool = False
@@ -60,7 +59,7 @@ class Lifecycle:
 
     # --- Tests
 
-    def begin_test(self, find_seed: Callable[[], Sequence[Path] | None], note: Callable[[str], None]) -> None:
+    def begin_test(self, find_seed: Callable[[], Seed], note: Callable[[str], None]) -> None:
         self._test = _Test(find_seed, note)
 
     def use_cluster(self) -> None:
@@ -217,7 +216,7 @@ class Lifecycle:
 
     # --- The cluster and the clients
 
-    def _reset(self, seed: Sequence[Path] | None) -> None:
+    def _reset(self, seed: Seed) -> None:
         self.scopes.note_test()
         self._attempt(lambda: self.shared.reset(seed, self.scopes.layers))
         if self._failure is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -14,7 +14,7 @@ import pytest
 from .errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
-MARKER: Final = "trizone(seed=PATHS): load these files instead of those in trizone_seed; [] loads none"
+MARKER: Final = "trizone(seed=PATHS, seed_parameters=DICT): replace trizone_seed ([] loads none), or set its parameters"
 EXEMPTING_MARKER: Final = "no_trizone: exempt this test from trizone_autouse"
 _INT_TYPE_SINCE: Final = (8, 4)
 _REGION_NAME: Final = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?")
@@ -37,10 +37,19 @@ class Options:
     endpoints: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Seed:
+    """What a test starts with. Without paths, it is the seed that the cluster was started with."""
+
+    paths: Sequence[Path] | None = None
+    parameters: Mapping[str, str] = field(default_factory=dict)
+
+
 def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) -> None:
     """Declare the ini options. A type that this pytest does not know would break every run, so "paths" is not used."""
     parser.addini("trizone_autouse", "give every test the cluster, unless it is marked no_trizone", type="bool")
     parser.addini("trizone_seed", "files with the tables and items that each test starts with", type="args")
+    parser.addini("trizone_seed_parameters", "NAME=VALUE for the parameters of the seed's files", type="args")
     parser.addini("trizone_region", f"region of the seed and the clients (default: AWS_REGION or {DEFAULT_REGION})")
     parser.addini("trizone_regions", "regions that each get a cluster of their own", type="args")
     number: Literal["int", "string"] = "int" if pytest_version[:2] >= _INT_TYPE_SINCE else "string"
@@ -111,15 +120,31 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
     )
 
 
-def seed_paths(config: pytest.Config, marker: pytest.Mark | None) -> list[Path] | None:
-    """The seed of one test, or None if neither the marker nor the option sets one. Raises InvalidUsage."""
-    if marker is None:
-        return [_base(config) / path for path in config.getini("trizone_seed")] or None
-    seed: Any = marker.kwargs.get("seed")
-    paths: list[Any] = list(seed) if isinstance(seed, list | tuple) else [seed]
-    if marker.args or len(marker.kwargs) != 1 or not all(isinstance(path, str | os.PathLike) for path in paths):
-        raise InvalidUsage('the marker trizone takes only paths, as in @pytest.mark.trizone(seed=["tables.json"])')
-    return [_base(config) / path for path in paths]
+def seed_of(config: pytest.Config, markers: Iterable[pytest.Mark]) -> Seed:
+    """The seed of a test with these markers, closest first. Raises InvalidUsage.
+
+    Parameters that are set further out than the paths belong to another seed, and do not apply.
+    """
+    parameters: dict[str, str] = {}
+    for marker in markers:
+        seed, own = marker.kwargs.get("seed", ()), marker.kwargs.get("seed_parameters", {})
+        paths: list[Any] = list(seed) if isinstance(seed, list | tuple) else [seed]
+        is_known = marker.kwargs and marker.kwargs.keys() <= {"seed", "seed_parameters"} and not marker.args
+        if not is_known or not all(isinstance(path, str | os.PathLike) for path in paths):
+            example = '@pytest.mark.trizone(seed=["template.yaml"], seed_parameters={"Stage": "test"})'
+            raise InvalidUsage(f"the marker trizone takes only paths and parameters, as in {example}")
+        if not isinstance(own, Mapping) or not all(isinstance(text, str) for pair in own.items() for text in pair):
+            raise InvalidUsage("the marker's seed_parameters must be a dict of strings")
+        parameters = {**own, **parameters}
+        if "seed" in marker.kwargs:
+            return Seed([_base(config) / path for path in paths], parameters)
+    configured = {}
+    for pair in config.getini("trizone_seed_parameters"):
+        name, equals, value = pair.partition("=")
+        if not (name and equals):
+            raise InvalidUsage(f"trizone_seed_parameters: expected NAME=VALUE, got {pair!r}")
+        configured[name] = value
+    return Seed([_base(config) / path for path in config.getini("trizone_seed")] or None, configured | parameters)
 
 
 def _base(config: pytest.Config) -> Path:

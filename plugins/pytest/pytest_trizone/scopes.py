@@ -8,11 +8,12 @@ Invariant: a test starts with its seed, and with the layers of the fixtures that
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from pathlib import Path
 from typing import Any
+
+from .options import Seed
 
 # The response to `capture`.
 Layer = Mapping[str, Any]
@@ -28,7 +29,7 @@ class WideFixture:
     # Whether it has requested trizone_cluster. pytest forgets that if it was done with getfixturevalue.
     requests_cluster: bool = False
     has_sent_requests: bool = False
-    seed: Sequence[Path] | None = None
+    seed: Seed = field(default_factory=Seed)
     # The plugin's environment variables that its set-up has changed.
     variables: set[str] = field(default_factory=set)
     # Why its changes could not be captured.

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
-from pathlib import Path
 from typing import Any, Final
 
 from .addresses import NOWHERE, Addresses
@@ -19,7 +18,7 @@ from .cluster import Cluster
 from .control import Control
 from .environment import DEFAULT_SESSION
 from .errors import InvalidUsage, TrizoneError
-from .options import Options
+from .options import Options, Seed
 from .running import RunningCluster
 from .scopes import Layer
 from .server import OwnCluster
@@ -82,15 +81,16 @@ class SharedCluster:
     def call(self, method: str, **arguments: object) -> dict[str, Any]:
         return self.take_turn().control.call(method, **arguments)
 
-    def reset(self, seed: Sequence[Path] | None, layers: Sequence[Layer] = ()) -> None:
-        """Without `seed`, the cluster loads the one that it was started with."""
+    def reset(self, seed: Seed, layers: Sequence[Layer] = ()) -> None:
         __tracebackhide__ = True
         if self._is_broken:
             self.close()
         is_replaceable = self._connection is not None and not self.options.connect
         source = (self._connection or self.take_turn()).source
-        files = None if seed is None else source.seed(seed)
+        files = None if seed.paths is None else source.seed(seed.paths)
         reset = partial(self.call, "reset", seed=files, region=self.options.region)
+        if seed.parameters:
+            reset = partial(reset, seed_parameters=seed.parameters)
         try:
             # An older cluster rejects the argument `layers`.
             with suppress(InvalidUsage) if layers else nullcontext():
