@@ -43,6 +43,7 @@ METHODS: Final = (
 )
 # Between two repairs.
 FAULTS_MAX: Final = 10_000
+_IN_PLUGINS: Final = " (trizone_seed_parameters in pytest, seedParameters in JavaScript, seed_parameters over HTTP)"
 _SEVERAL_CLUSTERS: Final = "list the regions in trizone_regions or --regions"
 
 RegionName = Annotated[str, StringConstraints(pattern=r"^[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?$")]
@@ -141,7 +142,8 @@ class Controller:
             loaded = seeds.seed_in(source)
         except CommandError as error:
             text = re.sub(rf"{re.escape(str(uploads))}/\w+/\d+/", "", str(error))
-            raise CommandError(text, hint=error.hint, exit_code=error.exit_code) from error
+            hint = error.hint + (_IN_PLUGINS if "--seed-parameter" in error.hint else "")
+            raise CommandError(text, hint=hint, exit_code=error.exit_code) from error
         layered = self._captures.seed_with(loaded, region, layers or ())
         if self._needs_repair or self._targets:
             self.repair()
