@@ -51,7 +51,8 @@ def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
     A variable in a file's path matches any text. A file maps to true if it is named without one.
     """
     found: dict[Path, bool] = {}
-    pending, seen = [service], set()
+    seen: set[str] = set()
+    pending = [service]
     while pending and len(found) <= FILES_MAX:
         with suppress(CommandError):
             text = _text_of(pending.pop())
