@@ -27,6 +27,8 @@ class Command(NamedTuple):
     summary: str
     # Options end at the first argument, because the rest of the line belongs to another program.
     wraps_program: bool = False
+    # The command finds a running fork server in `context.obj`.
+    starts_cluster: bool = False
 
     def load(self) -> Any:
         """Import the command and build its parser."""
@@ -64,6 +66,10 @@ class LazyGroup(TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if command := self._unloaded.pop(args[0], None):
+            if command.starts_cluster and not ctx.resilient_parsing and "--help" not in args:
+                with interrupts.ending_at_once():
+                    from local.forking.early import early_fork_server
+                ctx.obj = ctx.with_resource(early_fork_server())
             loaded = command.load()
             _hide_flag_values(loaded, ctx)
             self.add_command(loaded)

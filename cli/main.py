@@ -24,12 +24,19 @@ COMMANDS = {
             "cli.run:run",
             "Run a command against a temporary cluster, and delete the cluster afterwards.",
             wraps_program=True,
+            starts_cluster=True,
         ),
-        Command("up", "cli.up:up", "Start a cluster, or its stopped processes, and supervise it until Ctrl-C."),
+        Command(
+            "up",
+            "cli.up:up",
+            "Start a cluster, or its stopped processes, and supervise it until Ctrl-C.",
+            starts_cluster=True,
+        ),
         Command(
             "test-cluster",
             "cli.owned_cluster:owned_cluster",
             "Run a temporary cluster for a test library, until standard input is closed.",
+            starts_cluster=True,
         ),
         Command("down", "cli.up:down", "Stop a cluster, or all regions in a data directory."),
         Command(

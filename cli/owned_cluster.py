@@ -9,6 +9,8 @@ import sys
 import threading
 from contextlib import ExitStack, suppress
 
+import typer
+
 from cli.start_options import (
     AccountOption,
     DurabilityOption,
@@ -28,6 +30,7 @@ from local.temporary.cluster import temporary_cluster
 
 
 def owned_cluster(
+    context: typer.Context,
     config: TemporaryConfigOption = None,
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
@@ -55,7 +58,7 @@ def owned_cluster(
     )
     with ExitStack() as stack:
         try:
-            cluster = stack.enter_context(temporary_cluster(options, log, "test-cluster"))
+            cluster = stack.enter_context(temporary_cluster(options, log, "test-cluster", context.obj))
             folder = cluster.folder
             listener = stack.enter_context(listen(folder, FREE_PORT))
         except (CommandError, OSError) as error:

@@ -33,6 +33,7 @@ from runtime.logs import LossyFile
 
 
 def run(
+    context: typer.Context,
     command: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The command and its arguments.")],
     seed: SeedOption = None,
     seed_parameter: SeedParameterOption = None,
@@ -77,7 +78,7 @@ def run(
     # Taken first, because libraries may add variables of their own.
     inherited = dict(os.environ)
     with (
-        temporary_cluster(options, _only_warnings, "run") as cluster,
+        temporary_cluster(options, _only_warnings, "run", context.obj) as cluster,
         control_process(cluster.folder, listen(cluster.folder, control_port)),
     ):
         settings = cluster.folder.first_cluster().settings()

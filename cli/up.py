@@ -118,7 +118,7 @@ def up(
         hint = "only a cluster for tests has a control API"
         raise CommandError("--control-port requires --temporary", hint=hint, exit_code=EXIT_USAGE)
     with (
-        _temporary(context, options) if temporary else _lasting(ClusterFolder(data), options) as cluster,
+        _temporary(context, options) if temporary else _lasting(context, ClusterFolder(data), options) as cluster,
         _controlled(cluster.folder, control_port, detach=detach) if temporary else nullcontext(),
         _compiling(cluster.folder, options),
     ):
@@ -141,10 +141,10 @@ def _temporary(context: typer.Context, options: StartOptions) -> AbstractContext
             hint="omit --data; TMPDIR selects where that directory is created",
             exit_code=EXIT_USAGE,
         )
-    return temporary_cluster(options, say)
+    return temporary_cluster(options, say, forks=context.obj)
 
 
-def _lasting(folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[Running]:
+def _lasting(context: typer.Context, folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[Running]:
     if options.partitions or options.durability:
         raise CommandError(
             "--partitions and --durability require --temporary",
@@ -154,7 +154,7 @@ def _lasting(folder: ClusterFolder, options: StartOptions) -> AbstractContextMan
     plan = plan_for(folder, options)
     if plan.source is not None and not plan.source.exists():
         say(f"{plan.source} not found; using built-in settings (`{TRIZONE} init` writes them to a file you can edit)")
-    return running(folder, plan, options, say)
+    return running(folder, plan, options, say, context.obj)
 
 
 def _supervise(cluster: Running, *, detach: bool) -> None:

@@ -23,6 +23,8 @@ def tune_allocator_for_tls() -> None:
 def begin_start_up() -> None:
     """Collect rarely until `end_start_up`. Imports leave little garbage, so looking for it only slows the start."""
     gc.set_threshold(200_000)
+    # A command that forks while it is importing has paused the collector.
+    gc.enable()
 
 
 def end_start_up(thresholds: tuple[int, int, int]) -> None:

@@ -92,7 +92,8 @@ class ForkServer:
 
     def close(self) -> None:
         """End the server, and with it the processes that were started with `die_with_parent`."""
-        if not FORK_IS_SAFE:
+        # After the first call, the pid may belong to another process.
+        if not FORK_IS_SAFE or self._requests.fileno() < 0:
             return
         self._requests.close()
         with contextlib.suppress(ProcessLookupError, ChildProcessError):

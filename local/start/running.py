@@ -44,13 +44,16 @@ class Running:
 
 
 @contextmanager
-def running(root: ClusterFolder, plan: Plan, options: StartOptions, say: Say) -> Iterator[Running]:
+def running(
+    root: ClusterFolder, plan: Plan, options: StartOptions, say: Say, forks: ForkServer | None = None
+) -> Iterator[Running]:
     """Start what is missing and load the seed. Call it from the main thread. Raises CommandError or InterruptedByUser.
 
     Unless `options.detach` is set, the processes end with the block, or with this process if it is killed.
+    `forks` is a fork server that has already been started. It is closed with the block.
     """
     with ExitStack() as stack:
-        forks = stack.enter_context(ForkServer())
+        forks = stack.enter_context(forks or ForkServer())
         forks.preload("node")
         use_account(next(iter(plan.wanted.values())).account_id)
         seed = _read_seed(options, next(iter(plan.wanted)))

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from local.errors import CommandError
 from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.forking.client import ForkServer
 from local.invocation import TRIZONE
 from local.start.options import StartOptions
 from local.start.plans import plan_for
@@ -22,10 +23,12 @@ from local.temporary.settings import for_tests
 
 
 @contextmanager
-def temporary_cluster(options: StartOptions, say: Say, subcommand: str = "up --temporary") -> Iterator[Running]:
+def temporary_cluster(
+    options: StartOptions, say: Say, subcommand: str = "up --temporary", forks: ForkServer | None = None
+) -> Iterator[Running]:
     """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises.
 
-    `subcommand` is what hints tell the user to run again.
+    `subcommand` is what hints tell the user to run again. `forks` is passed to `running`.
     """
     directory = directories.new_path()
     settings = read_settings(options.config or SHIPPED_CONFIG)
@@ -35,7 +38,7 @@ def temporary_cluster(options: StartOptions, say: Say, subcommand: str = "up --t
     plan = replace(plan, commands=replace(plan.commands, up=f"{TRIZONE} {subcommand}"))
     directories.remove_abandoned(directory.parent)
     try:
-        with janitor(directory), directories.create(directory), running(root, plan, options, say) as cluster:
+        with janitor(directory), directories.create(directory), running(root, plan, options, say, forks) as cluster:
             yield cluster
             if options.detach:
                 directories.detach(directory)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from runtime.garbage import begin_start_up
 
 pytestmark = pytest.mark.integration
 
@@ -31,7 +34,9 @@ def run_and_list_imports(line: str, environment: dict[str, str]) -> tuple[str, s
         pytest.param("--help", {}, "Print the version.", CLUSTER_CLIENT | {"pydantic"}, id="help"),
         pytest.param("stats", {}, "Did you mean 'status'", CLUSTER_CLIENT, id="typo"),
         pytest.param("", COMPLETION, "status\n", CLUSTER_CLIENT, id="completion"),
-        pytest.param("up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults"}, id="up"),
+        pytest.param(
+            "up --help", {}, "Example: trizone up", {"cli.inspection", "cli.faults", "local.forking.early"}, id="up"
+        ),
         pytest.param("status --help", {}, "Example: trizone status", {"cli.inspection", "cli.faults"}, id="status"),
     ],
 )
@@ -49,3 +54,14 @@ def test_the_garbage_collector_is_enabled_when_a_command_runs() -> None:
     program = "import gc, trizone_server.__main__ as m\ntry: m.main()\nfinally: print(gc.isenabled())"
     printed = subprocess.check_output([sys.executable, "-P", "-c", program, "version", "--json"], text=True)
     assert printed.splitlines()[-1] == "True"
+
+
+def test_a_server_that_is_forked_during_the_imports_collects_garbage() -> None:
+    thresholds = gc.get_threshold()
+    gc.disable()
+    try:
+        begin_start_up()
+        assert gc.isenabled()
+    finally:
+        gc.set_threshold(*thresholds)
+        gc.enable()

@@ -14,9 +14,11 @@ import psutil
 import pytest
 from in_process_cli import run_trizone
 
+from local.forking.server import TITLE
 from local.harness.clients import client_of
 from local.harness.waiting import wait_until
 from local.processes import identify
+from runtime.system.processes import FORK_IS_SAFE
 
 pytestmark = pytest.mark.cluster
 
@@ -93,6 +95,11 @@ def create_table(client, **more):
 def test_a_command_gets_a_cluster_and_signals_and_its_status_is_passed_on(sandbox):
     with listen(sandbox) as run:
         seen = json.loads(run.stdout.readline())
+        # The fork server starts before the command is imported, and so before the janitor. There is no second one.
+        children = sorted(psutil.Process(run.pid).children(), key=psutil.Process.create_time)
+        titles = [" ".join(child.cmdline()).strip() for child in children]
+        helpers = [title for title in titles if title in (TITLE, "trizone janitor")]
+        assert helpers == [TITLE, "trizone janitor"] or not FORK_IS_SAFE
         client = client_of(seen["AWS_ENDPOINT_URL"], retries=True)
         stream = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
         table = create_table(client, StreamSpecification=stream, SSESpecification={"Enabled": True})

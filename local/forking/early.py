@@ -1,0 +1,23 @@
+"""Starts the fork server before a command is imported, so that both import their own code at the same time.
+
+What this module imports is needed by the command and by the servers. It is imported once, before the fork.
+"""
+
+from __future__ import annotations
+
+import encodings.idna  # noqa: F401
+
+import access.accounts  # noqa: F401
+import topology.catalog  # noqa: F401
+import wire.channels  # noqa: F401
+from local.forking.client import ForkServer
+from topology.settings import ClusterSettings
+
+
+def early_fork_server() -> ForkServer:
+    """A fork server that has begun to import the code of nodes."""
+    # Every process would otherwise build this validator for itself.
+    ClusterSettings.model_rebuild()
+    forks = ForkServer()
+    forks.preload("node")
+    return forks
