@@ -112,7 +112,7 @@ def test_workers_share_no_table_and_moto_still_serves_s3(tmp_path: Path) -> None
 
 def test_set_up_of_every_scope_reaches_the_cluster_and_is_restored_for_each_test(tmp_path: Path) -> None:
     output, strays = run_wide_project(tmp_path)
-    assert "17 passed, 2 errors" in output, output
+    assert "18 passed, 2 errors" in output, output
     assert "what resources did for each test: a reset cannot restore the KMS key" in output
     assert ", the backup first" in output
     assert "what fault did for each test: a fault cannot outlast a test" in output

@@ -16,6 +16,7 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError, EndpointConnectionError
 from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options
+from pytest_trizone.options import Seed
 from pytest_trizone.shared import SharedCluster
 
 from local.harness.waiting import wait_until
@@ -50,7 +51,10 @@ def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) 
             assert cluster.endpoint == cluster.endpoint_for(WEST) != cluster.endpoint_for(EAST)
             assert os.environ["AWS_ENDPOINT_URL_DYNAMODB"] == cluster.endpoint
             west = boto3.resource("dynamodb").Table("orders")
+            shared.call("watch", is_reset=True)
             add_replica(cluster, EAST)
+            cluster.resource_for(EAST).create_table(**ORDERS | {"TableName": "eastern"}).put_item(Item={"id": "a"})
+            layer = shared.call("capture")
             config = Config(retries={"total_max_attempts": 1})
             east = boto3.resource("dynamodb", region_name=EAST, config=config).Table("orders")
             with pytest.raises(TrizoneError, match="region 'eu-west-1' not found"):
@@ -77,6 +81,10 @@ def test_a_region_is_reached_by_its_name_and_can_be_cut_or_lost(tmp_path: Path) 
         with as_a_test(shared) as later:
             assert later.data_directory == cluster.data_directory
             assert [later.client_for(region=one).list_tables()["TableNames"] for one in later.regions] == [[], []]
+            shared.reset(Seed([seed]), [layer])
+            assert later.client_for(region=EAST).list_tables()["TableNames"] == ["eastern", "orders"]
+            assert later.client.list_tables()["TableNames"] == ["orders"]
+            assert later.resource_for(EAST).Table("eastern").scan(ConsistentRead=True)["Count"] == 1
 
 
 @pytest.fixture(scope="module")
@@ -91,7 +99,9 @@ def test_an_early_client_and_faults_work_on_a_secure_cluster_with_dax(secure: Sh
         assert cluster.endpoint.startswith("https://")
         assert os.environ["TRIZONE_DAX_ENDPOINT"].startswith("daxs://")
         assert "Keys" in cluster.client_for("kms").list_keys()
+        secure.call("watch", is_reset=True)
         orders = early.create_table(**ORDERS)
+        secure.reset(Seed([]), [secure.call("capture")])
         with cluster.kill_leader():
             increment(orders)
         with cluster.stale_reads():

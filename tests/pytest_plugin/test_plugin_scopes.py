@@ -23,7 +23,7 @@ EAST = "us-east-1"
 
 
 def set_up(scopes: Scopes, name: str, *, changes: bool = True) -> WideFixture:
-    fixture = WideFixture(name, is_redirected=True)
+    fixture = WideFixture(name, None, is_redirected=True)
     scopes.fixtures.append(fixture)
     scopes.add_layer(fixture, {"id": name, "layer": [name] * changes})
     return fixture

@@ -18,6 +18,7 @@ import pytest
 
 from .lifecycle import Lifecycle
 from .options import read_options, seed_of
+from .scopes import WideFixture
 
 FIXTURE: Final = "trizone_cluster"
 _PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_module|tearDownModule)\b")
@@ -47,16 +48,17 @@ class Hooks:
         def get_active_fixturedef(request: pytest.FixtureRequest, argname: str) -> Any:
             __tracebackhide__ = True
             is_wide_request = argname == FIXTURE and request.scope != "function"
-            if is_wide_request or argname in self._requesters():
+            definition = look_up(request, "_trizone_lasting_cluster" if is_wide_request else argname)
+            if is_wide_request or any(one.definition is definition for one in self._requesters()):
                 self.lifecycle.use_cluster()
-            return look_up(request, "_trizone_lasting_cluster" if is_wide_request else argname)
+            return definition
 
         patch = pytest.MonkeyPatch()
         patch.setattr(pytest.FixtureRequest, "_get_active_fixturedef", get_active_fixturedef)
         self._config.add_cleanup(patch.undo)
 
-    def _requesters(self) -> list[str]:
-        return [one.name for one in self.lifecycle.scopes.fixtures if one.requests_cluster]
+    def _requesters(self) -> list[WideFixture]:
+        return [one for one in self.lifecycle.scopes.fixtures if one.requests_cluster]
 
     def _uses_cluster(self, item: pytest.Item) -> bool:
         if not hasattr(item, "_fixtureinfo"):
@@ -65,7 +67,7 @@ class Hooks:
             return True
         # A project may have a fixture of its own with this name.
         is_requested = any(_package_of(one) == __package__ for one in _definitions(item, FIXTURE))
-        return is_requested or any(_definitions(item, name) for name in self._requesters())
+        return is_requested or any(one.definition in _definitions(item, one.name) for one in self._requesters())
 
     @cached_property
     def _wanted(self) -> dict[object, set[object]]:
@@ -83,7 +85,7 @@ class Hooks:
         """`owner` is the object whose `addfinalizer` the fixture calls. That may be long after its set-up."""
         add, is_session = owner.addfinalizer, node is self._session
         with self.lifecycle.setting_up(
-            name, is_wanted=lambda: definition in self._wanted.get(node, ()), is_session=is_session
+            name, definition, is_wanted=lambda: definition in self._wanted.get(node, ()), is_session=is_session
         ) as fixture:
             add(partial(self.lifecycle.end_scope, fixture))
             owner.addfinalizer = lambda finalizer: add(partial(self.lifecycle.tear_down, fixture, finalizer))

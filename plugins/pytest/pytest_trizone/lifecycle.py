@@ -117,6 +117,8 @@ class Lifecycle:
 
     def end_test(self) -> None:
         self._test, self._failure = _Test(), None
+        # A timeout or Ctrl-C may have ended a wait for the cluster.
+        self._running, self._setting_up = [], []
         self._point()
         self._end_turn()
 
@@ -128,9 +130,11 @@ class Lifecycle:
     # --- Wide fixtures
 
     @contextmanager
-    def setting_up(self, name: str, *, is_wanted: Callable[[], bool], is_session: bool) -> Iterator[WideFixture]:
+    def setting_up(
+        self, name: str, definition: object, *, is_wanted: Callable[[], bool], is_session: bool
+    ) -> Iterator[WideFixture]:
         """`is_wanted` says whether a later test that uses the cluster also uses this set-up."""
-        fixture = WideFixture(name, self._test.uses_cluster or (is_wanted() and self._has_options()))
+        fixture = WideFixture(name, definition, self._test.uses_cluster or (is_wanted() and self._has_options()))
         self._lift()
         if self._setting_up:
             self._capture(self._setting_up[-1])

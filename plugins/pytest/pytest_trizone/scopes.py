@@ -24,6 +24,8 @@ class WideFixture:
     """One set-up of a wide fixture, until it has been torn down."""
 
     name: str
+    # pytest's FixtureDef, or None for the setup_module of a package.
+    definition: object
     # Whether its set-up and tear-down reach the cluster.
     is_redirected: bool
     # Whether it has requested trizone_cluster. pytest forgets that if it was done with getfixturevalue.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import Any, Final
@@ -92,11 +92,7 @@ class SharedCluster:
         if seed.parameters:
             reset = partial(reset, seed_parameters=seed.parameters)
         try:
-            # An older cluster rejects the argument `layers`.
-            with suppress(InvalidUsage) if layers else nullcontext():
-                reset(**{"layers": [layer["id"] for layer in layers]} if layers else {})
-                return
-            reset(layers=[layer["layer"] for layer in layers])
+            _reset_with(reset, layers)
         except TrizoneError as error:
             if isinstance(error, InvalidUsage) or not is_replaceable:
                 raise
@@ -175,3 +171,15 @@ class SharedCluster:
             self._clients.close()
             connection.control.close()
             connection.source.close()
+
+
+def _reset_with(reset: Callable[..., object], layers: Sequence[Layer]) -> None:
+    __tracebackhide__ = True
+    if not layers:
+        # An older cluster rejects the argument.
+        reset()
+        return
+    try:
+        reset(layers=[layer["id"] for layer in layers])
+    except InvalidUsage:
+        reset(layers=[layer["layer"] for layer in layers])

@@ -1,5 +1,7 @@
 """Scopes that overlap, parameters, other seeds, and requests that pytest does not see in advance."""
 
+import os
+
 import pytest
 from wide_tables import CLIENT, contents, create, delete, put
 
@@ -58,6 +60,14 @@ def test_a_request_in_the_middle_of_a_test(orders, request):
 
 def test_a_fixture_that_once_requested_the_cluster(late):
     assert own(contents()) == {"orders": "o", "late": "l"}
+
+
+class TestAnotherFixtureOfThatName:
+    @pytest.fixture
+    def late(self): ...
+
+    def test_it(self, late):
+        assert "TRIZONE_CONTROL_URL" not in os.environ
 
 
 def test_a_later_request_for_a_fixture_that_is_set_up(request):
