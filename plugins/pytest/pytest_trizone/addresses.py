@@ -42,8 +42,9 @@ class Addresses:
 
     def changes_to(self, current: Mapping[str, str]) -> dict[str, str | None]:
         """`environment`, plus what keeps a proxy in `current` away from the cluster."""
-        changes, host = dict(self.environment), urlsplit(self.endpoints_of(self.region)[0]).hostname
-        if any(name.lower() in ("http_proxy", "https_proxy", "all_proxy") for name in current):
+        changes = dict(self.environment)
+        if not {"http_proxy", "https_proxy", "all_proxy"}.isdisjoint(map(str.lower, current)):
+            host = urlsplit(self.endpoints_of(self.region)[0]).hostname
             for name, other in (("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")):
                 direct = current.get(name) or current.get(other)
                 is_listed = direct == "*" or host in (direct or "").split(",")

@@ -17,7 +17,7 @@ from typing import Any, Final
 import pytest
 
 from .lifecycle import Lifecycle
-from .options import read_options, seed_of
+from .options import Seed, read_options, seed_of
 from .scopes import WideFixture
 
 FIXTURE: Final = "trizone_cluster"
@@ -118,10 +118,16 @@ class Hooks:
         """Runs after pytest has evaluated the skip markers, and before it sets up the fixtures."""
         __tracebackhide__ = True
         self._session = item.session
-        self.lifecycle.begin_test(
-            lambda: seed_of(item.config, item.iter_markers("trizone")),
-            partial(item.add_report_section, "hint", "trizone"),
-        )
+
+        def find_seed() -> Seed:
+            return seed_of(item.config, item.iter_markers("trizone"))
+
+        def note_region(hint: str) -> None:
+            # A suite that has neither a seed nor the fixture can use any region.
+            if FIXTURE in getattr(item, "fixturenames", ()) or not self._is_autouse or find_seed().paths:
+                item.add_report_section("hint", "trizone", hint)
+
+        self.lifecycle.begin_test(find_seed, note_region)
         if self._uses_cluster(item):
             self.lifecycle.use_cluster()
 
