@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
@@ -75,6 +76,17 @@ def _relative(name: str) -> PurePosixPath:
     if relative.is_absolute() or ".." in relative.parts or not relative.parts or "\0" in name:
         raise _refusal(f"the seed's file name {name!r} must be a relative path without ..", "")
     return relative
+
+
+def as_sent(message: str, directory: Path) -> str:
+    """The message with the names that the client gave its files, without the directory of the uploads."""
+    return re.sub(rf"{re.escape(str(directory.absolute()))}/\w+/\d+/", "", message)
+
+
+def report(seed: Seed, directory: Path) -> dict[str, list[str]]:
+    """The response of `reset`."""
+    warnings = [as_sent(warning, directory) for warning in seed.warnings]
+    return {"warnings": warnings, "unset_variables": list(seed.unset_variables)}
 
 
 def keep_only(paths: Sequence[Path], directory: Path) -> None:

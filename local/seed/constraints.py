@@ -11,6 +11,9 @@ from typing import Final
 from local.seed.nodes import Node
 
 _NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)")
+# With a repeated group, the time of a match can grow exponentially with the length of the value.
+_REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
+_BACKTRACKED_MAX: Final = 16
 _HINT: Final = "pass another value with --seed-parameter"
 
 
@@ -22,7 +25,8 @@ def check_value(value: str, parameter: Node, expanded: Callable[[Node], Node]) -
     allowed = expanded(parameter["AllowedValues"])
     if (choices := [expanded(one).text() for one in allowed.elements()]) and value not in choices:
         raise allowed.refuse(f"expected one of {', '.join(choices)}, got {value!r}", _HINT)
-    if (pattern := expanded(parameter["AllowedPattern"])).value is not None:
+    pattern = expanded(parameter["AllowedPattern"])
+    if pattern.value is not None and (len(value) <= _BACKTRACKED_MAX or not _REPEATED_GROUP.search(pattern.text())):
         # Java's patterns that Python does not understand are not checked.
         with suppress(re.error, OverflowError, RecursionError, Warning), warnings.catch_warnings(action="error"):
             if not re.fullmatch(pattern.text(), value):

@@ -36,7 +36,7 @@ _COMPRESSED: Final = (".gz", ".zst")
 _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 _YAML_ENDINGS: Final = (".yaml", ".yml")
 _CSV_ENDINGS: Final = (".csv", ".tsv")
-_ENDINGS: Final = (*_JSON_ENDINGS, *_YAML_ENDINGS, *_CSV_ENDINGS, ".template", ".tf")
+_ENDINGS: Final = (*_JSON_ENDINGS, *_YAML_ENDINGS, *_CSV_ENDINGS, ".template")
 SCRIPT_ENDINGS: Final = (".js", ".cjs", ".mjs", ".ts")
 _SCRIPT_HINT: Final = "use the output of `serverless print` or `cdk synth`"
 _EXPORT_MANIFEST: Final = re.compile(r"manifest-(?:summary|files)\.json")
@@ -79,13 +79,15 @@ def find_files(paths: Sequence[Path]) -> list[SeedFile]:
         with _explained(str(path)):
             files = list(islice(_files_in(path), FILES_MAX + 1)) if path.is_dir() else [SeedFile(path)]
         if not files:
-            raise refusal(str(path), f"the directory has no files that end in {', '.join(_ENDINGS)}")
+            raise refusal(str(path), f"the directory has no files that end in {', '.join(_ENDINGS)}, .tf")
         for file in files:
             with _explained(str(file)):
                 file.path.stat()
                 if not file.path.is_file():
                     raise refusal(str(file), "not a regular file", "save the seed to a file; it is read more than once")
-            found.setdefault(file.path.resolve(), file)
+            # A Terraform file that is named is read even if the others in its directory are not.
+            if file.path.resolve() not in found or (file.path.suffix == ".tf" and not file.directories):
+                found[file.path.resolve()] = file
         if len(found) > FILES_MAX:
             raise refusal(str(path), f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
     return list(found.values())
@@ -103,8 +105,10 @@ def _files_in(root: Path) -> Iterator[SeedFile]:
             names = [name for name in names if name.endswith(".template.json")]
         directories = (*reversed(Path(directory).relative_to(root).parts), root.resolve().name)
         for name in sorted(names):
-            if _ending(Path(name)) in _ENDINGS and not name.startswith(".") and not _EXPORT_MANIFEST.fullmatch(name):
-                yield SeedFile(Path(directory, name), directories)
+            path = Path(directory, name)
+            is_known = _ending(path) in _ENDINGS or (path.suffix == ".tf" and path.is_file())
+            if is_known and not name.startswith(".") and not _EXPORT_MANIFEST.fullmatch(name):
+                yield SeedFile(path, directories)
 
 
 def _ending(path: Path) -> str:
@@ -149,7 +153,7 @@ def syntax_of(file: SeedFile) -> Syntax:
     text, ending = head[mark_bytes:].decode(encoding, "replace"), _ending(file.path)
     if len(head) < _HEAD_BYTES and not text.strip():
         return Syntax.EMPTY
-    if ending in SCRIPT_ENDINGS:
+    if ending in SCRIPT_ENDINGS and not (_JSON_START.match(text) or _YAML_START.match(text)):
         raise refusal(str(file), "the file is a script, and a seed never runs code", _SCRIPT_HINT)
     if ending in _CSV_ENDINGS:
         return Syntax.CSV

@@ -35,10 +35,12 @@ class Inputs:
         """`upload` is the directory of a seed that a client has sent, which must not see the rest of this machine."""
         self.used_region = ""
         self.used_variables: dict[str, str] = {}
+        self.unset_variables: set[str] = set()
         self.used_files: dict[Path, tuple[int, int] | None] = {}
         self.warnings: dict[str, None] = {}
         # The absolute paths of the files that were read as part of another file.
         self.included_files: set[Path] = set()
+        self.is_upload = upload is not None
         self._region = region
         self._parameters = parameters
         self._environment = {} if upload else environment
@@ -61,7 +63,9 @@ class Inputs:
 
     def variable(self, name: str) -> str | None:
         """The value of an environment variable. An upload has none."""
-        if (value := self._environment.get(name)) is not None:
+        if (value := self._environment.get(name)) is None:
+            self.unset_variables.add(name)
+        else:
             self.used_variables[name] = value
         return value
 

@@ -14,7 +14,7 @@ from dynamo.arns import own_account
 from local.errors import CommandError
 from local.seed.constraints import check_value
 from local.seed.inputs import Inputs, parameter_hint
-from local.seed.nodes import Node
+from local.seed.nodes import Node, recast
 from runtime.spelling import did_you_mean
 
 # As in `sam local`.
@@ -40,8 +40,7 @@ class Unresolved(CommandError):
 
 def unresolved(node: Node, reason: str, hint: str = "use a literal value, or a parameter") -> Unresolved:
     """The error for a value that is not known here."""
-    error = node.refuse(reason, hint)
-    return Unresolved(str(error), hint=error.hint, exit_code=error.exit_code)
+    return recast(node.refuse(reason, hint), Unresolved)
 
 
 def function_of(node: Node) -> str:
@@ -88,6 +87,7 @@ class Evaluator:
         # Set once the default stack name has been used, which may be why a lookup fails.
         self._stack_hint = ""
         self._conditions: dict[str, bool] = {}
+        self._sections: dict[str, dict[str, Node]] = {}
         self._effort = Effort()
         inputs.declare((_STACK_PARAMETER, *self._names("Parameters")))
         self._functions: dict[str, Callable[[Node], Any]] = {
@@ -108,12 +108,13 @@ class Evaluator:
                 break
         return found
 
-    def _names(self, section: str) -> list[str]:
-        names: list[str] = []
-        for part in self._parts:
-            with suppress(CommandError):
-                names += self.expanded(part[section]).members()
-        return names
+    def _names(self, section: str) -> dict[str, Node]:
+        if section not in self._sections:
+            self._sections[section] = {}
+            for part in self._parts:
+                with suppress(CommandError):
+                    self._sections[section] |= self.expanded(part[section]).members()
+        return self._sections[section]
 
     def shallow(self, node: Node) -> Node:
         """The result of the function that the node calls, if any. Its members and elements are not evaluated."""

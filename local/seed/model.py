@@ -49,8 +49,13 @@ class Seed:
     paths: tuple[Path, ...] = ()
     # The value of AWS::Region, if a template used it. The files must be read again for another region.
     region: str = ""
+    # The other arguments with which the files were read.
+    parameters: dict[str, str] = field(default_factory=dict)
+    upload: Path | None = None
     # The environment variables that the tables depend on.
     variables: dict[str, str] = field(default_factory=dict)
+    # The environment variables that the tables would depend on if they were set.
+    unset_variables: tuple[str, ...] = ()
     # The files and directories that the seed's files refer to, with their versions (local.seed.inputs).
     references: dict[Path, tuple[int, int] | None] = field(default_factory=dict)
     # What was left out.

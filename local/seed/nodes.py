@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from local.errors import EXIT_USAGE, CommandError
 from runtime.texts import printable
@@ -23,6 +23,7 @@ _REPLACEMENT: Final = "\ufffd"
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
 _EMPTY_LAST_DOCUMENT: Final = re.compile(r"^---\s*\Z", re.MULTILINE)
 _JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
+_Error = TypeVar("_Error", bound=CommandError)
 
 # Whether a record's flaws matter only in the values that are used.
 Tolerates = Callable[[dict[str, Any]], bool]
@@ -32,6 +33,25 @@ def refusal(where: str, reason: str, hint: str = "") -> CommandError:
     """The error for a seed that cannot be used. `where` is a file, usually with `:line`."""
     hint = hint or "fix the seed, then run the command again"
     return CommandError(printable(f"{where}: {excerpt(reason)}"), hint=hint, exit_code=EXIT_USAGE)
+
+
+def recast(error: CommandError, kind: type[_Error]) -> _Error:
+    """The same error as an instance of another class."""
+    return kind(str(error), hint=error.hint, exit_code=error.exit_code)
+
+
+def strings_in(value: Any) -> set[str]:
+    """The keys and strings at any depth. Unlike `str(value)`, it does not copy a string for each of its aliases."""
+    found, pending = set(), [value]
+    while pending:
+        one = pending.pop()
+        if isinstance(one, str):
+            found.add(one)
+        elif isinstance(one, dict):
+            pending += [*one, *one.values()]
+        elif isinstance(one, list | tuple | Flawed):
+            pending += one.values if isinstance(one, Flawed) else one
+    return found
 
 
 class Number(str):

@@ -6,6 +6,7 @@ Tables are read first and items second, so the order of the files does not matte
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import partial
@@ -15,12 +16,23 @@ from typing import Any, Final
 from local.credentials import DEFAULT_REGION
 from local.errors import CommandError
 from local.seed.definitions import Definition, is_table, read_table
-from local.seed.files import SeedFile, Syntax, find_files, json_records, opened, refusal_of, syntax_of, yaml_records
+from local.seed.files import (
+    YAML_BYTES_MAX,
+    SeedFile,
+    Syntax,
+    find_files,
+    json_records,
+    opened,
+    refusal_of,
+    syntax_of,
+    yaml_document,
+    yaml_records,
+)
 from local.seed.inputs import Inputs
 from local.seed.items import Budget, TableItems
 from local.seed.model import Seed
 from local.seed.nodes import Node, refusal
-from local.seed.references import is_service_file, scan_service
+from local.seed.references import mentions_service, scan_service
 from local.seed.remembered import Source, environment_region
 from local.seed.serverless import is_service, read_service
 from local.seed.templates import is_template, read_template
@@ -34,8 +46,8 @@ _DEFINITIONS: Final = (
     "a CreateTable request, a CloudFormation or SAM template, a serverless.yml, a Terraform file, "
     "or a NoSQL Workbench model"
 )
-_TERRAFORM_ENDINGS: Final = (".tf", ".tf.json")
-_VARIABLES_ENDINGS: Final = (".tfvars", ".tfvars.json")
+_TERRAFORM_ENDINGS: Final = (".tf", ".tf.json", ".tfvars", ".tfvars.json")
+_TERRAFORM_TABLE: Final = re.compile(rb'resource\s+"?aws_dynamodb_table\b|\bmodule\s+"')
 _SCAN_MEMBERS: Final = {"Items", "Count", "ScannedCount", "LastEvaluatedKey", "NextToken"}
 _RESPONSE_MEMBERS: Final = {"ConsumedCapacity", "ResponseMetadata", "$metadata"}
 _WRITE_REQUESTS: Final = ({"PutRequest"}, {"DeleteRequest"})
@@ -57,21 +69,28 @@ def read_seed(
     inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
     reader = _SeedReader(inputs, budget or Budget())
     others, doubtful = reader.read_services(find_files(paths))
-    others, beside_modules = reader.read_terraform(others)
-    files = {file: syntax_of(file) for file in others}
-    item_files = [file for file, syntax in files.items() if not reader.read_tables(file, syntax)]
-    doubtful += reader.choose_item_files(beside_modules)
-    files |= (named := {file: syntax_of(file) for file in doubtful if reader.named_table(file)})
-    item_files += named
-    reader.choose_default_table(item_files)
-    for file in item_files:
-        reader.read_items(file, files[file])
+    terraform = [file for file in others if file.path.name.endswith(_TERRAFORM_ENDINGS)]
+    others = [file for file in others if file not in terraform]
+    # The directory of a Terraform module also has files that are no part of the seed, such as policies.
+    homes = {file.path.parent for file in terraform if file.directories and file.path.suffix == ".tf"}
+    beside = [file for file in others if _is_below(file, homes) and not _has_tables(file)]
+    item_files = [file for file in others if file not in beside and not reader.read_tables(file)]
+    item_files += reader.read_terraform(terraform, others, beside)
+    reader.read_item_files(item_files + [file for file in doubtful if reader.named_table(file)])
     if paths and not reader.tables:
         raise refusal(str(paths[0]), "; ".join(["the seed defines no table", *inputs.warnings]), f"add {_DEFINITIONS}")
     inputs.check_parameters()
-    tables = tuple(table.table() for table in reader.tables.values())
-    absolute = tuple(path.absolute() for path in paths)
-    return Seed(tables, absolute, inputs.used_region, inputs.used_variables, inputs.used_files, tuple(inputs.warnings))
+    return Seed(
+        tuple(table.table() for table in reader.tables.values()),
+        tuple(path.absolute() for path in paths),
+        region=inputs.used_region,
+        parameters=dict(parameters or {}),
+        upload=upload,
+        variables=inputs.used_variables,
+        unset_variables=tuple(sorted(inputs.unset_variables)),
+        references=inputs.used_files,
+        warnings=tuple(inputs.warnings),
+    )
 
 
 def read_source(source: Source) -> Seed:
@@ -85,6 +104,7 @@ class _SeedReader:
         self.tables: dict[str, TableItems] = {}
         self._inputs = inputs
         self._budget = budget
+        self._services: list[SeedFile] = []
         self._default: TableItems | None = None
 
     def read_services(self, files: Sequence[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
@@ -93,7 +113,7 @@ class _SeedReader:
         The second list has the JSON files that merely match a path with a variable. They may hold items after all.
         """
         mentioned: dict[Path, bool] = {}
-        services = [file for file in files if is_service_file(file.path)]
+        services = self._services = [file for file in files if _is_service_file(file)]
         for file in services:
             mentioned |= scan_service(file.path, self._inputs)
         for file in services:
@@ -106,38 +126,55 @@ class _SeedReader:
         doubtful = [file for file in sorted(helpers) if file.path.suffix == ".json" and not mentioned[_absolute(file)]]
         return [file for file in others if file not in helpers], doubtful
 
-    def read_terraform(self, files: list[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
-        """Add the tables of Terraform modules, and return the other files.
-
-        The second list has the files in a module's directory that define no table, such as policies.
-        """
-        others = [file for file in files if not file.path.name.endswith(_TERRAFORM_ENDINGS + _VARIABLES_ENDINGS)]
-        own = [file for file in files if file.path.name.endswith(_TERRAFORM_ENDINGS)]
-        own += [file for file in files if file.path.name.endswith(_VARIABLES_ENDINGS) and not file.directories]
-        if not own:
-            return others, []
-        from local.seed.terraform.resources import read_terraform
-
-        definitions = read_terraform(own, self._inputs, TABLES_MAX)
-        for definition in definitions:
-            self._add_table(definition)
-        homes = {file.path.parent for file in own if file.directories and definitions}
-        others = [file for file in others if not file.directories or _absolute(file) not in self._inputs.included_files]
-        beside = [one for one in others if one.directories and homes & {*one.path.parents} and not _has_tables(one)]
-        return [file for file in others if file not in beside], beside
-
-    def choose_item_files(self, files: list[SeedFile]) -> list[SeedFile]:
-        """Those that have the name of a table. The user is told about the others."""
+    def read_terraform(self, files: list[SeedFile], others: list[SeedFile], beside: list[SeedFile]) -> list[SeedFile]:
+        """Add the tables of Terraform modules. Returns the item files among those `beside` them."""
+        files = [file for file in files if not (file.directories and ".tfvars" in file.path.name)]
+        # A directory that is a valid seed without its Terraform files is read without them.
+        if files and self.tables and self._accepts(beside):
+            complete = {_given_path(file) for file in (*others, *self._services) if file.directories}
+            skipped = [file for file in files if file.directories and _given_path(file) in complete]
+            files = [file for file in files if file not in skipped]
+            for file in filter(_may_define_tables, skipped):
+                self._inputs.warn(
+                    f"{file}: skipped, because other files define the tables; to read it, name it as a seed"
+                )
+            if skipped:
+                self._read_modules(files)
+                return beside
+        if not self._read_modules(files):
+            return beside
+        beside = [file for file in beside if _absolute(file) not in self._inputs.included_files]
         named = [
-            one for one in files if one.path.suffix not in (".yaml", ".yml") and self.named_table(SeedFile(one.path))
+            one for one in beside if one.path.suffix not in (".yaml", ".yml") and self.named_table(SeedFile(one.path))
         ]
-        if skipped := [str(file) for file in files if file not in named]:
-            more = f" and {len(skipped) - 3} more" if len(skipped) > 3 else ""
-            self._inputs.warn(f"skipped {', '.join(skipped[:3])}{more}: not an item file with the name of a table")
+        if rest := [str(file) for file in beside if file not in named]:
+            more = f" and {len(rest) - 3} more" if len(rest) > 3 else ""
+            self._inputs.warn(f"skipped {', '.join(rest[:3])}{more}: not an item file with the name of a table")
         return named
 
-    def read_tables(self, file: SeedFile, syntax: Syntax) -> bool:
+    def _read_modules(self, files: list[SeedFile]) -> bool:
+        """Returns whether they have tables."""
+        if not files:
+            return False
+        from local.seed.terraform.resources import read_terraform
+
+        definitions = read_terraform(files, self._inputs, TABLES_MAX)
+        for definition in definitions:
+            self._add_table(definition)
+        return bool(definitions)
+
+    def _accepts(self, files: list[SeedFile]) -> bool:
+        """Whether each file is named after one of the tables so far, or holds valid items for them."""
+        trial = _SeedReader(self._inputs, Budget())
+        trial.tables = {name: TableItems(table.definition, trial._budget) for name, table in self.tables.items()}
+        with suppress(CommandError):
+            trial.read_item_files([file for file in files if not self.named_table(file)])
+            return True
+        return False
+
+    def read_tables(self, file: SeedFile) -> bool:
         """Add the tables of a file. Returns false if it is a file of items instead."""
+        syntax = syntax_of(file)
         if syntax is Syntax.YAML:
             self._add_tables(file, yaml_records(file, _is_lazy))
             return True
@@ -182,13 +219,16 @@ class _SeedReader:
         for item in definition.items:
             self.tables[name].add_json(item)
 
-    def choose_default_table(self, item_files: Sequence[SeedFile]) -> None:
-        """An only table takes files of any name, unless one has its name: then the others are for a missing table."""
-        if len(self.tables) == 1 and not any(map(self.named_table, item_files)):
+    def read_item_files(self, files: Sequence[SeedFile]) -> None:
+        """Add the items of these files to their tables."""
+        # An only table takes files of any name, unless one has its name: then the others are for a missing table.
+        if len(self.tables) == 1 and not any(map(self.named_table, files)):
             (self._default,) = self.tables.values()
+        for file in files:
+            self._read_items(file)
 
-    def read_items(self, file: SeedFile, syntax: Syntax) -> None:
-        """Add the items of a file to their tables."""
+    def _read_items(self, file: SeedFile) -> None:
+        syntax = syntax_of(file)
         if syntax is Syntax.EMPTY:
             # The export of an empty table is an empty file.
             if self.named_table(file) is None:
@@ -251,6 +291,30 @@ class _SeedReader:
             if name and similar:
                 return self.tables[similar[0]]
         return None
+
+
+def _is_service_file(file: SeedFile) -> bool:
+    if not mentions_service(file.path):
+        return False
+    with suppress(CommandError):
+        members = yaml_document(file, _is_lazy).value
+        return isinstance(members, dict) and is_service(members) and not is_template(members)
+    # The error is reported when the service is read.
+    return file.path.name.startswith("serverless.y")
+
+
+def _may_define_tables(file: SeedFile) -> bool:
+    with opened(file) as content:
+        return _TERRAFORM_TABLE.search(content.read(YAML_BYTES_MAX)) is not None
+
+
+def _given_path(file: SeedFile) -> Path:
+    """The directory that contributed a file to the seed."""
+    return file.path.parents[len(file.directories) - 1]
+
+
+def _is_below(file: SeedFile, directories: set[Path]) -> bool:
+    return bool(file.directories) and not directories.isdisjoint(file.path.parents)
 
 
 def _has_tables(file: SeedFile) -> bool:

@@ -15,13 +15,13 @@ from local.errors import CommandError
 from local.seed.files import FILES_MAX, SCRIPT_ENDINGS, YAML_BYTES_MAX, SeedFile, opened, yaml_document
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Unresolved, unresolved
-from local.seed.nodes import Node
+from local.seed.nodes import Node, recast
 from local.seed.templates import mentions_table
 from runtime.texts import encoding_of
 
 _DATA_ENDINGS: Final = (".yml", ".yaml", ".json")
 _SERVICE: Final = re.compile(r"""^service\s*:|"service"\s*:""", re.MULTILINE)
-_FILE: Final = re.compile(r"\bfile\(([^()\n]+)\)")
+_FILE: Final = re.compile(r"\bfile\(([^()\n]{1,1000})\)")
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _PARAMETER: Final = re.compile(r"\b(?:opt|env|param):\s*([\w.-]+)")
 _ASSIGNMENT: Final = re.compile(r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*=[ \t]*(?:"(.*?)"|'(.*?)'|([^#\r\n]*))""", re.M)
@@ -38,11 +38,10 @@ def _text_of(path: Path) -> str:
     return data[mark_bytes:].decode(encoding, "replace")
 
 
-def is_service_file(path: Path) -> bool:
-    """Whether a file looks like the configuration of a service. It is not parsed. Raises CommandError."""
-    return (path.suffix.lower() in (".yml", ".yaml") or path.name.lower() == "serverless.json") and bool(
-        _SERVICE.search(_text_of(path))
-    )
+def mentions_service(path: Path) -> bool:
+    """Whether a file may be the configuration of a service. It is not parsed. Raises CommandError."""
+    has_fitting_name = path.suffix.lower() in (".yml", ".yaml") or path.name.lower() == "serverless.json"
+    return has_fitting_name and bool(_SERVICE.search(_text_of(path)))
 
 
 def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
@@ -99,6 +98,8 @@ class ReferencedFiles:
             error = unresolved(node, f"{name} is a script, and a seed never runs code", "use a YAML or JSON file")
             raise self._classified(error, name)
         if not self.exists(name):
+            if self._inputs.is_upload:
+                self._inputs.warn(f"{node.where}: the file {name} was not uploaded, so it is treated as missing")
             return node.holding(None)
         if path not in self._documents:
             self._inputs.included_files.add(Path(os.path.abspath(path)))
@@ -113,7 +114,7 @@ class ReferencedFiles:
     def _classified(self, error: CommandError, name: str) -> CommandError:
         if not self.exists(name) or mentions_table(_text_of(self._path(name))):
             return error
-        return WithoutTables(str(error), hint=error.hint, exit_code=error.exit_code)
+        return recast(error, WithoutTables)
 
     def dotenv(self, name: str) -> dict[str, str]:
         """The variables of a .env file; none if it does not exist."""

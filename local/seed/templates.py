@@ -13,7 +13,7 @@ from local.seed.definitions import Definition, check_names, define, region_name
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Evaluator, Unresolved
 from local.seed.model import Replicas
-from local.seed.nodes import Node
+from local.seed.nodes import Node, strings_in
 
 # Properties that have the same form in CreateTable.
 _COMMON: Final = ("AttributeDefinitions", "KeySchema", "BillingMode", "LocalSecondaryIndexes", "WarmThroughput")
@@ -54,7 +54,7 @@ def is_template(record: dict[str, Any]) -> bool:
 
 def mentions_table(value: Any) -> bool:
     """Whether a value that cannot be evaluated may define a table."""
-    return bool(_TABLE_WORDS.search(str(value)))
+    return any(map(_TABLE_WORDS.search, strings_in(value)))
 
 
 def read_template(template: Node, inputs: Inputs) -> Iterator[Definition]:

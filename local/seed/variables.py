@@ -13,8 +13,8 @@ from typing import Final
 
 from dynamo.arns import own_account
 from local.seed.inputs import Inputs, parameter_hint
-from local.seed.intrinsics import TEXT_CHARACTERS_MAX, Effort, joined, unresolved
-from local.seed.nodes import Node
+from local.seed.intrinsics import TEXT_CHARACTERS_MAX, Effort, Unresolved, joined, unresolved
+from local.seed.nodes import Node, strings_in
 from local.seed.references import ReferencedFiles
 
 DEFAULT_STAGE: Final = "dev"
@@ -28,10 +28,12 @@ _SOURCE: Final = re.compile(r"([\w.-]+)(?:\((.*?)\))?\s*(?::(.*))?", re.DOTALL)
 class Variables:
     """The variables of one service. Every method raises CommandError."""
 
-    def __init__(self, service: Node, inputs: Inputs) -> None:
+    def __init__(self, service: Node, inputs: Inputs, *, reads_dotenv: bool = True) -> None:
         self._service = service
         self._inputs = inputs
         self._files = ReferencedFiles(Path(service.file).parent, inputs)
+        has_plugin = "serverless-dotenv-plugin" in strings_in(service["plugins"].value)
+        self._uses_dotenv = reads_dotenv and (has_plugin or service["useDotenv"].value in ("true", "True", True))
         self._effort = Effort()
         self._values: dict[tuple[object, ...], Node] = {}
 
@@ -120,8 +122,7 @@ class Variables:
         if given is not None or source == "opt":
             return node.holding(given)
         if source == "env":
-            value = self._inputs.variable(address)
-            return node.holding(self._dotenv.get(address) if value is None else value)
+            return node.holding(self._environment(node, address))
         if source == "param":
             return self._stage_parameter(address)
         raise unresolved(node, f"cannot resolve ${{{variable}}} without deploying", parameter_hint(variable))
@@ -142,15 +143,20 @@ class Variables:
                     return value
         return value
 
+    def _environment(self, node: Node, name: str) -> str | None:
+        if (value := self._inputs.variable(name)) is not None or not self._uses_dotenv:
+            return value
+        if self._inputs.is_upload:
+            self._inputs.warn(f"{node.where}: .env files are not uploaded; if one sets {name}, give it as a parameter")
+        return self._dotenv.get(name)
+
     @cached_property
     def _dotenv(self) -> dict[str, str]:
-        plugins = str(self._service["plugins"].value)
-        if self._service["useDotenv"].value not in ("true", True) and "serverless-dotenv-plugin" not in plugins:
-            return {}
-        # The stage may itself come from these files, so a variable in provider.stage is not expanded.
-        provider = self._service["provider"].value
-        written = provider.get("stage") if isinstance(provider, dict) else None
-        stage = self._inputs.parameter("stage") or (written if written and "${" not in str(written) else DEFAULT_STAGE)
+        try:
+            # The stage selects the file, so it is determined without the file.
+            stage = Variables(self._service, self._inputs, reads_dotenv=False)._stage()
+        except Unresolved:
+            stage = DEFAULT_STAGE
         return self._files.dotenv(".env") | self._files.dotenv(f".env.{stage}")
 
 

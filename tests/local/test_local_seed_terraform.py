@@ -58,6 +58,7 @@ EXPRESSIONS = {
     r'"\"\\n\u00e9\U0001F600\n"': '"\\né😀\n',
     '"a  ${~ "b" ~}  c"': "abc",
     '"${[1]}"': [1],
+    '[1e3, "1e3", "${2e-1}-3e4"]': [1000, "1e3", "0.2-3e4"],
     "<<-END\n    a ${1}\n      b\\n\n  END": "a 1\n  b\\n\n",
     "true ? 1 : true ? 2 : 3": 1,
     "(true ? false : true) ? 1 : 2": 2,
@@ -238,6 +239,7 @@ def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
         "network/main.tf": 'resource "aws_vpc" "this" {}',
         "broken.tf": "resource {{{",
         "terraform.tfvars": "}",
+        "chart/values.yaml": "service: {port: 80}",
         "policy.json": '{"Version": "2012-10-17"}',
         "ci/build.yml": "a: [",
         "unused/main.tf": table("var.missing"),
@@ -246,10 +248,48 @@ def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
         " AttributeDefinitions: [{AttributeName: a, AttributeType: S}]}",
     }
     seed = seed_of(tmp_path, files)
-    assert [(one.name, len(one.records)) for one in seed.tables] == [("orders", 1), ("more", 0)]
+    assert [(one.name, len(one.records)) for one in seed.tables] == [("more", 0), ("orders", 1)]
     warnings = "\n".join(seed.warnings)
     for skipped in ("broken.tf:1", "acme/dynamodb-alarms/aws", "unused: skipped", "policy.json", "build.yml"):
         assert skipped in warnings
+
+
+TEMPLATE = "Resources: {orders: {Type: 'AWS::Serverless::SimpleTable'}}"
+
+
+@pytest.mark.parametrize(
+    ("main", "warnings"), [(table(), 1), (table("var.missing"), 1), ('resource "aws_vpc" "a" {}', 0), ("{{{", 0)]
+)
+def test_a_directory_that_is_a_seed_without_terraform_is_read_without_it(tmp_path: Path, main: str, warnings: int):
+    for at, (name, *paths) in enumerate([("seed/t.yaml", "seed"), ("t.yaml", "seed", "t.yaml")]):
+        files = {name: TEMPLATE, "seed/main.tf": main, "seed/old.tf.gz": "", "seed/any.json": '{"id": "a"}'}
+        seed = seed_of(tmp_path / str(at), files, *paths)
+        assert [(one.name, len(one.records)) for one in seed.tables] == [("orders", 1)]
+        assert ["main.tf: skipped" in one for one in seed.warnings] == [True] * warnings
+
+
+def test_terraform_can_be_combined_with_a_template(tmp_path: Path) -> None:
+    files = {"t.yaml": TEMPLATE, "infra/main.tf": table('"more"')}
+    assert names_of(tmp_path, files, "infra", "t.yaml") == ["orders", "more"]
+    assert names_of(tmp_path, {}, ".", "infra/main.tf") == ["orders", "more"]
+
+
+def test_the_environment_overrides_only_defaults(tmp_path: Path) -> None:
+    main = table('"${var.a[0]}-${var.b}-${var.c}"') + 'variable "a" { type = list(string) }\nvariable "b" {}\n'
+    seed_of(tmp_path, {"main.tf": main + 'variable "c" { default = "c" }', "terraform.tfvars": 'b = "file"'}, a="[1]")
+    seed = read_seed([tmp_path], environment={"TF_VAR_a": '["set"]', "TF_VAR_b": "unused"})
+    assert seed.tables[0].name == "set-file-c"
+    assert (seed.variables, seed.unset_variables) == ({"TF_VAR_a": '["set"]'}, ("TF_VAR_c",))
+
+
+def test_a_replica_that_is_a_resource_causes_a_warning(tmp_path: Path) -> None:
+    (warning,) = seed_of(tmp_path, {"main.tf": 'resource "aws_dynamodb_table_replica" "a" {}\n' + table()}).warnings
+    assert "main.tf:1: aws_dynamodb_table_replica.a was skipped" in warning
+
+
+def test_an_override_that_cannot_be_read_is_not_ignored(tmp_path: Path) -> None:
+    files = {"main.tf": table(), "override.tf": table("= 1")}
+    assert refusal_of(tmp_path, files, "main.tf").startswith("override.tf:2: invalid Terraform syntax")
 
 
 def test_called_modules_get_their_arguments(tmp_path: Path) -> None:
@@ -321,7 +361,7 @@ REFUSALS = {
     },
     "main.tf:3: invalid Terraform syntax": {"main.tf": table(more="ttl = = 1")},
     "main.tf:3: name is already set on line 2": {"main.tf": table(more='name = "again"')},
-    "main.tf:2: local.a refers to itself": {"main.tf": table("local.a") + "locals {\na = local.b\nb = local.a\n}"},
+    "main.tf:13: local.a refers to itself": {"main.tf": table("local.a") + "locals {\na = local.b\nb = local.a\n}"},
     "main.tf:2: lower([]): expected a string, got a list": {"main.tf": table("lower([])")},
     "main.tf:2: the function uuid is not supported": {"main.tf": table("uuid()")},
     "is outside the directories": {"main.tf": table('file("../name")'), "../name": "orders"},

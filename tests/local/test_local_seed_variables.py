@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
+import warnings
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from pytest_trizone.errors import InvalidUsage
+from pytest_trizone.seed_reports import SeedReports
 from pytest_trizone.uploads import uploads_of
 
 from local.control import seeds
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
+from local.seed.nodes import strings_in
 from local.seed.reading import read_seed, read_source
 from local.seed.remembered import Source, parse_parameters, remember_seed, remembered_source
 
@@ -287,3 +291,39 @@ def test_an_upload_cannot_read_the_servers_files_even_when_it_is_remembered(tmp_
         remember_seed(ClusterFolder(tmp_path), source)
         assert read_source(remembered_source(ClusterFolder(tmp_path))).tables[0].name == "hidden"
         assert read_source(replace(source, upload=None)).tables[0].name == "secret"
+
+
+def test_the_plugin_reports_what_an_upload_lacks(tmp_path, monkeypatch):
+    text = service("${env:SEED_TEST_NAME, file(name.txt), 'fallback'}")["serverless.yml"] + "useDotenv: true"
+    seed = uploaded(write(tmp_path, {"serverless.yml": text, "name.txt": "unsent"}), tmp_path / "uploads")
+    response, reports = seeds.report(seed, tmp_path / "uploads"), SeedReports()
+    with warnings.catch_warnings(record=True, action="error") as shown:
+        reports.check(response, is_own_seed=True)
+        monkeypatch.setenv("SEED_TEST_NAME", "set")
+        reports.check(response, is_own_seed=False)
+    assert [str(one.message).partition(" not uploaded")[0] for one in shown] == [
+        "serverless.yml:6: .env files are",
+        "serverless.yml:6: the file name.txt was",
+    ]
+    with pytest.raises(InvalidUsage, match="add SEED_TEST_NAME=VALUE to trizone_seed_parameters"):
+        reports.check(response, is_own_seed=True)
+
+
+def test_a_stage_with_a_variable_selects_the_dotenv_file(tmp_path):
+    text = service("${env:NAME}")["serverless.yml"].replace("name: aws", "stage: '${opt:stage, \"own\"}'")
+    files = {"serverless.yml": text + "useDotenv: true", ".env.own": "NAME=own", ".env.dev": "NAME=dev"}
+    assert names_in(write(tmp_path, files)) == ["own"]
+
+
+def test_files_that_only_resemble_a_service_or_a_script_are_read_as_what_they_are(tmp_path):
+    files = template("serverless", "Metadata: {\"service\": 'file(serverless.json)'}")
+    write(tmp_path, files | {"serverless.json": '{"id": "a", "service": "mail"}'})
+    assert len(read_seed([tmp_path]).tables[0].records) == 1
+    assert names_in(write(tmp_path, {"t.js": files["t.yaml"]})) == ["serverless"]
+
+
+def test_aliases_and_patterns_do_not_multiply_the_work(tmp_path):
+    assert strings_in({"a": [["b" * 1_000_000] * 100] * 100}) == {"a", "b" * 1_000_000}
+    path = write(tmp_path, template("!Ref P", "Parameters: {P: {Type: String, AllowedPattern: '([a-z]+-?)*'}}"))
+    assert "does not match" in refusal_of(path, "P=ab_")
+    assert names_in(path, f"P={'a' * 60}_") == ["a" * 60 + "_"]

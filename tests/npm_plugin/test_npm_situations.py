@@ -156,6 +156,21 @@ def test_without_a_seed_a_running_cluster_loads_its_own(project: Project, secure
     assert "1 passed" in project.run("jest", *arguments, **connecting(secure))
 
 
+def test_what_an_upload_lacks_is_reported(project: Project, secure: dict[str, str]) -> None:
+    (project.path / "serverless.yml").write_text(
+        "service: a\nuseDotenv: true\nresources:\n Resources:\n  T:\n   Type: AWS::Serverless::SimpleTable\n"
+        "   Properties:\n    TableName: ${env:SEED_TEST_NAME, 'fallback'}"
+    )
+    options: dict[str, object] = {"seed": "serverless.yml"}
+    given = options | {"seedParameters": {"SEED_TEST_NAME": "given"}}
+    refused, accepted = errors_of(project, [options, given], SEED_TEST_NAME="set", **connecting(secure))
+    assert "add SEED_TEST_NAME to the option seedParameters" in refused
+    assert accepted == "accepted"
+    code = """console.warn = console.log;
+        for (const _ of [1, 2]) require("./node_modules/trizone-test/lib/seed.js").checkReport({warnings: ["a"]}, [])"""
+    assert project.evaluate(code).strip() == "trizone: a"
+
+
 def test_both_plugins_upload_the_same_referenced_files(project: Project) -> None:
     files = {
         "api/serverless.yml": "service: a\ncustom: ${file(../config/${opt:stage, 'dev'}.yml)}\nkey: ${file(key.pem)}",

@@ -13,14 +13,19 @@ from typing import Any, Final
 from local.errors import CommandError
 from local.seed.files import FILES_MAX, SeedFile, opened
 from local.seed.inputs import Inputs
-from local.seed.nodes import refusal
+from local.seed.nodes import recast, refusal
 from local.seed.terraform.syntax import Block, Part, Unknown, parse
 from local.seed.terraform.values import decoded
 from runtime.texts import NotText, decode
 
 FILE_BYTES_MAX: Final = 1 << 20
-_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.tf")
+_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.tf(?:\.json)?")
 _VARIABLE_FILE: Final = re.compile(r"(?:terraform|.*\.auto)\.tfvars(?:\.json)?")
+
+
+def is_override(path: Path) -> bool:
+    """Whether a file changes the blocks of the other files."""
+    return bool(_OVERRIDE.fullmatch(path.name))
 
 
 def read_bytes(path: Path, inputs: Inputs) -> bytes:
@@ -61,22 +66,22 @@ class Directory:
         files = {*named, *(path / name for name in self._names if name.endswith((".tf", ".tf.json")))}
         if len(files) > FILES_MAX:
             raise refusal(str(path), f"a module can have at most {FILES_MAX} files")
-        for file in sorted(files, key=lambda file: (bool(_OVERRIDE.fullmatch(file.name)), file in named, file)):
+        for file in sorted(files, key=lambda file: (is_override(file), file in named, file)):
             data = b""
             try:
                 data = read_bytes(file, inputs)
                 if file.suffix == ".json":
                     raise refusal(f"{file}:1", "Terraform's JSON syntax is not supported in a seed")
                 for block in parse(text_of(data, file), str(file)).blocks:
-                    self._add(block, is_override=bool(_OVERRIDE.fullmatch(file.name)))
+                    self._add(block, overrides=is_override(file))
             except CommandError as error:
                 self.broken[file] = data, error
 
-    def _add(self, block: Block, *, is_override: bool) -> None:
+    def _add(self, block: Block, *, overrides: bool) -> None:
         words = (*block.words, block.literal("alias")) if block.words[0] == "provider" else block.words
         if words == ("locals",):
             self.locals |= block.arguments
-        elif is_override and (base := self.by_words.get(words)):
+        elif overrides and (base := self.by_words.get(words)):
             replaced = {inner.words[-1] for inner in block.blocks}
             base.arguments.update(block.arguments)
             base.blocks[:] = [inner for inner in base.blocks if inner.words[-1] not in replaced] + block.blocks
@@ -88,7 +93,7 @@ class Directory:
         """Raises Unknown if a file that cannot be parsed may define this name."""
         for data, error in self.broken.values():
             if name.encode() in data:
-                raise as_unknown(error)
+                raise recast(error, Unknown)
 
     def variable_files(self) -> list[Path]:
         """The files that Terraform loads by itself, in ascending precedence."""
@@ -101,11 +106,6 @@ class Directory:
             manifest = json.loads(read_bytes(self.path / ".terraform/modules/modules.json", self._inputs))
             return {one["Key"]: self.path / one["Dir"] for one in manifest["Modules"]}
         return {}
-
-
-def as_unknown(error: CommandError) -> Unknown:
-    """The same error, for a value that may not be needed."""
-    return Unknown(str(error), hint=error.hint, exit_code=error.exit_code)
 
 
 class VariableFile:
@@ -128,5 +128,5 @@ class VariableFile:
     def sets(self, name: str) -> bool:
         """Raises Unknown if the file cannot be parsed and may set the variable."""
         if self._error and name.encode() in self._data:
-            raise as_unknown(self._error)
+            raise recast(self._error, Unknown)
         return name in self.values

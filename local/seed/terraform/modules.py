@@ -16,8 +16,9 @@ from typing import Any, Final
 from dynamo.arns import own_account, table_arn
 from local.errors import CommandError
 from local.seed.inputs import Inputs, parameter_hint
+from local.seed.nodes import recast
 from local.seed.terraform import values
-from local.seed.terraform.directories import Directory, VariableFile, as_unknown, read_bytes, text_of
+from local.seed.terraform.directories import Directory, VariableFile, read_bytes, text_of
 from local.seed.terraform.expressions import Evaluator, Scope, Steps, located
 from local.seed.terraform.syntax import Block, Invalid, Part, Unknown, parse
 from local.seed.terraform.values import Lazy, known
@@ -26,6 +27,7 @@ from runtime.spelling import did_you_mean
 MODULE_DEPTH_MAX: Final = 20
 TABLE: Final = "aws_dynamodb_table"
 TABLE_MODULE: Final = "terraform-aws-modules/dynamodb-table/aws"
+_IN_PROGRESS: Final = object()
 
 
 @dataclass(frozen=True)
@@ -61,12 +63,14 @@ class Module:
     def once(self, name: str, place: Part, compute: Callable[[], Any]) -> Any:
         """The remembered result. Its errors are not those of the expression that uses it, so `try` cannot hide them."""
         if name not in self._results:
-            self._results[name] = place.error(Unknown, f"{name} refers to itself")
+            self._results[name] = _IN_PROGRESS
             try:
                 with located(place, name):
                     self._results[name] = compute()
             except (Unknown, Invalid) as error:
-                self._results[name] = as_unknown(error)
+                self._results[name] = recast(error, Unknown)
+        if self._results[name] is _IN_PROGRESS:
+            raise place.error(Unknown, f"{name} refers to itself")
         return known(self._results[name])
 
     def _name(self, name: str, place: Part) -> Any:
@@ -106,21 +110,23 @@ class Module:
             return self.evaluator.converted(given[0], declared["type"])
 
     def _given(self, name: str, block: Block | None) -> list[Any]:
-        """The value that the caller, a parameter or a file gives a variable, if any."""
+        """The value that the caller, a parameter, a file or the environment gives a variable, if any."""
         if self._call:
             return [self._call.argument(name)] if name in self._call.block.arguments else []
-        if (text := self.root.inputs.parameter(name)) is not None:
-            is_text = not block or block.literal("type") in ("", "string", "number", "bool")
-            return [text if is_text else self.parameter_value(name, text)]
-        for file in reversed(self.root.variable_files):
-            if file.sets(name):
-                value = file.values[name]
-                return [self.evaluator.value(value, {}) if isinstance(value, Part) else value]
-        return []
+        if (text := self.root.inputs.parameter(name)) is None:
+            for file in reversed(self.root.variable_files):
+                if file.sets(name):
+                    value = file.values[name]
+                    return [self.evaluator.value(value, {}) if isinstance(value, Part) else value]
+        origin = f"TF_VAR_{name}" if text is None else f"--seed-parameter {name}"
+        if text is None and (text := self.root.inputs.variable(origin)) is None:
+            return []
+        is_text = not block or block.literal("type") in ("", "string", "number", "bool")
+        return [text if is_text else self.parsed(text, origin)]
 
-    def parameter_value(self, name: str, text: str) -> Any:
-        """The value of a parameter that is written in HCL."""
-        return self.evaluator.value(parse(f"value = {text}", f"--seed-parameter {name}").arguments["value"], {})
+    def parsed(self, text: str, origin: str) -> Any:
+        """The value of a parameter or environment variable that is written in HCL."""
+        return self.evaluator.value(parse(f"value = {text}", origin).arguments["value"], {})
 
     def _reference(self, words: tuple[str, ...], name: str, place: Part) -> Any:
         if (block := self.directory.by_words.get((*words, name))) is None:
@@ -227,7 +233,7 @@ class Instance:
     def _attribute(self, name: str, place: Part) -> Any:
         address, inputs, kind = f"{self.address}.{name}", self.module.root.inputs, self.block.words[:2]
         if (text := inputs.parameter(address)) is not None:
-            return self.module.parameter_value(address, text) if text.startswith(("{", "[")) else text
+            return self.module.parsed(text, f"--seed-parameter {address}") if text.startswith(("{", "[")) else text
         if self.called:
             if output := self.called.directory.by_words.get(("output", name)):
                 return Instance(self.called, output, {}).argument("value")

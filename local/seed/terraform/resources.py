@@ -18,7 +18,7 @@ from local.seed.files import SeedFile
 from local.seed.inputs import Inputs
 from local.seed.nodes import Node, Number, refusal
 from local.seed.terraform import values
-from local.seed.terraform.directories import Directory, VariableFile
+from local.seed.terraform.directories import Directory, VariableFile, is_override
 from local.seed.terraform.expressions import Scope, Steps, located
 from local.seed.terraform.modules import TABLE, TABLE_MODULE, Instance, Module, Root, local_source
 from local.seed.terraform.syntax import Block, Invalid, Part, Unknown
@@ -26,6 +26,12 @@ from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
 from topology.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
+# Resources that add to a table, and the blocks of the table that do the same.
+_SEPARATE_PARTS: Final = {
+    "aws_dynamodb_global_secondary_index": "global_secondary_index",
+    "aws_dynamodb_global_table": "replica",
+    "aws_dynamodb_table_replica": "replica",
+}
 _TABLE_SOURCE: Final = re.compile(r"dynamo(?:db)?(?:[-_]tables?)?(?![\w-])", re.IGNORECASE)
 _TABLE_BLOCK: Final = re.compile(rb'aws_dynamodb_table["\s]')
 
@@ -52,7 +58,7 @@ def read_terraform(files: Sequence[SeedFile], inputs: Inputs, tables_max: int) -
         around = list(own[0].path.parents)[: len(own[0].directories)]
         if any(path in by_directory for path in around[1:]):
             if any(block.words[:2] == ("resource", TABLE) for block in directory.blocks):
-                inputs.warn(f"{directory.path}: skipped, because no module calls it; add it with --seed")
+                inputs.warn(f"{directory.path}: skipped, because no module calls it; to read it, name it as a seed")
             continue
         for file in own:
             if file.path in directory.broken and not file.directories:
@@ -84,7 +90,7 @@ class _Finder:
     def add(self, module: Module, files: set[str] | None = None) -> None:
         """Add the tables and items of a module, or only of some of its files."""
         for path, (data, error) in module.directory.broken.items():
-            if files is None or str(path) in files:
+            if files is None or str(path) in files or is_override(path):
                 if _TABLE_BLOCK.search(data):
                     raise error
                 self._inputs.warn(f"{error}; the file was skipped")
@@ -99,6 +105,9 @@ class _Finder:
                     self._items += map(_item, module.instances(block).values())
                 except Unknown as error:
                     self._inputs.warn(f"{error}; {module.prefix}{'.'.join(block.words[1:])} was skipped")
+            elif block.words[0] == "resource" and (part := _SEPARATE_PARTS.get("".join(block.words[1:2]))):
+                place, address = f"{block.part.file}:{block.part.line}", ".".join(block.words[1:])
+                self._inputs.warn(f"{place}: {address} was skipped; a seed reads only a table's own {part} blocks")
             elif block.words[0] == "module":
                 self._add_call(module, block)
 

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import count
 from typing import Final, TypeVar
 
 import tree_sitter
 import tree_sitter_hcl
 
 from local.errors import CommandError
-from local.seed.nodes import refusal
+from local.seed.nodes import recast, refusal
 
 _LANGUAGE: Final = tree_sitter.Language(tree_sitter_hcl.language())
 _BLOCK_DEPTH_MAX: Final = 30
+_BEFORE_EXPONENT: Final = re.compile(rb"(?<![\w.])[0-9]++(?=[eE][-+]?[0-9])")
 _Error = TypeVar("_Error", bound=CommandError)
 
 
@@ -59,8 +62,7 @@ class Part:
 
     def error(self, kind: type[_Error], reason: str, hint: str = "") -> _Error:
         """An error at this place."""
-        error = refusal(f"{self.file}:{self.line}", reason, hint)
-        return kind(str(error), hint=error.hint, exit_code=error.exit_code)
+        return recast(refusal(f"{self.file}:{self.line}", reason, hint), kind)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,10 @@ class Block:
 def parse(text: str, file: str) -> Block:
     """The content of a file. Raises Unknown for a syntax error."""
     source = text.replace("\r\n", "\n").replace("\r", "\n").encode(errors="replace") + b"\n"
-    root = part = Part(tree_sitter.Parser(_LANGUAGE).parse(source).root_node, file, source)
+    if (tree := _tree(source)).has_error and _BEFORE_EXPONENT.search(source):
+        source = _with_fractions(source)
+        tree = _tree(source)
+    root = part = Part(tree, file, source)
     if not root.node.has_error and not root.each("object"):
         return _block(root, 0)
     while inner := [one for one in part.parts if one.node.has_error]:
@@ -89,6 +94,22 @@ def parse(text: str, file: str) -> Block:
     part = next((one for one in part.parts if one.kind not in ("body", "block", "attribute")), part)
     line = source.split(b"\n")[part.line - 1].decode().strip()[:60]
     raise part.error(Unknown, f"invalid Terraform syntax in or after {line!r}", "run `terraform validate` for details")
+
+
+def _tree(source: bytes) -> tree_sitter.Node:
+    return tree_sitter.Parser(_LANGUAGE).parse(source).root_node
+
+
+def _with_fractions(source: bytes) -> bytes:
+    """The source with numbers such as 1e6, which the parser rejects, written as 1.0e6. Strings are unchanged."""
+    trial, shifts = _tree(_BEFORE_EXPONENT.sub(rb"\g<0>.0", source)), count(0, len(".0"))
+
+    def corrected(digits: re.Match[bytes]) -> bytes:
+        start = digits.start() + next(shifts)
+        node = trial.named_descendant_for_byte_range(start, start + 1)
+        return digits[0] + b".0" if node and node.type == "numeric_lit" else digits[0]
+
+    return _BEFORE_EXPONENT.sub(corrected, source)
 
 
 def _block(part: Part, depth: int) -> Block:

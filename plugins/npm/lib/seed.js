@@ -8,6 +8,7 @@ const ENDING = /\.(json|jsonl|ndjson|yaml|yml|csv|tsv|template|tf)(\.gz|\.zst)?$
 // Other files, such as private keys, are never sent.
 const REFERENCED = /\.(json|ya?ml|tf|tfvars|[cm]?js|ts)$/;
 const SERVICE = /^\ufeff?service\s*:|"service"\s*:/m;
+const FILE = /\bfile\(([^()\n]{1,1000})\)/g;
 const INNERMOST_VARIABLE = /\$\{[^{}]*\}/;
 const MODULE_FILES = ["*.tf", "*.tf.json", "terraform.tfvars*", "*.auto.tfvars*"];
 const FILES_MAX = 1000;
@@ -48,7 +49,7 @@ async function matches(pattern) {
 async function* references(file, content, service) {
   if (!service && !/\.(ya?ml|tf)$/.test(file) && path.basename(file) !== "serverless.json") return;
   const text = content.toString().replaceAll("${path.module}", ".");
-  const names = [...text.matchAll(/\bfile\(([^()\n]+)\)/g)].map((match) => match[1].trim().replace(/^['"]|['"]$/g, ""));
+  const names = [...text.matchAll(FILE)].map((match) => match[1].trim().replace(/^['"]|['"]$/g, ""));
   if (file.endsWith(".tf")) {
     const modules = [...text.matchAll(/\bsource\s*=\s*"(\.\.?\/[^"]*)"/g)];
     names.push(...MODULE_FILES, ...modules.map((match) => `${match[1]}/*.tf`));
@@ -107,4 +108,24 @@ async function readSeed(paths) {
   return seed;
 }
 
-module.exports = { readSeed };
+/** @type {Set<string>} */
+const shownWarnings = new Set();
+
+/**
+ * Shows each warning of a reset once. Throws if the tables differ from those that these environments would give.
+ * @param {{warnings?: string[], unset_variables?: string[]}} report @param {NodeJS.ProcessEnv[]} environments
+ */
+function checkReport({ warnings = [], unset_variables = [] }, environments) {
+  for (const warning of warnings.filter((one) => !shownWarnings.has(one))) {
+    shownWarnings.add(warning);
+    console.warn(`trizone: ${warning}`);
+  }
+  const name = unset_variables.find((one) => environments.some((env) => env[one] !== undefined));
+  if (name === undefined) return;
+  throw new TrizoneError(
+    `the seed depends on the environment variable ${name}, which is set here but not for the cluster`,
+    `add ${name.replace(/^TF_VAR_/, "")} to the option seedParameters`,
+  );
+}
+
+module.exports = { checkReport, readSeed };

@@ -4,7 +4,7 @@ const path = require("node:path");
 const { Control } = require("./control.js");
 const { TrizoneError } = require("./errors.js");
 const { forward, setEnvironment, trust } = require("./redirect.js");
-const { readSeed } = require("./seed.js");
+const { checkReport, readSeed } = require("./seed.js");
 
 /**
  * @typedef {object} Description
@@ -98,8 +98,9 @@ class Session {
     const paths = given === undefined ? undefined : [given].flat().map((file) => path.resolve(root, file));
     const seed = paths && connect ? await (other ? readSeed(paths) : (this.#upload ??= readSeed(paths))) : paths;
     const all = other ? parameters : (parameters ?? seedParameters) && { ...seedParameters, ...parameters };
-    await this.control.call("reset", { seed, seed_parameters: all, region: this.description.region });
+    const report = await this.control.call("reset", { seed, seed_parameters: all, region: this.description.region });
     this.hasFaults = false;
+    checkReport(report, paths ? this.#environments : []);
   }
 
   /**

@@ -12,6 +12,10 @@ class InvalidUsage(TrizoneError):
     """An argument, an option or a file is wrong, so trying again would not help."""
 
 
+class SeedWarning(UserWarning):
+    """A part of the seed was left out."""
+
+
 def error_of(status: int, response: Mapping[str, Any]) -> TrizoneError:
     """The exception for an error of the control API."""
     text = f"{response['error']}\nnext: {response['hint']}" if response.get("hint") else response["error"]

@@ -21,6 +21,7 @@ from .errors import InvalidUsage, TrizoneError
 from .options import Options, Seed
 from .running import RunningCluster
 from .scopes import Layer
+from .seed_reports import SeedReports
 from .server import OwnCluster
 
 KEYS_CACHED_MAX: Final = 256
@@ -45,6 +46,7 @@ class SharedCluster:
         self._addresses = NOWHERE
         self._turn: ExitStack | None = None
         self._is_broken = False
+        self._reports = SeedReports()
         # Starting again for each test would only repeat this error, slowly.
         self._invalid = ""
 
@@ -92,7 +94,7 @@ class SharedCluster:
         if seed.parameters:
             reset = partial(reset, seed_parameters=seed.parameters)
         try:
-            _reset_with(reset, layers)
+            self._reports.check(_reset_with(reset, layers), is_own_seed=files is not None)
         except TrizoneError as error:
             if isinstance(error, InvalidUsage) or not is_replaceable:
                 raise
@@ -173,13 +175,12 @@ class SharedCluster:
             connection.source.close()
 
 
-def _reset_with(reset: Callable[..., object], layers: Sequence[Layer]) -> None:
+def _reset_with(reset: Callable[..., dict[str, Any]], layers: Sequence[Layer]) -> dict[str, Any]:
     __tracebackhide__ = True
     if not layers:
         # An older cluster rejects the argument.
-        reset()
-        return
+        return reset()
     try:
-        reset(layers=[layer["id"] for layer in layers])
+        return reset(layers=[layer["id"] for layer in layers])
     except InvalidUsage:
-        reset(layers=[layer["layer"] for layer in layers])
+        return reset(layers=[layer["layer"] for layer in layers])

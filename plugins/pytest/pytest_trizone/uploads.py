@@ -22,7 +22,7 @@ _SEED_FILE: Final = re.compile(
 # Other files, such as private keys, are never sent.
 _REFERENCED_FILE: Final = re.compile(r".*\.(json|ya?ml|tf|tfvars|[cm]?js|ts)")
 _SERVICE: Final = re.compile(r"""^\ufeff?service\s*:|"service"\s*:""", re.MULTILINE)
-_FILE: Final = re.compile(r"\bfile\(([^()\n]+)\)")
+_FILE: Final = re.compile(r"\bfile\(([^()\n]{1,1000})\)")
 _LOCAL_MODULE: Final = re.compile(r'\bsource\s*=\s*"(\.\.?/[^"]*)"')
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _MODULE_FILES: Final = ("${}.tf", "${}.tf.json", "terraform.tfvars${}", "${}.auto.tfvars${}")
