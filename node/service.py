@@ -322,7 +322,7 @@ class NodeService:
         command = catalog_pb2.CatalogCommand()
         command.set_index_delay.index_delay_ms = request.index_delay_ms
         await self._commit(command, context)
-        await self._until_served(self._host.catalog_version)
+        await self._until_served(self._tables.notable_version)
         return data_pb2.IndexDelayReply(accepted=True)
 
     async def tune(
@@ -343,7 +343,7 @@ class NodeService:
         if not self._leads_catalog():
             return data_pb2.TuneReply(accepted=False, leader=self._catalog_leader())
         await self._commit(command, context)
-        await self._until_served(self._host.catalog_version)
+        await self._until_served(self._tables.notable_version)
         return data_pb2.TuneReply(accepted=True)
 
     async def move(

@@ -87,6 +87,20 @@ class Exchange(ServerHandler):
     request_handler: WSGIRequestHandler
     status: str
     headers: Headers
+    _unsent = b""
+
+    def _write(self, data: bytes) -> None:
+        """The parent writes each part of the head on its own, which would take five packets."""
+        self._unsent += data
+
+    def _flush(self) -> None:
+        data, self._unsent = self._unsent, b""
+        self.stdout.write(data)
+
+    def finish_content(self) -> None:
+        super().finish_content()
+        if self._unsent:
+            self._flush()
 
     def cleanup_headers(self) -> None:
         super().cleanup_headers()
@@ -100,8 +114,6 @@ class QuietHandler(WSGIRequestHandler):
     """Handles one connection without an access log."""
 
     exchange_type = Exchange
-    # The headers and the body of a response leave in one packet.
-    wbufsize = -1
     disable_nagle_algorithm = True
 
     def handle(self) -> None:

@@ -61,7 +61,7 @@ DISK_SPACE_LEVEL = 10
 DIRECTORY_IDS_LEVEL = 10
 # Nodes store the members that the catalog has for each moved group.
 KNOWN_MEMBERSHIPS_LEVEL = 10
-# Nodes send their reports over a long-lived stream.
+# Nodes send their reports over a long-lived stream, and only leaders report on new tables.
 REPORT_STREAMS_LEVEL = 10
 # A reset can empty tables by giving them new ids, and the catalog lists the old ids until their rows are dropped.
 EMPTYING_LEVEL = 10

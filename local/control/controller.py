@@ -5,7 +5,6 @@ Invariant: when a method returns, its fault is in force on every process, or is 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
@@ -131,7 +130,7 @@ class Controller:
         seed_parameters: dict[str, str] | None = None,
         region: RegionName | None = None,
         layers: list[str | Layer] | None = None,
-    ) -> None:
+    ) -> Json:
         """Repair the clusters, delete all tables and load the seed. Nothing is changed if the seed is invalid."""
         region, uploads = self._seed_region(region), control_directory(self._folder) / "seed"
         # `trizone reset` still needs the current seed if this one is invalid.
@@ -139,9 +138,9 @@ class Controller:
         try:
             source = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
             source = replace(source, region=region).overridden(seed_parameters or {})
-            loaded = seeds.seed_in(source)
+            loaded = seeds.seed_in(replace(source, region=self.settings.shared_region or region))
         except CommandError as error:
-            text = re.sub(rf"{re.escape(str(uploads))}/\w+/\d+/", "", str(error))
+            text = seeds.as_sent(str(error), uploads)
             hint = error.hint + (_IN_PLUGINS if "--seed-parameter" in error.hint else "")
             raise CommandError(text, hint=hint, exit_code=error.exit_code) from error
         layered = self._captures.seed_with(loaded, region, layers or ())
@@ -152,10 +151,11 @@ class Controller:
             remember_seed(self._folder, replace(source, variables=loaded.variables) if loaded else source)
             self._remembered = source
         self._loaded = layered
-        self._resetter.restore(layered, [cluster.settings for cluster in self._clusters.values()])
+        self._resetter.restore(layered, [cluster.settings for cluster in self._clusters.values()], region)
         self._regions.forget()
         for cluster in self._clusters.values():
             cluster.throttles.forget()
+        return seeds.report(loaded or Seed(), uploads)
 
     def watch(self, *, is_reset: bool = False) -> None:
         """Start a layer. `is_reset` promises that nothing has been changed since the last reset."""

@@ -79,8 +79,11 @@ class _Cluster:
         self.kept = response.get("emptied", [])
         return response
 
-    def keep_all(self) -> None:
-        self.kept = self._post("table-revisions", {})["tables"]
+    def keep(self, names: Collection[tuple[str, str]]) -> None:
+        """Let the next reset empty the tables with these regions and names."""
+        self.kept = [
+            one for one in self._post("table-revisions", {})["tables"] if (one["region"], one["name"]) in names
+        ]
 
     def _post(self, path: str, request: Json) -> Json:
         # The router may have been stopped or restarted since the last call, and a reset can safely be repeated.
@@ -113,6 +116,8 @@ class Resetter:
         keeps_backups = not folder.is_temporary if keeps_backups is None else keeps_backups
         self._request = {"keep_backups": keeps_backups, "regions": list(regions)}
         self._loader: SeedLoader | None = None
+        # The region that is seeded. Empty for the default of SeedLoader.
+        self._region = ""
         # The seed that `restore` loaded last, and the clusters' positions just afterwards if they were taken.
         self._restored: Seed | None = None
         self._restored_at: list[Position | None] = []
@@ -131,11 +136,14 @@ class Resetter:
         seeded = "" if seed is None else str(self._get_loader().load(seed))
         return ResetReport(tuple(sorted(deleted)), seeded, tuple(sorted(warnings)))
 
-    def restore(self, seed: Seed | None, settings: Collection[ClusterSettings]) -> None:
+    def restore(self, seed: Seed | None, settings: Collection[ClusterSettings], region: str = "") -> None:
         """Like `reset`, but quick when it is given the same seed again: unchanged tables only get their items back.
 
         `settings` are the current ones of all clusters, which must run this version of Trizone.
         """
+        if region != self._region:
+            self._close_loader()
+            self._region, self._restored = region, None
         if seed is None or seed is not self._restored:
             self._forget_seed()
         elif self._restored_at and all(self._restored_at) and self._restored_at == self._positions():
@@ -148,9 +156,10 @@ class Resetter:
         emptied = {(table["region"], table["name"]) for cluster in self._clusters for table in cluster.kept}
         items = sum(len(table.records) for table in seed.tables)
         if items or len(emptied) != len(seed.tables):
-            created = self._get_loader().load(seed, emptied=emptied).created
-            for cluster in self._clusters if len(created) > len(emptied) else ():
-                cluster.keep_all()
+            report = self._get_loader().load(seed, emptied=emptied)
+            if len(report.created) > len(emptied):
+                for cluster in self._clusters:
+                    cluster.keep({(table.region or report.region, table.name) for table in seed.tables})
         # Even a test that only reads fills caches and spends budgets.
         if items >= INTACT_ITEMS_MIN and not any(one.dax.nodes or one.capacity.throttling for one in settings):
             self._restored_at = self._positions()
@@ -159,8 +168,12 @@ class Resetter:
     def close(self) -> None:
         for cluster in self._clusters:
             cluster.close()
+        self._close_loader()
+
+    def _close_loader(self) -> None:
         if self._loader is not None:
             self._loader.close()
+            self._loader = None
 
     def _forget_seed(self) -> None:
         self._restored, self._restored_at = None, []
@@ -182,7 +195,7 @@ class Resetter:
             # Slow to import, and many test suites have no seed.
             from local.seed.loading import SeedLoader
 
-            self._loader = SeedLoader(self._folder)
+            self._loader = SeedLoader(self._folder, self._region)
         return self._loader
 
     def _positions(self) -> list[Position | None]:

@@ -21,8 +21,8 @@ from local.errors import CommandError
 from local.folder import ClusterFolder
 from local.seed.definitions import replica_updates
 from local.seed.model import Seed, SeedTable
-from local.seed.reading import read_seed
-from local.seed.remembered import environment_region, loading, remembered_region, remembered_seed
+from local.seed.reading import read_source
+from local.seed.remembered import Source, environment_region, loading, remembered_region, remembered_seed
 from local.throttling import Throttler
 from runtime.texts import printable
 from topology.settings import ClusterSettings
@@ -113,7 +113,8 @@ class SeedLoader:
             is_throttled = self._settings.capacity.throttling
         if seed.region not in ("", self.region):
             if self._reread[0] is not seed:
-                self._reread = (seed, read_seed(seed.paths, self.region))
+                source = Source(seed.paths, self.region, seed.parameters, seed.variables, seed.upload)
+                self._reread = (seed, read_source(source))
             seed = self._reread[1]
         clients = {name: self._client_of(name or self.region) for name in {table.region for table in seed.tables}}
         # Tables have threads of their own, because they wait for their batches.

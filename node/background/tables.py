@@ -49,7 +49,7 @@ from topology.placement import CATALOG_PARTITION
 from topology.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.http2.unary import UnaryChannel
-from wire.levels import DISK_SPACE_LEVEL, LEVEL
+from wire.levels import DISK_SPACE_LEVEL, LEVEL, REPORT_STREAMS_LEVEL
 
 log = get_logger()
 
@@ -107,7 +107,12 @@ class TableDaemon:
         """Tables come and go all the time in tests, so only the leaders wake up for that."""
         catalog = self._host.catalog or catalog_pb2.Catalog()
         rest = without_tables(catalog)
-        if rest != self._notable[1] or not all(map(is_routine, self._unsettled)):
+        # An older leader of the catalog waits for every node.
+        if (
+            rest != self._notable[1]
+            or not all(map(is_routine, self._unsettled))
+            or catalog.level < REPORT_STREAMS_LEVEL
+        ):
             self._notable = catalog.version, rest
             self.changed()
         elif self._unsettled and self._host.led_groups():
@@ -291,6 +296,11 @@ class TableDaemon:
             reply.disks.extend(one.disk for one in self._book.alive(self._clock.monotonic()) if one.HasField("disk"))
             self._host.space.hear(reply.disks)
         return reply
+
+    @property
+    def notable_version(self) -> int:
+        """The version of the last change that every node and router confirms at once."""
+        return self._notable[0]
 
     def served_version(self) -> int:
         """On the catalog's leader: the lowest catalog version that anything alive serves from; 0 elsewhere."""

@@ -120,6 +120,21 @@ def test_a_changed_or_deleted_table_is_created_again_and_then_kept(db, restorer)
         assert (described(db, "TableId"), described(db, "TableId", "plain")) == (new, untouched)
 
 
+def test_a_seed_follows_the_region_and_keeps_its_parameters(cluster, tmp_path: Path) -> None:
+    table = {
+        "Type": "AWS::Serverless::SimpleTable",
+        "Properties": {"TableName": {"Fn::Sub": "${Stage}-${AWS::Region}"}},
+    }
+    template = {"Parameters": {"Stage": {"Type": "String", "Default": "live"}}, "Resources": {"Table": table}}
+    (tmp_path / "template.json").write_text(json.dumps(template))
+    seed = read_seed([tmp_path], "us-east-1", {"Stage": "test"})
+    with closing(Resetter(ClusterFolder(cluster.data), keeps_backups=False)) as resetter:
+        for region in ("us-east-1", "eu-west-1", "eu-west-1"):
+            resetter.restore(seed, [cluster.settings], region)
+            assert cluster.dynamodb(region=region).list_tables()["TableNames"] == [f"test-{region}"]
+    assert cluster.dynamodb(region="us-east-1").list_tables()["TableNames"] == []
+
+
 def test_a_large_seed_is_loaded_again_only_after_a_write(db, restorer) -> None:
     restore = restorer(INTACT_ITEMS_MIN)
 
@@ -158,7 +173,10 @@ def test_old_rows_are_dropped_across_a_split_and_a_crash(cluster, db, restorer) 
         def cleanups() -> int:
             return max(status.layout.cleanups for status in probe.statuses(5.0))
 
-        for disturb in (lambda: run_trizone("partition", "split", "1", "--data", cluster.data), lambda: cluster.kill("n1")):
+        for disturb in (
+            lambda: run_trizone("partition", "split", "1", "--data", cluster.data),
+            lambda: cluster.kill("n1"),
+        ):
             restore()
             db.put_item(TableName="rich", Item=ITEM)
             disturb()

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import socket
+import threading
 import urllib.request
 from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
 
 import pytest
+from pytest_trizone.control import Server
 
-from runtime.wsgi import ThreadedServer
+from runtime.wsgi import QuietHandler, ThreadedServer
 from server.admin.server import AdminServer
 
 pytestmark = pytest.mark.integration
@@ -57,5 +59,26 @@ def test_only_a_successful_post_that_asks_for_it_keeps_its_connection(server_cla
             assert not is_kept("POST", "/missing", {"Keep-Alive": "true"})
             assert not is_kept("GET", "/", {"Keep-Alive": "true"})
             assert not is_kept("POST", "/", {"Connection": "keep-alive"})
+    finally:
+        server.stop()
+
+
+def test_the_plugin_does_not_reuse_a_connection_that_the_server_has_closed() -> None:
+    closed = threading.Event()
+
+    class Impatient(QuietHandler):
+        def handle(self) -> None:
+            self.handle_one_request()
+            self.connection.shutdown(socket.SHUT_WR)
+            closed.set()
+
+    server = ThreadedServer("127.0.0.1", 0, echo, Impatient)
+    server.start()
+    try:
+        with closing(Server(f"http://127.0.0.1:{server.server_port}", "")) as client:
+            for body in (b"first", b"second"):
+                with client.request("POST", "/", body) as response:
+                    assert response.read() == body
+                assert closed.wait(30)
     finally:
         server.stop()

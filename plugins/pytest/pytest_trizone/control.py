@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import selectors
 import ssl
 import time
 from base64 import b64encode
@@ -84,8 +85,12 @@ class Server:
             except IndexError:
                 return None
             # A process that a test has forked must not read the responses of its parent.
-            if process == os.getpid() and time.monotonic() - used_at < IDLE_S_MAX:
-                return connection
+            if process == os.getpid() and 0 <= time.monotonic() - used_at < IDLE_S_MAX:
+                # The test may have frozen the clock. A connection becomes readable when the server closes it.
+                with selectors.DefaultSelector() as selector:
+                    selector.register(connection.sock, selectors.EVENT_READ)
+                    if not selector.select(0):
+                        return connection
             connection.close()
 
     @contextmanager

@@ -1,0 +1,57 @@
+"""Which changes of the catalog wake up the daemon of a node that leads nothing."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from node.background.tables import TableDaemon
+from simulation.quiet import QuietCluster
+from simulation.table import GROUPS, simulated_catalog
+from wire import catalog_pb2 as pb
+from wire.levels import REPORT_STREAMS_LEVEL
+
+pytestmark = pytest.mark.unit
+
+KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
+
+
+class Counting(TableDaemon):
+    wake_ups = 0
+
+    def changed(self) -> None:
+        self.wake_ups += 1
+
+
+def table(state: pb.TableState, **fields: object) -> pb.Catalog:
+    return pb.Catalog(tables=[pb.Table(table_id=900, name="new", region="r", state=state, partition_key=KEY, **fields)])
+
+
+CHANGES = {
+    "a new table": (table(pb.TABLE_CREATING), REPORT_STREAMS_LEVEL, False),
+    "a deleted table": (table(pb.TABLE_DELETING), REPORT_STREAMS_LEVEL, False),
+    "a reset": (pb.Catalog(resets=1, retired_ids=[900]), REPORT_STREAMS_LEVEL, False),
+    "a new table during an upgrade": (table(pb.TABLE_CREATING), REPORT_STREAMS_LEVEL - 1, True),
+    "a loaded table": (table(pb.TABLE_CREATING, was_loaded=True), REPORT_STREAMS_LEVEL, True),
+    "an encrypted table": (table(pb.TABLE_CREATING, encryption=pb.ENCRYPTION_STARTING), REPORT_STREAMS_LEVEL, True),
+    "a new index": (table(pb.TABLE_ACTIVE, indexes=[{"state": pb.INDEX_CREATING}]), REPORT_STREAMS_LEVEL, True),
+    "a delay": (pb.Catalog(index_delay_ms=5), REPORT_STREAMS_LEVEL, True),
+}
+
+
+@pytest.mark.parametrize(("change", "level", "is_notable"), CHANGES.values(), ids=CHANGES.keys())
+def test_a_follower_wakes_up_only_if_somebody_may_wait_for_it(change: pb.Catalog, level: int, is_notable: bool) -> None:
+    cluster = QuietCluster()
+    leaders = {cluster.leader(group).node_id for group in GROUPS}
+    process = next(cluster.process(node_id) for node_id in cluster.machines if node_id not in leaders)
+    daemon = Counting(process.host, process.machine.clock, SimpleNamespace(secret_of=None))
+
+    def publish(version: int, addition: pb.Catalog) -> None:
+        catalog = simulated_catalog()
+        catalog.MergeFrom(addition)
+        catalog.version, catalog.level, daemon.wake_ups = version, level, 0
+        process.host.take_remote_catalog(catalog)
+        process.host.manager.publish_catalog()
+
+    publish(100, pb.Catalog())
+    publish(101, change)
+    assert (daemon.wake_ups, daemon.notable_version) == ((1, 101) if is_notable else (0, 100))
