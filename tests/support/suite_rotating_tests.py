@@ -23,7 +23,7 @@ COVERED = {
     "bench/*": ("tests/bench",),
     "chaos/*": ("chaos", "cli/chaos", "histories"),
     "load/*": ("load", "cli/load"),
-    "pytest_plugin/*": ("plugins/pytest", "local/control", "local/temporary"),
+    "pytest_plugin/*": ("plugins/pytest", "local/control", "local/reset", "local/temporary"),
     "pytest_plugin/test_plugin_installed.py*": ("pyproject.toml", "trizone_server"),
     "npm_plugin/*": ("plugins/npm", "local/control", "tests/npm_plugin"),
     "console/*": ("server/admin", "tests/console"),

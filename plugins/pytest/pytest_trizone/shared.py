@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import Any, Final
@@ -180,7 +180,6 @@ def _reset_with(reset: Callable[..., dict[str, Any]], layers: Sequence[Layer]) -
     if not layers:
         # An older cluster rejects the argument.
         return reset()
-    try:
+    with suppress(InvalidUsage):
         return reset(layers=[layer["id"] for layer in layers])
-    except InvalidUsage:
-        return reset(layers=[layer["layer"] for layer in layers])
+    return reset(layers=[layer["layer"] for layer in layers])
