@@ -155,6 +155,8 @@ def syntax_of(file: SeedFile) -> Syntax:
         return Syntax.EMPTY
     if ending in SCRIPT_ENDINGS and not (_JSON_START.match(text) or _YAML_START.match(text)):
         raise refusal(str(file), "the file is a script, and a seed never runs code", _SCRIPT_HINT)
+    if ending == ".tf":
+        raise refusal(str(file), "the name of a Terraform file must end in .tf, in lower case", "rename the file")
     if ending in _CSV_ENDINGS:
         return Syntax.CSV
     if ending in _YAML_ENDINGS or _YAML_START.match(text):

@@ -68,15 +68,7 @@ def read_seed(
     """
     inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
     reader = _SeedReader(inputs, budget or Budget())
-    others, doubtful = reader.read_services(find_files(paths))
-    terraform = [file for file in others if file.path.name.endswith(_TERRAFORM_ENDINGS)]
-    others = [file for file in others if file not in terraform]
-    # The directory of a Terraform module also has files that are no part of the seed, such as policies.
-    homes = {file.path.parent for file in terraform if file.directories and file.path.suffix == ".tf"}
-    beside = [file for file in others if _is_below(file, homes) and not _has_tables(file)]
-    item_files = [file for file in others if file not in beside and not reader.read_tables(file)]
-    item_files += reader.read_terraform(terraform, others, beside)
-    reader.read_item_files(item_files + [file for file in doubtful if reader.named_table(file)])
+    reader.read(find_files(paths))
     if paths and not reader.tables:
         raise refusal(str(paths[0]), "; ".join(["the seed defines no table", *inputs.warnings]), f"add {_DEFINITIONS}")
     inputs.check_parameters()
@@ -104,16 +96,31 @@ class _SeedReader:
         self.tables: dict[str, TableItems] = {}
         self._inputs = inputs
         self._budget = budget
-        self._services: list[SeedFile] = []
         self._default: TableItems | None = None
 
-    def read_services(self, files: Sequence[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
+    def read(self, files: Sequence[SeedFile]) -> None:
+        """Add the tables of all files, and then their items."""
+        others, matched = self._read_services(files)
+        terraform = [file for file in others if _is_terraform(file)]
+        others = [file for file in others if not _is_terraform(file)]
+        # The directory of a Terraform module also has files that are no part of the seed, such as policies.
+        homes = {file.path.parent for file in terraform if file.directories and file.path.suffix == ".tf"}
+        beside = [file for file in others if _is_below(file, homes) and not _has_tables(file)]
+        item_files = [file for file in others if file not in beside and not self._read_tables(file)]
+        # A directory that is a valid seed without its Terraform files is read without them.
+        is_complete = bool(terraform and self.tables) and self._accepts(beside)
+        needed = self._without_mixed_directories(terraform, files) if is_complete else terraform
+        if self._read_terraform(needed) and needed == terraform:
+            beside = self._item_files_among(beside)
+        self._read_item_files([*item_files, *beside, *filter(self._named_table, matched)])
+
+    def _read_services(self, files: Sequence[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
         """Add the tables of Serverless Framework services, and return the files that they do not refer to.
 
         The second list has the JSON files that merely match a path with a variable. They may hold items after all.
         """
         mentioned: dict[Path, bool] = {}
-        services = self._services = [file for file in files if _is_service_file(file)]
+        services = [file for file in files if _is_service_file(file)]
         for file in services:
             mentioned |= scan_service(file.path, self._inputs)
         for file in services:
@@ -123,38 +130,21 @@ class _SeedReader:
         mentioned |= dict.fromkeys(self._inputs.included_files, True)
         others = [file for file in files if file not in services]
         helpers = {file for file in others if file.directories and _absolute(file) in mentioned}
-        doubtful = [file for file in sorted(helpers) if file.path.suffix == ".json" and not mentioned[_absolute(file)]]
-        return [file for file in others if file not in helpers], doubtful
+        matched = [file for file in sorted(helpers) if file.path.suffix == ".json" and not mentioned[_absolute(file)]]
+        return [file for file in others if file not in helpers], matched
 
-    def read_terraform(self, files: list[SeedFile], others: list[SeedFile], beside: list[SeedFile]) -> list[SeedFile]:
-        """Add the tables of Terraform modules. Returns the item files among those `beside` them."""
-        files = [file for file in files if not (file.directories and ".tfvars" in file.path.name)]
-        # A directory that is a valid seed without its Terraform files is read without them.
-        if files and self.tables and self._accepts(beside):
-            complete = {_given_path(file) for file in (*others, *self._services) if file.directories}
-            skipped = [file for file in files if file.directories and _given_path(file) in complete]
-            files = [file for file in files if file not in skipped]
-            for file in filter(_may_define_tables, skipped):
-                self._inputs.warn(
-                    f"{file}: skipped, because other files define the tables; to read it, name it as a seed"
-                )
-            if skipped:
-                self._read_modules(files)
-                return beside
-        if not self._read_modules(files):
-            return beside
-        beside = [file for file in beside if _absolute(file) not in self._inputs.included_files]
-        named = [
-            one for one in beside if one.path.suffix not in (".yaml", ".yml") and self.named_table(SeedFile(one.path))
-        ]
-        if rest := [str(file) for file in beside if file not in named]:
-            more = f" and {len(rest) - 3} more" if len(rest) > 3 else ""
-            self._inputs.warn(f"skipped {', '.join(rest[:3])}{more}: not an item file with the name of a table")
-        return named
+    def _without_mixed_directories(self, terraform: list[SeedFile], files: Sequence[SeedFile]) -> list[SeedFile]:
+        """The Terraform files, except those that a directory has contributed along with other files."""
+        mixed = {_given_path(file) for file in files if file.directories and not _is_terraform(file)}
+        skipped = [file for file in terraform if file.directories and _given_path(file) in mixed]
+        for file in filter(_may_define_tables, skipped):
+            self._inputs.warn(f"{file}: skipped, because other files define the tables; to read it, name it as a seed")
+        return [file for file in terraform if file not in skipped]
 
-    def _read_modules(self, files: list[SeedFile]) -> bool:
-        """Returns whether they have tables."""
-        if not files:
+    def _read_terraform(self, files: list[SeedFile]) -> bool:
+        """Add the tables of Terraform modules. Returns whether there are any."""
+        # A file of variables applies to every module only if it is named.
+        if not (files := [file for file in files if not (file.directories and ".tfvars" in file.path.name)]):
             return False
         from local.seed.terraform.resources import read_terraform
 
@@ -163,16 +153,27 @@ class _SeedReader:
             self._add_table(definition)
         return bool(definitions)
 
+    def _item_files_among(self, files: list[SeedFile]) -> list[SeedFile]:
+        """Those that have the name of a table. The user is told about the others, unless a module has read them."""
+        files = [file for file in files if _absolute(file) not in self._inputs.included_files]
+        named = [
+            one for one in files if one.path.suffix not in (".yaml", ".yml") and self._named_table(SeedFile(one.path))
+        ]
+        if skipped := [str(file) for file in files if file not in named]:
+            more = f" and {len(skipped) - 3} more" if len(skipped) > 3 else ""
+            self._inputs.warn(f"skipped {', '.join(skipped[:3])}{more}: not an item file with the name of a table")
+        return named
+
     def _accepts(self, files: list[SeedFile]) -> bool:
         """Whether each file is named after one of the tables so far, or holds valid items for them."""
         trial = _SeedReader(self._inputs, Budget())
         trial.tables = {name: TableItems(table.definition, trial._budget) for name, table in self.tables.items()}
         with suppress(CommandError):
-            trial.read_item_files([file for file in files if not self.named_table(file)])
+            trial._read_item_files([file for file in files if not self._named_table(file)])
             return True
         return False
 
-    def read_tables(self, file: SeedFile) -> bool:
+    def _read_tables(self, file: SeedFile) -> bool:
         """Add the tables of a file. Returns false if it is a file of items instead."""
         syntax = syntax_of(file)
         if syntax is Syntax.YAML:
@@ -219,10 +220,10 @@ class _SeedReader:
         for item in definition.items:
             self.tables[name].add_json(item)
 
-    def read_item_files(self, files: Sequence[SeedFile]) -> None:
+    def _read_item_files(self, files: Sequence[SeedFile]) -> None:
         """Add the items of these files to their tables."""
         # An only table takes files of any name, unless one has its name: then the others are for a missing table.
-        if len(self.tables) == 1 and not any(map(self.named_table, files)):
+        if len(self.tables) == 1 and not any(map(self._named_table, files)):
             (self._default,) = self.tables.values()
         for file in files:
             self._read_items(file)
@@ -231,7 +232,7 @@ class _SeedReader:
         syntax = syntax_of(file)
         if syntax is Syntax.EMPTY:
             # The export of an empty table is an empty file.
-            if self.named_table(file) is None:
+            if self._named_table(file) is None:
                 raise refusal(f"{file}:1", "the file is empty", "remove the file, or add tables or items to it")
         elif syntax is Syntax.CSV:
             self._read_csv(file, self._table_of(file))
@@ -267,7 +268,7 @@ class _SeedReader:
                 self.tables[name].add_json(_item_of_request(request))
 
     def _table_of(self, file: SeedFile) -> TableItems:
-        if table := self.named_table(file) or self._default:
+        if table := self._named_table(file) or self._default:
             return table
         if not self.tables:
             reason = "the file does not define a table, and the seed has no table that its items could belong to"
@@ -276,7 +277,7 @@ class _SeedReader:
         example = f"{next(iter(self.tables))}.{file.path.name}"
         raise refusal(f"{file}:1", reason, f"begin the file's name with that of its table, as in {example}")
 
-    def named_table(self, file: SeedFile) -> TableItems | None:
+    def _named_table(self, file: SeedFile) -> TableItems | None:
         """The table that the file's name begins with, or else the one that a directory around it is named after."""
         parts = file.path.name.split(".")
         for name in (*(".".join(parts[:count]) for count in range(len(parts), 0, -1)), *file.directories):
@@ -301,6 +302,10 @@ def _is_service_file(file: SeedFile) -> bool:
         return isinstance(members, dict) and is_service(members) and not is_template(members)
     # The error is reported when the service is read.
     return file.path.name.startswith("serverless.y")
+
+
+def _is_terraform(file: SeedFile) -> bool:
+    return file.path.name.endswith(_TERRAFORM_ENDINGS)
 
 
 def _may_define_tables(file: SeedFile) -> bool:

@@ -287,6 +287,10 @@ def test_a_replica_that_is_a_resource_causes_a_warning(tmp_path: Path) -> None:
     assert "main.tf:1: aws_dynamodb_table_replica.a was skipped" in warning
 
 
+def test_the_extension_must_be_the_one_that_terraform_reads(tmp_path: Path) -> None:
+    assert "must end in .tf, in lower case" in refusal_of(tmp_path, {"main.TF": table()}, "main.TF")
+
+
 def test_an_override_that_cannot_be_read_is_not_ignored(tmp_path: Path) -> None:
     files = {"main.tf": table(), "override.tf": table("= 1")}
     assert refusal_of(tmp_path, files, "main.tf").startswith("override.tf:2: invalid Terraform syntax")
