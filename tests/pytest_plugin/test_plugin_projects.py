@@ -105,14 +105,25 @@ def test_workers_share_no_table_and_moto_still_serves_s3(tmp_path: Path) -> None
         def test_exempt():
             assert boto3.client("dynamodb").list_tables()["TableNames"] == []
     """
+    without_fixtures = """
+        import boto3, pytest
+
+        class Check(pytest.Item):
+            def runtest(self):
+                assert boto3.client("dynamodb", endpoint_url="http://127.0.0.1:1").list_tables()["TableNames"]
+
+        def pytest_collection_modifyitems(session, items):
+            items.append(Check.from_parent(session, name="check"))
+    """
+    (tmp_path / "conftest.py").write_text(dedent(without_fixtures))
     ini = "trizone_seed = orders.yaml\ntrizone_autouse = true\n"
     output = output_of(tmp_path, tests, "-p", "xdist", "-n", "2", ini=ini)
-    assert "8 passed" in output, output
+    assert "9 passed" in output, output
 
 
 def test_set_up_of_every_scope_reaches_the_cluster_and_is_restored_for_each_test(tmp_path: Path) -> None:
     output, strays = run_wide_project(tmp_path)
-    assert "18 passed, 2 errors" in output, output
+    assert "19 passed, 2 errors" in output, output
     assert "what resources did for each test: a reset cannot restore the KMS key" in output
     assert ", the backup first" in output
     assert "what fault did for each test: a fault cannot outlast a test" in output

@@ -78,7 +78,7 @@ def test_the_clusters_own_seed_is_the_default_and_others_are_uploaded(shared, tm
 def test_workers_that_take_turns_keep_the_tables_of_their_own_fixtures(container, tmp_path):
     arguments = ("-p", "xdist", "-n", "2", "--dist=loadfile", "case_1_methods.py", "case_2_scopes.py")
     output, strays = run_wide_project(tmp_path, *arguments, TRIZONE_CONNECT=container.connect)
-    assert "14 passed in" in output, output
+    assert "15 passed in" in output, output
     assert strays == ["outside-set-up", "outside-test", "outside-tear-down"]
 
 

@@ -9,7 +9,9 @@ from unittest import mock
 import pytest
 from plugin_helpers import ORDERS
 from pydantic import TypeAdapter
+from pytest_trizone import plugin
 from pytest_trizone.environment import Overlay
+from pytest_trizone.hooks import Hooks
 from pytest_trizone.scopes import Scopes, WideFixture
 
 from local.control.captures import SEEDS_CACHED_MAX, Captures
@@ -121,6 +123,33 @@ def test_layers_are_known_by_their_ids_until_they_are_evicted() -> None:
         captures.seed_with(None, EAST, [layer])
     with pytest.raises(CommandError, match="does not have these layers"):
         captures.seed_with(None, EAST, [id_of(first)])
+
+
+def test_the_hooks_need_nothing_that_pluggy_0_13_lacks() -> None:
+    hooks = [one for owner in (plugin, Hooks) for name, one in vars(owner).items() if name.startswith("pytest_")]
+    assert {getattr(one, "pytest_impl", {}).get("specname") for one in hooks} == {None}
+
+
+def test_a_plan_does_not_use_the_cluster() -> None:
+    config = mock.Mock(**{"getini.return_value": True, "getoption": {"setupplan": True}.get})
+    hooks = Hooks(config)
+    try:
+        hooks.lifecycle = lifecycle = mock.Mock()
+        hooks.pytest_runtest_setup(mock.Mock(**{"get_closest_marker.return_value": None}))
+    finally:
+        for call in config.add_cleanup.call_args_list:
+            call.args[0]()
+    lifecycle.use_cluster.assert_not_called()
+
+
+def test_a_default_takes_effect_as_it_would_without_the_overlay() -> None:
+    with mock.patch.dict(os.environ, {"KEY": "real"}, clear=True):
+        overlay = Overlay({"KEY": "ours", "AWS_REGION": EAST}, allows_defaults=True)
+        defaults = [("KEY", "testing"), ("AWS_REGION", "first"), ("AWS_REGION", "second"), ("OTHER", "other")]
+        assert [os.environ.setdefault(*one) for one in defaults] == ["ours", "first", "first", "other"]
+        overlay.close()
+        assert os.environ == {"KEY": "real", "AWS_REGION": "first", "OTHER": "other"}
+        assert "setdefault" not in vars(os.environ)
 
 
 def test_what_a_fixture_sets_outlasts_the_overlay_and_can_still_be_undone() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, MutableMapping
 from typing import Any, Final
 
 REGION_VARIABLES: Final = frozenset({"AWS_REGION", "AWS_DEFAULT_REGION"})
@@ -15,13 +15,22 @@ DEFAULT_SESSION: Final = "boto3.DEFAULT_SESSION"
 class Overlay:
     """In force from its creation until it is closed. None removes a variable."""
 
-    def __init__(self, values: Mapping[str, Any]) -> None:
+    def __init__(self, values: Mapping[str, Any], *, allows_defaults: bool = False) -> None:
+        """With `allows_defaults`, `os.environ.setdefault` sets the variables that it would set without the overlay."""
         self._values = dict(values)
         self._earlier = {name: _get(name) for name in values}
         for name, value in values.items():
             if value != self._earlier[name]:
                 _put(name, value)
         self._regions = {name: _stored(name) for name in REGION_VARIABLES & values.keys()}
+        # A fixture may have replaced os.environ with a plain dict.
+        self._attributes = getattr(os.environ, "__dict__", {}) if allows_defaults else {}
+        self._attributes["setdefault"] = self._set_default
+
+    def _set_default(self, key: str, value: str) -> str:
+        if key in self._values and self._earlier[key] is None and _get(key) == self._values[key]:
+            os.environ[key] = value
+        return MutableMapping.setdefault(os.environ, key, value)
 
     def release_changed(self) -> set[str]:
         """The variables that others have set. A fixture often sets the region that is already there, which counts."""
@@ -33,6 +42,7 @@ class Overlay:
 
     def close(self) -> None:
         """Restore the variables that have this overlay's value. Call it again if others have put such values back."""
+        self._attributes.pop("setdefault", None)
         for name, value in self._values.items():
             if value != self._earlier[name] and _get(name) == value:
                 _put(name, self._earlier[name])

@@ -9,9 +9,9 @@ from __future__ import annotations
 import os
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import cached_property, partial
+from functools import partial
 from typing import Any, Final
 
 import pytest
@@ -33,6 +33,7 @@ class Hooks:
         except (TypeError, ValueError) as error:
             raise pytest.UsageError(f"trizone_autouse: {error}") from None
         self._config = config
+        self._wanted: dict[object, set[object]] | None = None
         self.lifecycle = Lifecycle(partial(read_options, config, os.environ))
         config.add_cleanup(self.lifecycle.close)
         with suppress(AttributeError):
@@ -47,7 +48,7 @@ class Hooks:
 
         def get_active_fixturedef(request: pytest.FixtureRequest, argname: str) -> Any:
             __tracebackhide__ = True
-            is_wide_request = argname == FIXTURE and request.scope != "function"
+            is_wide_request = argname == FIXTURE and request.scope != "function" and not _has_wide_override(request)
             definition = look_up(request, "_trizone_lasting_cluster" if is_wide_request else argname)
             if is_wide_request or any(one.definition is definition for one in self._requesters()):
                 self.lifecycle.use_cluster()
@@ -61,7 +62,7 @@ class Hooks:
         return [one for one in self.lifecycle.scopes.fixtures if one.requests_cluster]
 
     def _uses_cluster(self, item: pytest.Item) -> bool:
-        if not hasattr(item, "_fixtureinfo"):
+        if self._config.getoption("setupplan", False):
             return False
         if self._is_autouse and item.get_closest_marker("no_trizone") is None:
             return True
@@ -69,38 +70,37 @@ class Hooks:
         is_requested = any(_package_of(one) == __package__ for one in _definitions(item, FIXTURE))
         return is_requested or any(one.definition in _definitions(item, one.name) for one in self._requesters())
 
-    @cached_property
-    def _wanted(self) -> dict[object, set[object]]:
-        """By class, module, package and session, the fixtures of its selected tests that use the cluster."""
-        wanted: dict[object, set[object]] = defaultdict(set)
-        item: Any
-        for item in filter(self._uses_cluster, self._session.items):
-            fixtures = [None, *(one for name in item.fixturenames for one in _definitions(item, name))]
-            for node in item.listchain()[:-1]:
-                wanted[node].update(fixtures)
-        return wanted
+    def _is_wanted(self, node: Any, definition: object) -> bool:
+        """Whether a selected test with the cluster uses this fixture of the class, module, package or session."""
+        if self._wanted is None:
+            self._wanted = defaultdict(set)
+            for item in filter(self._uses_cluster, node.session.items):
+                fixtures = [one for name in getattr(item, "fixturenames", ()) for one in _definitions(item, name)]
+                for parent in item.listchain()[:-1]:
+                    self._wanted[parent].update([None, *fixtures])
+        return definition in self._wanted.get(node, ())
 
     @contextmanager
-    def _setting_up(self, name: str, node: Any, definition: object, owner: Any) -> Iterator[None]:
-        """`owner` is the object whose `addfinalizer` the fixture calls. That may be long after its set-up."""
-        add, is_session = owner.addfinalizer, node is self._session
-        with self.lifecycle.setting_up(
-            name, definition, is_wanted=lambda: definition in self._wanted.get(node, ()), is_session=is_session
-        ) as fixture:
-            add(partial(self.lifecycle.end_scope, fixture))
-            owner.addfinalizer = lambda finalizer: add(partial(self.lifecycle.tear_down, fixture, finalizer))
-            yield
+    def _setting_up(self, name: str, node: Any, definition: object, request: Any = None) -> Iterator[None]:
+        is_wanted, is_session = partial(self._is_wanted, node, definition), node is node.session
+        with self.lifecycle.setting_up(name, definition, is_wanted=is_wanted, is_session=is_session) as fixture:
+
+            def redirecting(add: Any) -> Any:
+                return lambda finalizer: add(partial(self.lifecycle.tear_down, fixture, finalizer))
+
+            (request or node).addfinalizer(partial(self.lifecycle.end_scope, fixture))
+            if request:
+                # A fixture may call this long after its set-up.
+                request.addfinalizer = redirecting(request.addfinalizer)
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setitem(vars(node), "addfinalizer", redirecting(node.addfinalizer))
+                yield
 
     def pytest_collectstart(self, collector: Any) -> None:
         if isinstance(collector, pytest.Package) and _has_set_up(collector):
-            vars(collector)["setup"] = partial(self._set_up_package, collector, collector.setup)
-
-    def _set_up_package(self, package: Any, set_up: Callable[[], None]) -> None:
-        try:
-            with self._setting_up(f"{package.nodeid}::setup_module", package, None, package):
-                set_up()
-        finally:
-            vars(package).pop("addfinalizer", None)
+            # As a decorator, the context manager is created again for each call.
+            setting_up = self._setting_up(f"{collector.nodeid}::setup_module", collector, None)
+            vars(collector)["setup"] = setting_up(collector.setup)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Iterator[None]:
@@ -117,7 +117,6 @@ class Hooks:
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         """Runs after pytest has evaluated the skip markers, and before it sets up the fixtures."""
         __tracebackhide__ = True
-        self._session = item.session
 
         def find_seed() -> Seed:
             return seed_of(item.config, item.iter_markers("trizone"))
@@ -130,12 +129,8 @@ class Hooks:
         self.lifecycle.begin_test(find_seed, note_region)
         if self._uses_cluster(item):
             self.lifecycle.use_cluster()
-
-    @pytest.hookimpl(specname="pytest_runtest_setup", trylast=True)
-    def pytest_runtest_setup_last(self) -> None:
-        __tracebackhide__ = True
-        self.lifecycle.start_test()
-        self.lifecycle.check_test()
+        else:
+            self.lifecycle.avoid_cluster()
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Iterator[None]:
@@ -150,12 +145,19 @@ class Hooks:
 
 def _definitions(item: Any, name: str) -> list[Any]:
     """The fixture with this name that the test uses, and the overridden ones that it requests in turn."""
-    used = []
-    for definition in reversed(item._fixtureinfo.name2fixturedefs.get(name, ())):
+    # Other plugins' items may have no fixtures. Before pytest 8, a doctest gets them only in its set-up.
+    used, info = [], getattr(item, "_fixtureinfo", None)
+    for definition in reversed(info.name2fixturedefs.get(name, ()) if info else ()):
         used.append(definition)
         if name not in definition.argnames:
             break
     return used
+
+
+def _has_wide_override(request: Any) -> bool:
+    """Whether the project has a wide fixture of its own with the name of ours, which is not the one that asks."""
+    definitions = request._arg2fixturedefs.get(FIXTURE, ())
+    return request.fixturename != FIXTURE and any(one.scope != "function" for one in definitions)
 
 
 def _package_of(definition: Any) -> str:

@@ -7,15 +7,19 @@ failed. pytest does not survive an error around a fixture's set-up, so such an e
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from .environment import REGION_VARIABLES, Overlay
 from .errors import InvalidUsage, TrizoneError
 from .options import Options, Seed
 from .scopes import Scopes, WideFixture
 from .shared import SharedCluster
+
+if TYPE_CHECKING:
+    from .redirect import Redirect
 
 
 @dataclass(slots=True)
@@ -43,7 +47,7 @@ class Lifecycle:
         self._overlay: Overlay | None = None
         # The values that a fixture may have saved in its set-up, and may put back in its tear-down.
         self._saved: dict[WideFixture, Overlay] = {}
-        self._redirection = ExitStack()
+        self._redirect: Redirect | None = None
         self._failure: TrizoneError | None = None
         self._has_run_a_test = False
 
@@ -54,6 +58,7 @@ class Lifecycle:
 
     def close(self) -> None:
         self.end_test()
+        self._point()
         if "shared" in vars(self):
             self.shared.close()
 
@@ -84,6 +89,10 @@ class Lifecycle:
         # A fixture of session scope may still start a container and set TRIZONE_CONNECT.
         if shared.has_connected and not self._running:
             self.check_cluster()
+
+    def avoid_cluster(self) -> None:
+        """The current test does not use the cluster, unless it requests it later."""
+        self._point()
 
     def start_test(self) -> None:
         """Call it when the test's wide fixtures are set up."""
@@ -119,7 +128,11 @@ class Lifecycle:
         self._test, self._failure = _Test(), None
         # A timeout or Ctrl-C may have ended a wait for the cluster.
         self._running, self._setting_up = [], []
-        self._point()
+        if any(one.is_redirected for one in self.scopes.fixtures):
+            # Their threads may send requests before the next test begins.
+            self._lift()
+        else:
+            self._point()
         self._end_turn()
 
     def _end_turn(self) -> None:
@@ -245,12 +258,18 @@ class Lifecycle:
     def _point(self) -> None:
         """Redirect the clients or leave them alone, as the code that runs next requires."""
         self._lift()
-        self._redirection.close()
         if self._running[-1].is_redirected if self._running else self._test.uses_cluster:
             kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}
             kept |= self._running[-1].variables if self._running else set()
-            self._redirection.enter_context(self.shared.redirected(self._on_request))
-            self._overlay = Overlay({name: one for name, one in self.shared.variables().items() if name not in kept})
+            if self._redirect is None:
+                self._redirect = self.shared.redirect(self._on_request)
+            else:
+                self._redirect.renew(self.shared.addresses)
+            values = {name: one for name, one in self.shared.variables().items() if name not in kept}
+            self._overlay = Overlay(values, allows_defaults=bool(self._setting_up))
+        elif self._redirect is not None:
+            self._redirect.close()
+            self._redirect = None
 
     def _on_request(self, region: str) -> None:
         __tracebackhide__ = True

@@ -35,6 +35,15 @@ def _lifecycle(config: pytest.Config) -> Lifecycle:
     return hooks.lifecycle
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Runs after the fixtures. The class Hooks already has this hook, and pluggy 0.13 has no `specname`."""
+    __tracebackhide__ = True
+    lifecycle = _lifecycle(item.config)
+    lifecycle.start_test()
+    lifecycle.check_test()
+
+
 @pytest.fixture(scope="session")
 def _trizone_lasting_cluster(pytestconfig: pytest.Config) -> Cluster:
     """What a fixture of a wider scope gets when it requests trizone_cluster."""

@@ -13,6 +13,7 @@ import os
 import socket
 import threading
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
@@ -30,6 +31,7 @@ from .clients import installed
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
 # The oldest is evicted, and closes its connections when its last request has ended.
 POOLS_MAX: Final = 16
+KEYS_CACHED_MAX: Final = 256
 
 
 def _note_endpoint(client: Any, arguments: dict[str, Any]) -> Any:
@@ -51,8 +53,10 @@ class Redirect:
         """`connections` outlive it. `knows_key` says whether an access key and its token belong to the cluster."""
         self._addresses = addresses
         self._uses_region = uses_region
-        self._knows_key = knows_key
+        self._knows_key = lru_cache(KEYS_CACHED_MAX)(knows_key)
         self._lock = threading.Lock()
+        # The credentials of the signers that have been given root's.
+        self._own_credentials: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
         # Keyed by the Endpoint object of a client that was redirected.
         self._configs: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
         # A client's own connections may use a proxy, and do not trust the cluster's certificate.
@@ -66,9 +70,15 @@ class Redirect:
             self._patches.undo()
             raise
 
+    def renew(self, addresses: Addresses) -> None:
+        """Like closing it and creating another, but without a moment in which a thread's request could escape."""
+        if addresses != self._addresses or addresses.checks_signatures:
+            self._addresses = addresses
+            self._knows_key.cache_clear()
+            self._restore_credentials()
+
     def _patch_botocore(self) -> None:
         create, resolve, send = Session.create_client, BaseClient._resolve_endpoint_ruleset, Endpoint._send
-        root = Credentials(*self._addresses.root_key)
 
         def create_client(session: Any, *more: Any, **named: Any) -> Any:
             return _note_endpoint(create(session, *more, **named), named)
@@ -77,7 +87,7 @@ class Redirect:
             client: Any, operation_model: Any, params: Any, request_context: Any, *more: Any, **named: Any
         ) -> Any:
             resolved = self._route(client) or resolve(client, operation_model, params, request_context, *more, **named)
-            self._choose_credentials(client, request_context, root)
+            self._choose_credentials(client, request_context, Credentials)
             return resolved
 
         def send_request(endpoint: Any, request: Any) -> Any:
@@ -94,7 +104,7 @@ class Redirect:
         client_type = installed("aiobotocore.client").AioBaseClient
         endpoint_type = installed("aiobotocore.endpoint").AioEndpoint
         create, resolve, send = session_type._create_client, client_type._resolve_endpoint_ruleset, endpoint_type._send
-        root = installed("aiobotocore.credentials").AioCredentials(*self._addresses.root_key)
+        credentials_type = installed("aiobotocore.credentials").AioCredentials
 
         async def create_client(session: Any, *more: Any, **named: Any) -> Any:
             return _note_endpoint(await create(session, *more, **named), named)
@@ -105,7 +115,7 @@ class Redirect:
             resolved = self._route(client) or await resolve(
                 client, operation_model, params, request_context, *more, **named
             )
-            self._choose_credentials(client, request_context, root)
+            self._choose_credentials(client, request_context, credentials_type)
             return resolved
 
         async def send_request(endpoint: Any, request: Any) -> Any:
@@ -136,19 +146,26 @@ class Redirect:
         endpoints, own = self._addresses.endpoints_of(client.meta.region_name), client.meta.endpoint_url
         return own if own in endpoints else endpoints[0], {}, {}
 
-    def _choose_credentials(self, client: Any, request_context: dict[str, Any], root: Any) -> None:
+    def _choose_credentials(self, client: Any, request_context: dict[str, Any], credentials_type: Any) -> None:
         is_redirected = client.meta.service_model.service_name in SERVICES
         is_unsigned = client.meta.config.signature_version is UNSIGNED
         if not is_redirected and not (is_unsigned and self._names_cluster(client)):
             return
         signer = client._request_signer
         with self._lock:
-            if signer._credentials is not root and not self._keeps_credentials(client):
+            if signer not in self._own_credentials and not self._keeps_credentials(client):
                 # The client's own credentials may be missing, or would be refreshed by a call to AWS.
-                self._patches.setattr(signer, "_credentials", root)
-        if signer._credentials is root:
+                self._own_credentials[signer] = signer._credentials
+                signer._credentials = credentials_type(*self._addresses.root_key)
+        if signer in self._own_credentials:
             # Only a signature tells the cluster the region, so an unsigned client needs one too.
             request_context["auth_type"] = "v4"
+
+    def _restore_credentials(self) -> None:
+        with self._lock:
+            for signer, own in self._own_credentials.items():
+                signer._credentials = own
+            self._own_credentials.clear()
 
     def _names_cluster(self, client: Any) -> bool:
         given = getattr(client.meta, "trizone_given_endpoint", "")
@@ -186,3 +203,4 @@ class Redirect:
     def close(self) -> None:
         """Give the libraries their methods back."""
         self._patches.undo()
+        self._restore_credentials()

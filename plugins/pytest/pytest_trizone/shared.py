@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from functools import cached_property, lru_cache, partial
-from typing import Any, Final
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 from .addresses import NOWHERE, Addresses
 from .clients import Clients
@@ -24,7 +24,8 @@ from .scopes import Layer
 from .seed_reports import SeedReports
 from .server import OwnCluster
 
-KEYS_CACHED_MAX: Final = 256
+if TYPE_CHECKING:
+    from .redirect import Redirect
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +44,7 @@ class SharedCluster:
         self.lasting = Cluster(None, NOWHERE, self._get_client)
         self._connection: _Connection | None = None
         # Those of the latest cluster, even if it has failed.
-        self._addresses = NOWHERE
+        self.addresses = NOWHERE
         self._turn: ExitStack | None = None
         self._is_broken = False
         self._reports = SeedReports()
@@ -56,7 +57,7 @@ class SharedCluster:
 
     @property
     def has_connected(self) -> bool:
-        return self._addresses is not NOWHERE
+        return self.addresses is not NOWHERE
 
     def reconfigure(self, options: Options) -> None:
         self.close()
@@ -103,28 +104,27 @@ class SharedCluster:
 
     def variables(self) -> dict[str, Any]:
         """What points subprocesses and new clients at the cluster (pytest_trizone.environment)."""
-        values: dict[str, Any] = self._addresses.changes_to(os.environ)
+        values: dict[str, Any] = self.addresses.changes_to(os.environ)
         if session := self._clients.prepare():
             # The old session may have cached real credentials, and must not cache ours.
             values[DEFAULT_SESSION] = session
         return values
 
-    def redirected(self, on_request: Callable[[str], None]) -> AbstractContextManager[object]:
+    def redirect(self, on_request: Callable[[str], None]) -> Redirect | None:
         """Redirect the clients of this process. `on_request` gets each request's region, and can refuse it."""
         if not self._clients.has_botocore:
-            return nullcontext()
+            return None
         from .redirect import Redirect
 
         def knows_key(access_key: str, token: str) -> bool:
             return bool(self.call("knows_key", access_key=access_key, token=token)["known"])
 
-        cached = lru_cache(KEYS_CACHED_MAX)(knows_key)
-        return closing(Redirect(self._addresses, self._clients.connections, on_request, cached))
+        return Redirect(self.addresses, self._clients.connections, on_request, knows_key)
 
     @contextmanager
     def for_test(self) -> Iterator[Cluster]:
         """The value of trizone_cluster. Its faults end with the block."""
-        cluster = Cluster(self.take_turn().control, self._addresses, self._get_client)
+        cluster = Cluster(self.take_turn().control, self.addresses, self._get_client)
         self.lasting._has_called = False
         try:
             yield cluster
@@ -135,7 +135,7 @@ class SharedCluster:
 
     def _get_client(self, *arguments: Any) -> Any:
         __tracebackhide__ = True
-        return self._clients.get(self._addresses, *arguments)
+        return self._clients.get(self.addresses, *arguments)
 
     def _repair(self) -> None:
         """A broken cluster is kept until the next reset, because tear-down code may still need its tables."""
@@ -160,7 +160,7 @@ class SharedCluster:
         except InvalidUsage as error:
             self._invalid = str(error)
             raise
-        self._addresses = connection.addresses
+        self.addresses = connection.addresses
         self.lasting._move_to(connection.control, connection.addresses)
         return connection
 

@@ -3,16 +3,24 @@
 import os
 
 import pytest
-from wide_tables import create, delete, put
+from wide_tables import CLIENT, create, delete, put
 
 
 @pytest.fixture(scope="session", autouse=True)
 def _settings():
-    os.environ |= {"AWS_DEFAULT_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "testing"}
+    os.environ["AWS_DEFAULT_REGION"] = "us-east-1"
+    os.environ.setdefault("AWS_ACCESS_KEY_ID", "testing")
+
+
+def pytest_runtest_logfinish(nodeid):
+    """A fixture's thread may send a request between two tests."""
+    if "TestPlainClass" in nodeid and "TRIZONE_CONNECT" not in os.environ:
+        CLIENT.list_tables()
 
 
 @pytest.fixture(scope="session")
-def whole():
+def whole(request):
+    request.node.addfinalizer(CLIENT.list_tables)
     create("whole", "w")
     put("seeded", "s")
     yield

@@ -70,6 +70,21 @@ class TestAnotherFixtureOfThatName:
         assert "TRIZONE_CONTROL_URL" not in os.environ
 
 
+class TestAnotherTrizoneCluster:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def trizone_cluster(cls):
+        return "the project's own"
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def wide(cls, trizone_cluster):
+        return trizone_cluster
+
+    def test_it(self, wide):
+        assert wide == "the project's own"
+
+
 def test_a_later_request_for_a_fixture_that_is_set_up(request):
     request.getfixturevalue("orders")
     assert own(contents()) == {"orders": "o", "late": "l"}
