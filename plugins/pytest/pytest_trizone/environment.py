@@ -63,4 +63,6 @@ def _put(name: str, value: Any) -> None:
 
 def _stored(name: str) -> object:
     """An object that each assignment to the variable replaces."""
-    return os.environ.get(name) if sys.platform == "win32" else os.environb.get(name.encode())
+    # Windows has no `environb`.
+    encoded = getattr(os, "environb", None)
+    return os.environ.get(name) if encoded is None else encoded.get(name.encode())
