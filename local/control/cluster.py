@@ -173,9 +173,12 @@ class ControlledCluster:
         if is_strict and self._members != self._first_members:
             raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
         was_broken = self._applied != Fault(cluster=self._applied.cluster)
-        down = self.processes - self.supervisor.running()
         self._applied = Fault()
         snapshot = self.snapshot()
+        # Reading the process table is slow, and a process that is connected is running.
+        is_connected = len(snapshot.statuses) == len(self.settings.nodes) and not was_broken
+        is_connected = is_connected and not snapshot.missing_connections(len(self.settings.routing_zones))
+        down = frozenset[str]() if is_connected and is_strict else self.processes - self.supervisor.running()
         if is_strict and any(one.parent or one.split.child for one in snapshot.layout.partitions):
             raise CommandError("a partition was split", hint=_REPLACE)
         if silent := sorted({node.id for node in self.settings.nodes} - snapshot.statuses.keys() - down):

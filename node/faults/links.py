@@ -18,7 +18,7 @@ import grpc.aio
 
 from node.faults.plan import LinkEnd, Plan, matches
 from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, feed
-from replication.transport.shaping import Direction
+from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from wire import data_pb2, faults_pb2, replication_pb2, services
@@ -118,9 +118,10 @@ class FaultyLinks:
 
     # ------------------------------------------------------------------ single calls between nodes
     async def _pass_once(self, end: LinkEnd) -> None:
-        with self._opened(end) as pipe:
-            await pipe.put(end, 0)
-            await pipe.get()
+        if self._plan.link_effects(end) != NO_EFFECTS:
+            with self._opened(end) as pipe:
+                await pipe.put(end, 0)
+                await pipe.get()
 
     def dial_report(self, peer: str, call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         """Around one request to `peer` and its answer."""
