@@ -60,6 +60,8 @@ COVERED = {
     "cli/test_cli_run.py*": ("local",),
     "cli/test_cli_secure.py*": ("access", "local", "router/access"),
     "local/*": ("local", "services/reset.py"),
+    "local/test_local_restore.py*": ("node/background", "topology/reset.py"),
+    "cluster/test_cluster_account.py*": ("access", "dynamo/arns.py", "router/access", "topology/account.py"),
     "sdk/*": ("client", "router/rpc"),
     "capacity/*": ("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
     "services/test_services_exports.py*": ("services/exports", "services/jobs"),
