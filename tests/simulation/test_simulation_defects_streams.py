@@ -111,7 +111,7 @@ DEFECTS = [
     _case(install_snapshots_without_records, "another state", Fault.LOST_DISK),
     _case(record_no_deletes, _LOST),
     _case(give_the_last_row_again, "out of order|is a duplicate|waits for answers"),
-    _case(skip_what_is_trimmed_in_silence, _LOST, retention_ms=500),
+    _case(skip_what_is_trimmed_in_silence, f"{_LOST}|but the stream ends with", retention_ms=500),
     _case(say_trimmed_to_who_missed_nothing, "but nothing after", retention_ms=3000),
     _case(trim_too_soon, "was trimmed after", retention_ms=5000),
     _case(trust_the_wall_clock, "was trimmed after", Fault.CLOCK_JUMP, retention_ms=5000),

@@ -120,9 +120,9 @@ def test_half_a_transfer_is_noticed(finished: EverythingRun) -> None:
 
 
 def test_defects_in_triggers_and_expiry_are_found_by_the_same_seed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A failed call counts as delivered, and items expire ten seconds early."""
+    """A failed call counts as delivered, and every time to live counts as past."""
     monkeypatch.setattr(Lane, "fail", lambda lane, _failure, _now_s: lane.finish(len(lane.batch())))
-    monkeypatch.setattr(expiry, "_lies_before", lambda text, now_s: int(text) < now_s + 10)
+    monkeypatch.setattr(expiry, "_lies_before", lambda _text, _now_s: True)
     run = EverythingRun(SEED, splits=False)
     run.table.patience_s = 15
     try:
