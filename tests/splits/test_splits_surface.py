@@ -249,4 +249,5 @@ def test_a_secure_cluster_is_split_by_the_fixture_and_the_command(tmp_path: Path
             assert keys_by_shard(cluster, orders.latest_stream_arn) == [(False, ["o1"]), (True, []), (True, ["o1"])]
             split_with_the_command(cluster.data_directory)
         # The next test must not inherit the partitions.
-        assert not cluster.data_directory.exists()
+        with as_a_test(shared):
+            assert not cluster.data_directory.exists()
