@@ -102,6 +102,14 @@ class DynamoClient:
                 self._wait_for_capacity(operation, reason)
         raise CommandError(printable(f"{operation} keeps failing: {reason}"), hint=self._commands.status)
 
+    def pages(self, operation: str, last: str, start: str, /, **request: object) -> Iterator[Json]:
+        """The responses of a paginated operation. Each one's member `last` is the next request's member `start`."""
+        while True:
+            yield (page := self.call(operation, **request))
+            if not page.get(last):
+                return
+            request[start] = page[last]
+
     def _wait_for_capacity(self, operation: str, reason: str) -> None:
         self.on_throttled()
         self._throttled_at_s = self._now_s()

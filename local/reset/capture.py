@@ -56,12 +56,8 @@ def read_contents(
 
 
 def _all(client: DynamoClient, operation: str, member: str, last: str, start: str, **request: object) -> Iterator[Any]:
-    while True:
-        page = client.call(operation, **request)
+    for page in client.pages(operation, last, start, **request):
         yield from page.get(member, ())
-        if last not in page:
-            return
-        request[start] = page[last]
 
 
 def _keys_and_targets(client: DynamoClient) -> Iterator[str]:

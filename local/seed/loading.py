@@ -204,14 +204,8 @@ class _Load:
             self._throttler.set("default", region=self._client.region, table=table)
 
     def _tag_keys(self, arn: str) -> list[str]:
-        keys: list[str] = []
-        request = {"ResourceArn": arn}
-        while True:
-            page = self._client.call("ListTagsOfResource", **request)
-            keys += [tag["Key"] for tag in page.get("Tags", ())]
-            if "NextToken" not in page:
-                return keys
-            request["NextToken"] = page["NextToken"]
+        pages = self._client.pages("ListTagsOfResource", "NextToken", "NextToken", ResourceArn=arn)
+        return [tag["Key"] for page in pages for tag in page.get("Tags", ())]
 
     def _fill(self, table: SeedTable, regions: list[str]) -> None:
         """Every step can be repeated."""
@@ -236,12 +230,8 @@ class _Load:
             self._wait_for_index(table, index, count)
 
     def _count(self, **request: object) -> int:
-        page = self._client.call("Scan", Select="COUNT", **request)
-        count: int = page["Count"]
-        while key := page.get("LastEvaluatedKey"):
-            page = self._client.call("Scan", Select="COUNT", ExclusiveStartKey=key, **request)
-            count += page["Count"]
-        return count
+        pages = self._client.pages("Scan", "LastEvaluatedKey", "ExclusiveStartKey", Select="COUNT", **request)
+        return sum(page["Count"] for page in pages)
 
     def _wait_for_index(self, table: SeedTable, index: str, count: int) -> None:
         """Global indexes are written in the background, and a test may query one at once."""
