@@ -7,8 +7,8 @@ Invariant: a call returns the answer or raises AioRpcError; the one behind a los
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -47,7 +47,7 @@ class UnaryChannel:
             metadata: Sequence[tuple[str, str]] = (),
             wait_for_ready: bool = False,
         ) -> Any:
-            try:
+            with _as_rpc_errors():
                 async with asyncio.timeout(timeout):
                     if wait_for_ready:
                         await self._wait_for_connection()
@@ -56,10 +56,6 @@ class UnaryChannel:
                         return await _exchange(made, request)
                     finally:
                         made.cancel()
-            except TimeoutError as error:
-                raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from error
-            except ProtocolError as error:
-                raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is closing") from error
 
         return call
 
@@ -105,16 +101,12 @@ class RepeatedCall:
 
     async def __call__(self, request: Any, timeout: float) -> Any:  # noqa: ASYNC109 - as in grpc.aio
         stream, self._idle = self._idle, None
-        try:
+        with _as_rpc_errors():
             async with asyncio.timeout(timeout):
                 if stream is not None:
                     with suppress(grpc.aio.AioRpcError, ProtocolError):
                         return await self._ask(stream, request)
                 return await self._ask(self._open(), request)
-        except TimeoutError as error:
-            raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from error
-        except ProtocolError as error:
-            raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is closing") from error
 
     async def _ask(self, stream: Any, request: Any) -> Any:
         try:
@@ -127,6 +119,16 @@ class RepeatedCall:
             raise
         self._idle = stream
         return reply
+
+
+@contextmanager
+def _as_rpc_errors() -> Iterator[None]:
+    try:
+        yield
+    except TimeoutError as error:
+        raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from error
+    except ProtocolError as error:
+        raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the connection is closing") from error
 
 
 async def _exchange(call: PipeCall, request: Any) -> Any:
