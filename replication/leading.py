@@ -452,6 +452,9 @@ class LeadingReplica(FollowingReplica):
         """Confirm this leadership with every other member, from now on, and then say what ends the rebuild."""
         # Whom all voters elected, in this term and since the asker forgot, they have confirmed.
         is_elector = self._elected_by.get(node.id) == message.sequence
+        if not is_elector and message.term == self.term:
+            # Its disk has failed again since it voted, so its responses must not keep this leader in office.
+            self._elected_by.pop(node.id, None)
         if message.term != self.term or not (self.is_ready_leader or (self.is_leader and is_elector)):
             return
         self._distrust(node, self._progress[node.id])
