@@ -158,8 +158,15 @@ cli-reference: $(TESTS)
 #   EVERYTHING=1    one table with every feature
 #   DAX=1           a cluster of DAX cache nodes
 #   MIXED=1         all of these kinds and ordinary runs, in turn
+#   CORE=1          very short runs of nodes without routers
+#   ALL=1           core runs and then mixed ones, as in CI
 sim: $(TESTS)
-	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(THROTTLING),--throttling) $(if $(SPLITS),--splits $(SPLITS)) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+	@$(BIN)/python -m simulation $(if $(MIXED),--mixed) $(if $(CORE),--core) $(if $(ALL),--all) $(if $(TRANSACTIONS),--transactions) $(if $(STREAMS),--streams) $(if $(BACKUPS),--backups) $(if $(REGIONS),--regions) $(if $(EVERYTHING),--everything) $(if $(DAX),--dax) $(if $(THROTTLING),--throttling) $(if $(SPLITS),--splits $(SPLITS)) $(if $(SEED),--seed $(SEED) $(if $(KEY),--key $(KEY)) $(if $(filter command,$(firstword $(origin GROUP))),--group $(GROUP)),$(if $(SEEDS),--seeds $(SEEDS)) --first $(or $(FIRST),1) $(if $(SECONDS),--seconds $(SECONDS)))
+
+# Simulate all kinds of run for half an hour, from a new seed. This also fails if a rare situation never occurs.
+.PHONY: soak
+soak: $(TESTS) compile
+	@$(BIN)/python -m simulation --all --soak --seconds $(or $(SECONDS),1800) --first $(or $(FIRST),$$(date +%s))
 
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)

@@ -17,12 +17,13 @@ from local.processes import usable_cores
 from runtime import compiled, logs
 from runtime.clock import SystemClock
 from runtime.plurals import counted
-from simulation.kinds import MIXED, ORDINARY, ROTATION, SPECIAL, kind_of
+from simulation.kinds import ALL, CORE, MIXED, ORDINARY, ROTATION, SHARES_OF_ALL, SPECIAL, kind_of
 from simulation.outcome import Totals, describe, outcome_of
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines, Shown
 from simulation.report import Report
 from simulation.run import run_seed
+from simulation.situations import NAMES, describe_counts
 from simulation.story import Story
 
 EXIT_FAILURE = 1
@@ -62,7 +63,22 @@ def replay(seed: int, group: int | None, key: str | None, only: str, splits: str
 
 def run_many(options: argparse.Namespace) -> int:
     """Run many seeds on many processes; returns the exit status."""
-    seconds: float | None = options.seconds
+    situations = Counter[str]()
+    if options.only != ALL:
+        return _run_batch(options, options.only, options.seconds, situations)
+    statuses = []
+    for only, share in SHARES_OF_ALL.items():
+        write(f"--- {only} runs")
+        statuses.append(_run_batch(options, only, options.seconds and share * options.seconds, situations))
+    write(f"--- seeds in which a rare situation occurred\n{describe_counts(situations)}")
+    if options.soak and (missing := [name for name in NAMES if not situations[name]]):
+        write(f"never occurred: {', '.join(missing)}")
+        return EXIT_FAILURE
+    return max(statuses)
+
+
+def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, situations: Counter[str]) -> int:
+    """Returns the exit status, and adds to the counts of `situations`."""
     count: int = options.seeds if options.seeds is not None else (sys.maxsize if seconds else 100)
     first: int = options.first
     monotonic = SystemClock.monotonic
@@ -73,23 +89,24 @@ def run_many(options: argparse.Namespace) -> int:
     started_at = monotonic()
 
     # A mixed batch covers every kind of run once, however slow the machine is.
-    seeds_min = len(ROTATION) if options.only == MIXED else 0
+    seeds_min = len(ROTATION) if only == MIXED else 0
     begun = itertools.count()
 
     def may_begin() -> bool:
         return next(begun) < seeds_min or seconds is None or monotonic() - started_at < seconds
 
-    with Pool(options.processes, [options.only, options.splits]) as pool, shown:
+    with Pool(options.processes, [only, options.splits]) as pool, shown:
         for outcome in pool.run(iter(range(first, first + count)), may_begin):
             totals.add(outcome)
             last = outcome.seed
             if not outcome.is_good:
                 why = outcome.violation or "a history was too large to check"
-                kind = kind_of(outcome.seed, options.only)
+                kind = kind_of(outcome.seed, only)
                 shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
             shown.advance(totals.seeds, totals.violations, monotonic() - started_at)
     elapsed_s = monotonic() - started_at
-    if options.only == MIXED:
+    situations.update(totals.situations)
+    if only == MIXED:
         kinds = Counter(kind_of(seed, MIXED) for seed in range(first, first + totals.seeds))
         write("seeds by kind: " + ", ".join(f"{kinds[kind]} {kind or 'ordinary'}" for kind in (ORDINARY, *SPECIAL)))
     left_out = f" of {count} (time limit reached)" if seconds and options.seeds and totals.seeds < count else ""
@@ -118,17 +135,27 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, help="first seed (default 1)")
     parser.add_argument("--seconds", type=float, help="seconds after which no new seed starts (default: no limit)")
     only = parser.add_mutually_exclusive_group()
-    for name, about in (SPECIAL | {MIXED: "alternate between ordinary runs and all the kinds above"}).items():
+    batches = {
+        MIXED: "alternate between ordinary runs and all the kinds above",
+        CORE: "simulate only nodes, in very short runs",
+        ALL: "run --core and then --mixed, and count rare situations",
+    }
+    for name, about in (SPECIAL | batches).items():
         only.add_argument(f"--{name}", dest="only", action="store_const", const=name, default="", help=about)
     parser.add_argument(
         "--splits", choices=("0", "1"), default="", help="1 splits partitions in every seed, 0 in none (default: half)"
     )
+    parser.add_argument("--soak", action="store_true", help="fail if a rare situation never occurs (requires --all)")
     parser.add_argument(
         "--processes", type=int, default=usable_cores(), help="number of worker processes (default: one per core)"
     )
     options = parser.parse_args(arguments)
     if options.seed is None and (options.key is not None or options.group is not None):
         parser.error("--key and --group require --seed")
+    if options.soak and options.only != ALL:
+        parser.error("--soak requires --all")
+    if options.seed is not None and options.only == ALL:
+        parser.error("--seed needs one kind of run; a violation prints the command that repeats it")
     if options.processes < 1:
         parser.error("--processes must be at least 1")
     if options.seeds is not None and options.seeds < 1:

@@ -11,22 +11,25 @@ import bisect
 import itertools
 import re
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from node.host import NodeHost
 from node.replica import Replica
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.membership import Membership
-from replication.messages import Kind, PeerMessage
+from replication.messages import Kind, Message, PeerMessage
 from replication.ports import Family
 from replication.raft import RaftReplica
-from replication.read_barrier import SHORT_LEASE_S, lease_end
 from simulation.clock import DriftingClock
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.replay import LogReplay
+from simulation.safety.leases import Leases
+from simulation.safety.majorities import Majorities, log_ends
+from simulation.safety.reopening import check_reopened
+from simulation.situations import ENTRIES_LOST, Situations
 from simulation.splits.ranges import RangeChecks
 from simulation.splits.sums import RangeSums
 from simulation.transactions import TransactionChecks
@@ -40,7 +43,16 @@ if TYPE_CHECKING:
 
 # Values that workloads write once in a run only: each workload has a letter of its own.
 _VALUES = re.compile(rb'"([vw][0-9]+)"')
-
+# A node's disk is reopened once in so many turns of the cluster, and after each of these events.
+_REOPENING_TURNS = 200
+_REOPENING_EVENTS = frozenset(("writes_may_be_missing", "replica_rebuilt", "replica_closed"))
+# Sending one of these counts as an event with its name.
+_RARE_MESSAGES = frozenset(
+    (
+        *(Kind.SNAPSHOT_CHUNK, Kind.VOTE_GRANTED, Kind.VOTE_OF_ALL_REQUEST),
+        *(Kind.REBUILD_REQUEST, Kind.TIMEOUT_NOW_REFUSED, Kind.NOT_A_MEMBER),
+    )
+)
 
 # Applied, commit and last index, term, role.
 _Marks = tuple[int, int, int, int, int]
@@ -72,8 +84,8 @@ class Checks:
         self._committed: dict[tuple[int, int], tuple[int, int]] = {}
         # The same key -> a term by which it was committed: a leader of that term or a later one must have it.
         self._committed_by: dict[tuple[int, int], int] = {}
-        # (group, index) -> checksum of the payload that some replica applied.
-        self._applied: dict[tuple[int, int], int] = {}
+        # (group, index) -> term and checksum of the payload that some replica applied.
+        self._applied: dict[tuple[int, int], tuple[int, int]] = {}
         # Text that a workload wrote, "v17" -> when an entry with it was first applied, so it was committed by then.
         self.committed_at: dict[bytes, float] = {}
         self._last_committed: dict[int, int] = {}
@@ -94,30 +106,34 @@ class Checks:
         self.on_state: Callable[[Replica], None] = lambda _replica: None
         self.on_catalog: Callable[[catalog_pb2.Catalog], None] = lambda _catalog: None
         self.clocks: dict[str, DriftingClock] = {}
+        # The running nodes.
+        self.hosts: dict[str, NodeHost] = {}
+        self.majorities = Majorities(world)
+        self.leases = Leases(world, self.hosts, self.clocks)
+        self._turns = 0
+        self._to_reopen: set[str] = set()
+        # Whether disks have failed so badly that committed entries may be gone, and the values that those wrote.
+        self.may_have_lost = False
+        self.forgettable_values: set[bytes] = set()
+        self.situations = Situations()
+        self.on_event: list[Callable[[Process, str, Mapping[str, Any]], None]] = [self.situations.event]
+        self.on_turn: list[Callable[[Process], None]] = []
         self.elections = 0
         self.snapshots = 0
 
     # ------------------------------------------------------------------ messages
-    def message_sent(self, source: str, target: str, group_id: int, message: PeerMessage) -> None:
+    def message_sent(self, process: Process, target: str, group_id: int, message: PeerMessage) -> None:
         """A vote that leaves a node is a promise for its whole life."""
+        source = process.node_id
         if message.kind is Kind.VOTE_GRANTED:
             self._vote(group_id, message.term, source, target)
         elif message.kind is Kind.VOTE_REQUEST:
             self._vote(group_id, message.term, source, source)
         elif message.kind is Kind.SNAPSHOT_CHUNK and message.flag:
             self.snapshots += 1
-        elif message.kind is Kind.READ_ROUNDS_CONFIRMED and message.sent_at:
-            self._check_lease(source, target, message.sent_at)
-
-    def _check_lease(self, follower: str, leader: str, asked_at: float) -> None:
-        """A short lease must not outlast, in true time, the follower's promise to elect no other leader."""
-        clock = self.clocks[follower]
-        promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
-        lease_s = self.clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))
-        if lease_s > promise_s:
-            raise self._world.violation(
-                f"the lease of {leader} lasts {lease_s:.4f} s, but the promise of {follower} only {promise_s:.4f} s"
-            )
+        # A message that has waited for a sync may outlive its replica.
+        if isinstance(message, Message) and message.kind in _RARE_MESSAGES and group_id in process.host.replicas:
+            self.event(process, message.kind.name.lower(), {"partition": group_id, "target": target})
 
     def frame_received(self, source: str, target: Process, epoch: int, number: int) -> None:
         """Invariant 3: first-in-first-out, fenced by epoch."""
@@ -135,34 +151,66 @@ class Checks:
                 f"group {group_id}: {voter} voted for {first} and for {candidate} in term {term}"
             )
 
-    def disk_lost(self, node_id: str) -> None:
+    # ------------------------------------------------------------------ events
+    def event(self, process: Process, event: str, fields: Mapping[str, Any]) -> None:
+        """A node has logged something, or sent a rare message."""
+        if event == "writes_may_be_missing":
+            group = process.host.group(fields["partition"])
+            if not self.majorities.recovered(process.node_id, group, may_lose=self.may_have_lost):
+                self.situations.add(ENTRIES_LOST)
+        if event in _REOPENING_EVENTS:
+            self._to_reopen.add(process.node_id)
+        for listener in self.on_event:
+            listener(process, event, fields)
+
+    def forget_since(self, moment: float) -> None:
+        """Any disk may lose what it has stored since then, so a group may use its terms and indexes again."""
+        self.may_have_lost = True
+        self.forgettable_values.update(value for value, at in self.committed_at.items() if at >= moment)
+        for records in (self._leaders, self._votes, self._committed, self._applied, self._states, self._memberships):
+            records.clear()
+
+    def disk_failed(self, node_id: str) -> None:
         """A candidacy ends with the life of its candidate: nobody can count the vote it gave itself any more."""
+        self.majorities.disk_failed(node_id)
         self.ranges.disk_lost(node_id)
         for key, candidate in list(self._votes.items()):
             if candidate == node_id == key[2] and self._leaders.get(key[:2]) != node_id:
                 del self._votes[key]
 
     # ------------------------------------------------------------------ applying
-    def watch(self, node_id: str, host: NodeHost) -> None:
+    def watch(self, process: Process) -> None:
         """Look at every entry that a new process applies: the log may be cut behind it before its turn ends."""
+        node_id, host = process.node_id, process.host
+        self.hosts[node_id] = host
+        self.majorities.synced(node_id, log_ends(host.replicas.groups))
 
         def watch_replica(replica: Replica) -> None:
-            replica.group.before_apply = partial(self._check_applied, node_id, replica.group.group_id)
-            self.ranges.opened(node_id, replica)
+            replica.group.before_apply = partial(self._check_applied, replica.group)
+            if not self.may_have_lost:
+                self.ranges.opened(node_id, replica)
 
         for opened in host.replicas.values():
             watch_replica(opened)
         # A group that comes later begins to apply in its first turn.
         host.replicas.on_opened = watch_replica
 
-    def _check_applied(self, node_id: str, group_id: int, index: int, payload: bytes) -> None:
+    def _check_applied(self, group: RaftReplica, index: int, payload: bytes) -> None:
         """State Machine Safety: no two replicas apply different entries at one index."""
-        checksum = zlib.crc32(payload)
+        node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
         agreed = self._applied.get((group_id, index))
-        if agreed is None:
+        # A recovery may apply a stale entry in the place of one that its voters have forgotten.
+        if agreed is None or (self.may_have_lost and agreed[0] != checksum[0]):
             self._applied[group_id, index] = checksum
-            self.ranges.applied(group_id, log_pb2.LogEntry.FromString(payload))
-            self.transactions.applied(group_id, payload)
+            entry = log_pb2.LogEntry.FromString(payload)
+            if self.may_have_lost:
+                if entry.split.child:
+                    self.ranges.children[entry.split.child] = group_id
+            else:
+                self.ranges.applied(group_id, entry)
+                self.transactions.applied(group_id, payload)
+                if entry.split.child:
+                    self.majorities.split(group_id, index, entry.split)
             if self.replay is not None:
                 self.replay.applied(group_id, payload)
             for value in _VALUES.findall(payload):
@@ -173,13 +221,30 @@ class Checks:
             )
 
     # ------------------------------------------------------------------ turns
-    def process_starts(self, node_id: str) -> None:
-        """Look at the whole log of a new process again."""
+    def process_ended(self, node_id: str) -> None:
+        """Look at the whole log of the next process again."""
+        del self.hosts[node_id]
         for key in [key for key in self._seen if key[0] == node_id]:
             del self._seen[key]
 
-    def turn_ended(self, node_id: str, host: NodeHost, store: MemoryStore) -> None:
-        """Check every replica of a node that changed since its last turn."""
+    def turn_ended(self, process: Process) -> None:
+        node_id, host, store = process.node_id, process.host, process.machine.store
+        if self._check_replicas(node_id, host, store) or node_id in self._to_reopen:
+            self.majorities.check_copies(node_id, host.replicas.groups)
+        if host.settings.replication.read_lease or host.settings.replication.short_lease:
+            self.leases.turn_ended(node_id, host)
+        self._turns += 1
+        if not self._turns % _REOPENING_TURNS:
+            self._to_reopen.add(node_id)
+        if node_id in self._to_reopen and not store.has_open_batch:
+            self._to_reopen.remove(node_id)
+            check_reopened(process)
+        for listener in self.on_turn:
+            listener(process)
+
+    def _check_replicas(self, node_id: str, host: NodeHost, store: MemoryStore) -> bool:
+        """Check every replica of a node that changed since its last turn. Returns whether there was one."""
+        has_changed = False
         for group_id, partition in host.replicas.items():
             replica = partition.group
             journal = replica.journal
@@ -190,19 +255,22 @@ class Checks:
             before = seen.marks
             if marks == before:
                 continue
-            seen.marks = marks
+            seen.marks, has_changed = marks, True
             name = f"group {group_id} on {node_id}"
             self._check_order(name, journal.first_index, marks, before)
+            self.majorities.changed(node_id, replica, (before or marks)[1])
             self._check_committed(node_id, group_id, seen)
             self._check_members(name, group_id, replica)
             if replica.is_leader:
                 self._check_leader(name, group_id, node_id, replica)
-                self.ranges.leads(node_id, partition)
+                if not self.may_have_lost:
+                    self.ranges.leads(node_id, partition)
             if before is None or before[0] != marks[0]:
                 self.trims.learn_names(host.catalog)
                 self._check_state(name, partition, store)
                 if group_id == CATALOG_PARTITION and host.catalog is not None:
                     self.on_catalog(host.catalog)
+        return has_changed
 
     def _check_order(self, name: str, first: int, marks: _Marks, before: _Marks | None) -> None:
         applied, commit, last, term, _ = marks
@@ -246,7 +314,7 @@ class Checks:
             raise self._world.violation(f"{name} counts by {membership} at commit {commit}, not by {known[place - 1]}")
         known.insert(place, membership)
         for one, other in itertools.pairwise(known[max(0, place - 1) : place + 2]):
-            if len(set(one.voters) ^ set(other.voters)) > 1:
+            if len(set(one.voters) ^ set(other.voters)) > 1 and not self.may_have_lost:
                 raise self._world.violation(f"{name}: {other} was committed right after {one}")
 
     def _check_leader(self, name: str, group_id: int, node_id: str, replica: RaftReplica) -> None:

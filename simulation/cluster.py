@@ -18,7 +18,7 @@ from simulation.network import Network
 from simulation.objects import Objects
 from simulation.pipes import Pipes
 from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas, unstored_nodes
-from simulation.process import Machine, Process, newest_catalog
+from simulation.process import CLUSTER_ID, Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices
 from simulation.splits.held_reports import HeldReports
@@ -29,7 +29,6 @@ from topology.encryption import is_encrypting
 from topology.settings import ClusterSettings, StreamSettings
 from wire import catalog_pb2
 
-CLUSTER_ID = "simulated"
 GRPC_PORTS = {router_id: 8201 + number for number, router_id in enumerate(ROUTERS)}
 
 
@@ -79,7 +78,8 @@ class Cluster:
         self.objects.on_put = self.checks.plaintext.check_object
         self.root_key_file = MemorySecretFile(name="root.key")
         self.settings = cluster_settings(knobs)
-        catalog = bootstrap_catalog(self.settings, CLUSTER_ID)
+        # The first entry of the catalog's log.
+        self.founding = catalog = bootstrap_catalog(self.settings, CLUSTER_ID)
         # Partition, the catalog's too -> the nodes that held it at first.
         self.placement = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
         # Without those that are gone for good.
@@ -93,18 +93,20 @@ class Cluster:
             router_id: RouterMachine(
                 router_id, world, knobs, self.settings, CLUSTER_ID, self.pipes, self.objects, self.root_key_file
             )
-            for router_id in ROUTERS
+            for router_id in (ROUTERS if knobs.has_routers else ())
         }
         self.clients = Clients(world, knobs, self.routers)
         # How far the wall clocks of all its machines are off.
         self.clock_offset_ms = 0
+        # Whether partitions that split by themselves still look at their size.
+        self.is_growing = True
 
     def add_machine(self, node: catalog_pb2.Node, clock_speed: float = 1.0) -> Machine:
         """A machine with an empty disk, not yet started."""
         machine = Machine(node.id, self.world, self.network, self.checks, self.knobs, self.placement, clock_speed)
         machine.az, machine.address = node.az, node.address
         machine.founders = {founder.id: founder.address for founder in self.settings.nodes}
-        machine.root_key_file = self.root_key_file
+        machine.root_key_file, machine.founding = self.root_key_file, self.founding
         machine.on_start.append(self._serve)
         machine.on_crash.append(self.pipes.died)
         machine.on_retired = partial(self._retired, node.id)
@@ -113,7 +115,8 @@ class Cluster:
 
     def _check_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         self._catalog_checks.check(catalog)
-        self.checks.ranges.check_catalog(catalog)
+        if not self.checks.may_have_lost:
+            self.checks.ranges.check_catalog(catalog)
         if self.knobs.encryption is not Encryption.NONE and self.checks.plaintext.learn(catalog):
             self.check_for_plaintext(node.id for node in catalog.nodes)
 
@@ -140,7 +143,7 @@ class Cluster:
 
     def _attach(self, process: Process) -> None:
         # Its daemons and its service keep it alive; the process keeps nothing of it.
-        NodeServices(process, self.settings, CLUSTER_ID, self.pipes, self.held_reports)
+        NodeServices(process, self.settings, self.founding, self.pipes, self.held_reports, lambda: self.is_growing)
 
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
         """The newest one that a running node knows."""

@@ -1,21 +1,26 @@
 """Breaks things on purpose, at random moments, in the ways the seed chose.
 
-Created by simulation.run, acts on machines and the network. Invariant: every fault ends by itself or by `stop`, and
-none goes beyond the model: a synced batch is never taken back, a stream never reorders.
+Created by simulation.run, acts on machines and the network. Invariant: every fault ends by itself or by `stop`,
+except the loss of a machine. A stream never reorders, and a node notices if its disk has forgotten a synced batch.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from simulation.aimed import AimedFaults
 from simulation.cluster import Cluster
+from simulation.disks.emptied import empty_founders
+from simulation.disks.forgetting import ForgetfulDisks
+from simulation.disks.losses import LostDisks
 from simulation.encryption.changes import KeyChanges
 from simulation.knobs import ROUTERS, ZONES, Fault
-from simulation.lost_disk import LostDisks
+from simulation.liveness.majority import cast_out, choose_outcasts
 from simulation.moves import Operator
 from simulation.node_changes import NodeChanges
 from simulation.process import Machine
 from simulation.router import RouterMachine
+from simulation.situations import MINORITY_BROKEN
 from simulation.splits.splitter import Splitter
 from simulation.torn import TornTransactions
 from simulation.world import World
@@ -24,6 +29,13 @@ AFTER_TRANSFER_S = (0.0, 0.02)
 # A time server steps, a person types the wrong hour.
 CLOCK_JUMPS_MS = (2_000, 60_000, 4 * 3_600_000)
 ROLLING_INTERVAL_S = (0.3, 2.0)
+# Below the reserve of any job; below that of all jobs but the copying of a replica; too little to start a move.
+LOW_SPACE_BYTES = (1 << 20, 1 << 20, 20 << 20, 300 << 20)
+# The faults that hit a chosen machine.
+_AIMABLE = (
+    *(Fault.KILL, Fault.POWER_LOSS, Fault.PAUSE, Fault.ISOLATE, Fault.SILENCE, Fault.FAILED_SYNC, Fault.FULL_DISK),
+    *(Fault.LOST_DISK, Fault.FORGETFUL_DISKS, Fault.LOST_MACHINE),
+)
 
 
 class Faults:
@@ -31,6 +43,7 @@ class Faults:
 
     def __init__(self, cluster: Cluster) -> None:
         self.counts: dict[str, int] = {}
+        self._cluster = cluster
         self._world = cluster.world
         self._machines = cluster.machines
         self._routers = cluster.routers
@@ -40,6 +53,10 @@ class Faults:
         self._randomness = cluster.world.random_stream("faults")
         self._is_stopped = False
         self._lost_disks = LostDisks(cluster.world, cluster.machines, cluster.network, self._randomness, cluster.knobs)
+        self._forgetful_disks = ForgetfulDisks(cluster, cluster.world.random_stream("forgetting"))
+        self._aimed = AimedFaults(cluster, cluster.world.random_stream("aimed"), self._strike)
+        # The victim of the aimed fault that is being injected.
+        self._target: Machine | None = None
         self._torn = TornTransactions(
             cluster.world,
             cluster.machines,
@@ -72,6 +89,10 @@ class Faults:
             Fault.RESTART_ALL: self._restart_all,
             Fault.ROLLING_RESTART: lambda: self._restart_next(self._randomness.sample(self._nodes, len(self._nodes))),
             Fault.LOST_DISK: self._lose_disk,
+            Fault.FORGETFUL_DISKS: self._forget,
+            Fault.LOST_MACHINE: lambda: self._lost_disks.lose_machine(self._victim()),
+            Fault.EMPTIED_FOUNDERS: self._empty_founders,
+            Fault.LOW_SPACE: self._take_space,
             Fault.MOVE: self.operator.move,
             Fault.TORN: self._torn.arm,
             Fault.ROUTER_KILL: lambda: self._router().crash(),
@@ -96,7 +117,13 @@ class Faults:
         self.node_changes.begin()
         self.key_changes.begin()
         self._splitter.begin()
+        self.break_things()
+
+    def break_things(self) -> None:
+        """The same without the operators who change nodes and keys and split partitions."""
+        self._forgetful_disks.earliest_s = self._world.now
         if self._knobs.faults:
+            self._aimed.begin()
             self._act_soon()
 
     def _act_soon(self) -> None:
@@ -105,11 +132,22 @@ class Faults:
     def _act(self) -> None:
         if self._is_stopped:
             return
-        fault = self._randomness.choice(self._knobs.faults)
+        self._inject(self._randomness.choice(self._knobs.faults))
+        self._act_soon()
+
+    def _inject(self, fault: Fault) -> None:
         self._world.tell(f"fault {fault.value}")
         self.counts[fault.value] = self.counts.get(fault.value, 0) + 1
         self._actions[fault]()
-        self._act_soon()
+
+    def _strike(self, victim: Machine) -> None:
+        faults = [fault for fault in self._knobs.faults if fault in _AIMABLE]
+        if faults and not self._is_stopped and victim.node_id in self._machines:
+            self._world.tell(f"aimed at {self._knobs.aimed_at}")
+            self.counts["aimed"] = self.counts.get("aimed", 0) + 1
+            self._target = victim
+            self._inject(self._randomness.choice(faults))
+            self._target = None
 
     def finish(self, world: World) -> None:
         """After `stop`: run the world until node changes, splits and key changes are complete. Raises Violation."""
@@ -117,17 +155,39 @@ class Faults:
         self._splitter.finish(world)
         self.key_changes.finish(world)
 
+    def heal_majority(self) -> bool:
+        """Inject no more faults, and heal all but some machines that no group needs. False if a group needs more."""
+        outcasts = choose_outcasts(self._cluster, self._randomness)
+        if outcasts is None:
+            return False
+        self._world.tell(f"faults end, except on {[machine.node_id for machine in outcasts]}")
+        self._heal(outcasts)
+        for machine in outcasts:
+            cast_out(self._cluster, machine, self._randomness)
+            self._cluster.checks.situations.add(MINORITY_BROKEN)
+        return True
+
     def stop(self) -> None:
-        """No more faults; what is broken is mended: streams first, then processes."""
+        """Inject no more faults, and heal everything."""
+        self._world.tell("faults end")
+        self._heal([])
+
+    def _heal(self, outcasts: list[Machine]) -> None:
+        """Streams first, then processes."""
         self._is_stopped = True
+        self._cluster.is_growing = False
         self._lost_disks.stop()
         self._torn.stop()
         self.node_changes.stop()
         self.key_changes.stop()
         self._splitter.stop()
-        self._world.tell("faults end")
         self._network.heal_all()
         for machine in self._machines.values():
+            machine.restore_directory()
+            if machine in outcasts:
+                continue
+            machine.is_kept_down = False
+            machine.free_bytes = machine.disk_bytes
             machine.slow_syncs_until = 0.0
             machine.next_sync_fails = False
             machine.store.is_full = False
@@ -143,6 +203,8 @@ class Faults:
     # ------------------------------------------------------------------ victims
     def _victim(self) -> Machine:
         """A machine, more often one that leads something."""
+        if self._target is not None:
+            return self._target
         leaders = [
             machine
             for machine in self._machines.values()
@@ -275,10 +337,31 @@ class Faults:
         self._world.at(self._seconds(*ROLLING_INTERVAL_S), lambda: self._restart_next(nodes[1:]))
 
     def _lose_disk(self) -> None:
-        if self._randomness.random() < 0.5:
+        if self._target is not None or self._randomness.random() < 0.5:
             self._lost_disks.lose(self._victim())
         else:
             self._lost_disks.lose_voter()
+
+    def _forget(self) -> None:
+        if all(machine.stand_in is None for machine in self._machines.values()):
+            self._forgetful_disks.strike(self._victim())
+
+    def _empty_founders(self) -> None:
+        # A node that loses its disk meanwhile cannot tell which of the two clusters it belongs to.
+        if not self._knobs.may_lose and not self._knobs.node_changes and self._lost_disks.can_survive_loss():
+            empty_founders(self._cluster, self._randomness, self._seconds(0.3, 1.5))
+
+    def _take_space(self) -> None:
+        free_bytes = self._randomness.choice(LOW_SPACE_BYTES)
+        victims = self._randomness.choice(([self._victim()], list(self._machines.values())))
+        for machine in victims:
+            machine.free_bytes = free_bytes
+
+        def space_is_back() -> None:
+            for machine in victims:
+                machine.free_bytes = machine.disk_bytes
+
+        self._world.at(self._seconds(0.5, 4.0), space_is_back)
 
     def _transfer(self) -> None:
         machine = self._victim()

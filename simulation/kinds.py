@@ -8,6 +8,11 @@ from __future__ import annotations
 
 ORDINARY = ""
 MIXED = "mixed"
+# Core runs cost a tenth of the others, so they get a share of the time instead of a place in the rotation.
+CORE = "core"
+ALL = "all"
+# What a batch of all kinds consists of, with each part's share of the time.
+SHARES_OF_ALL = {CORE: 0.6, MIXED: 0.4}
 # The other kinds by name, which is also that of their command-line option.
 SPECIAL = {
     "transactions": "simulate only transactions, in shorter runs",

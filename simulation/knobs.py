@@ -16,6 +16,7 @@ from topology.region_settings import RegionSettings
 from topology.settings import MembershipSettings, StreamSettings
 
 ROUTERS = ("r1", "r2")
+AUTOMATIC_SPLITS = 2
 # Where everything stands: three zones, of which a larger cluster has two machines in the first ones.
 ZONES = {"n1": "az-a", "n2": "az-b", "n3": "az-c", "n4": "az-a", "n5": "az-b", "r1": "az-a", "r2": "az-b"}
 
@@ -45,6 +46,10 @@ class Fault(enum.Enum):
     ROLLING_RESTART = "rolling_restart"  # one node after the other hands its leaderships over, stops and starts
     MOVE = "move"  # an operator moves the replicas of a partition to other machines of their zones
     LOST_DISK = "lost_disk"  # the machine comes back empty, to be rebuilt
+    FORGETFUL_DISKS = "forgetful_disks"  # some disks lose what they had synced, and one may be lost as well
+    LOST_MACHINE = "lost_machine"  # it never comes back; other kinds of run have NodeChange.LOSE instead
+    EMPTIED_FOUNDERS = "emptied_founders"  # two founders run on empty directories for a while, without --rebuild
+    LOW_SPACE = "low_space"  # other files leave room for clients' writes, but not for background jobs
     TORN = "torn"  # routers or a leader die between a vote on a transaction and its end, and the next leader too
     ROUTER_KILL = "router_kill"
     ROUTER_PAUSE = "router_pause"
@@ -61,7 +66,13 @@ _OPERATING = (Fault.ROLLING_RESTART, Fault.RESTART_ALL, Fault.FULL_DISK, Fault.L
 _REBUILDING = (Fault.LOST_DISK, Fault.CUT, Fault.POWER_LOSS, Fault.TRANSFER)
 _ROUTING = (Fault.ROUTER_CUT, Fault.ROUTER_KILL, Fault.TRANSFER, Fault.ISOLATE, Fault.PAUSE)
 _TEARING = (Fault.TORN, Fault.TORN, Fault.ROUTER_RESET, Fault.TRANSFER, Fault.CUT)
-_MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDING, _ROUTING, _TEARING)
+_DISKS = (Fault.FORGETFUL_DISKS, Fault.LOW_SPACE, Fault.LOW_SPACE, Fault.KILL)
+_MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDING, _ROUTING, _TEARING, _DISKS)
+# The events at which faults can be aimed. The last two are messages, and the others are logged.
+AIMS = (
+    *("partition_split", "membership_proposed", "replica_closed", "replica_rebuilt", "leadership_hand_over"),
+    *("partition_split", "writes_may_be_missing", "snapshot_chunk", "vote_of_all_request"),
+)
 
 
 class NodeChange(enum.Enum):
@@ -169,6 +180,15 @@ class Knobs:
     # How many splits the operator plans, and for how long at most the catalog does not hear of each.
     splits: int = 0
     split_report_delay_s: float = 0.0
+    # A partition of this size splits by itself, up to AUTOMATIC_SPLITS times in a cluster; 0: none does.
+    automatic_split_bytes: int = 0
+    has_routers: bool = True
+    hurries_first_election: bool = False
+    disk_bytes: int = 1 << 40
+    # Whether disks and machines fail regardless of each other, so that groups may lose writes or stop for good.
+    may_lose: bool = False
+    # One of AIMS, or empty.
+    aimed_at: str = ""
 
     @property
     def jobs_bound_s(self) -> float:
@@ -188,7 +208,8 @@ class Knobs:
     @property
     def children(self) -> range:
         """Ids of the partitions that splits may create."""
-        return range(self.partitions + 1, self.partitions + self.splits + 1)
+        count = self.splits + (AUTOMATIC_SPLITS if self.automatic_split_bytes else 0)
+        return range(self.partitions + 1, self.partitions + count + 1)
 
     @property
     def convergence_bound_s(self) -> float:
@@ -202,7 +223,7 @@ _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_r
 
 
 # Every seed may have these; a move needs a cluster that is large enough.
-_ANYWHERE = [fault for fault in Fault if fault is not Fault.MOVE]
+_ANYWHERE = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE)]
 _MOVE_PROBABILITY = 0.75
 
 # Machines and partitions: two thirds of the seeds have three machines that all hold everything, which costs least; in
@@ -273,7 +294,15 @@ def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs
         index_wait_ms=randomness.choice((0, 0, 300)),
     )
     loads = (*drawn.loads, Load.STREAMS) if randomness.random() < _STREAMS_PROBABILITY else drawn.loads
-    return replace(drawn, loads=loads, streams=_draw_streams(randomness, pace))
+    return replace(
+        drawn,
+        loads=loads,
+        streams=_draw_streams(randomness, pace),
+        replication=replace(replication, shares_cores=randomness.random() < 0.5),
+        hurries_first_election=randomness.random() < 0.5,
+        disk_bytes=randomness.choice((4 << 30, 1 << 40)),
+        aimed_at=randomness.choice(AIMS) if randomness.random() < 0.5 else "",
+    )
 
 
 def _draw_streams(randomness: random.Random, pace: float) -> StreamSettings:
@@ -350,7 +379,10 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
 def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
     """The same cluster, which splits if `wanted`, or by default in half of the seeds. Each region draws its own way."""
     if wanted is None:
-        wanted = random.Random(f"{seed}/has splits").random() < _SPLITS_PROBABILITY
+        lot = random.Random(f"{seed}/has splits").random()
+        if lot < _SPLITS_PROBABILITY / 4:
+            return replace(drawn, automatic_split_bytes=1000)
+        wanted = lot < _SPLITS_PROBABILITY
     if not wanted:
         return drawn
     draw = random.Random(f"{seed}/{drawn.regions.own}/split knobs")

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from collections.abc import Mapping
+from typing import Any, ClassVar
 
 from runtime.clock import Clock
 from simulation.loop import VirtualLoop
@@ -19,6 +21,9 @@ ARRIVAL_SPACING_S = (0.00001, 0.0001)
 
 class Life:
     """A process between its start and its death; its coroutines run on `loop`, after each thing that happens in it."""
+
+    # The process whose code is running.
+    current: ClassVar[Life | None] = None
 
     def __init__(self, name: str, world: World, randomness: random.Random, clock: Clock) -> None:
         self.name = name
@@ -45,12 +50,18 @@ class Life:
 
     def run(self, action: Action) -> None:
         """Do `action` now, and then what coroutines have to do because of it."""
+        outer, Life.current = Life.current, self
         try:
             self.loop.run(action)
         except Violation:
             raise
         except Exception as error:
             self._broke(error)
+        finally:
+            Life.current = outer
+
+    def logged(self, event: str, fields: Mapping[str, Any]) -> None:
+        """This process has logged an event (simulation.log_events)."""
 
     def begin(self, action: Action) -> None:
         """Do `action` now, as a callback of the loop: it may begin coroutines."""

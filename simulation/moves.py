@@ -46,7 +46,8 @@ class Operator:
         if group_id is None:
             knobs = self._cluster.knobs
             groups = (*knobs.groups, *self._cluster.checks.ranges.children)
-            group_id = self._randomness.choice((CATALOG_PARTITION, *groups) if knobs.node_changes else groups)
+            moves_catalog = knobs.node_changes or not knobs.has_routers
+            group_id = self._randomness.choice((CATALOG_PARTITION, *groups) if moves_catalog else groups)
         catalog = self._cluster.newest_catalog()
         partition = find(catalog, group_id) if catalog is not None else None
         if partition is None:
@@ -58,22 +59,24 @@ class Operator:
             return
         target = self._randomness.choice(others)
         request = data_pb2.MoveRequest(partition=group_id, target_replicas=target)
-        first = self._randomness.choice(partition.replicas)
+        self._request(f"move of {group_id} to {list(target)}", services.ADMIN_MOVE, request, data_pb2.MoveReply)
 
-        def begin() -> None:
-            asyncio.get_running_loop().create_task(self._ask(request, first), name="operator")
+    def split(self, group_id: int, first_hash: bytes) -> None:
+        """Ask for a split, and do not wait for it."""
+        request = data_pb2.SplitRequest(partition=group_id, first_hash=first_hash)
+        self._request(f"split of {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply)
 
-        self._cluster.clients.begin(begin)
+    def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
+        self._cluster.clients.loop.create_task(self._ask(what, path, request, reply_type), name="operator")
 
-    async def _ask(self, request: data_pb2.MoveRequest, node_id: str) -> None:
+    async def _ask(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         """Until somebody who leads the catalog has said something, a few times."""
-        pace = self._cluster.knobs.pace
+        pace, node_id = self._cluster.knobs.pace, self._randomness.choice([*self._cluster.machines])
         for _ in range(_TRIES_MAX):
-            reply = await self.call(node_id, services.ADMIN_MOVE, request, data_pb2.MoveReply)
+            reply = await self.call(node_id, path, request, reply_type)
             if reply is not None and (reply.accepted or reply.reason):
-                self.accepted += reply.accepted
-                answer = "accepted" if reply.accepted else reply.reason
-                self._cluster.world.tell(f"move of {request.partition} to {list(request.target_replicas)}: {answer}")
+                self.accepted += reply.accepted and path == services.ADMIN_MOVE
+                self._cluster.world.tell(f"{what}: {'accepted' if reply.accepted else reply.reason}")
                 return
             node_id = (reply.leader if reply is not None else "") or self._randomness.choice([*self._cluster.machines])
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)

@@ -40,6 +40,7 @@ class Stream:
 
     __slots__ = (
         "delivered",
+        "directories",
         "epoch",
         "is_broken",
         "is_ended_at_target",
@@ -57,6 +58,8 @@ class Stream:
         self.source = source
         self.target = target
         self.epoch = epoch
+        # The ids of first directories in its greeting.
+        self.directories = dict(source.directories.ids)
         self.is_up = False
         self.is_broken = False
         self.is_ended_at_target = False
@@ -84,6 +87,8 @@ class Network:
         self._streams: dict[tuple[str, str], Stream] = {}
         self._epochs: dict[tuple[str, str], int] = {}
         self._cuts: dict[tuple[str, str], int] = {}
+        # How often everything was healed. The timer of a cut from before must not end a later one.
+        self._healings = 0
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
 
@@ -162,7 +167,7 @@ class Network:
             return
         directory = stream.target.host.directory
         directory.heard(source, stream.source.machine.address)
-        if source not in directory.peers:
+        if source not in directory.peers or stream.target.directories.compare(source, stream.directories):
             self._break(stream, self._latency(stream.target.node_id, source), 0.0)
             return
         accepted[source] = stream.epoch
@@ -221,7 +226,7 @@ class Network:
     # ------------------------------------------------------------------ messages
     def send(self, source: Process, target: str, group_id: int, message: PeerMessage) -> None:
         """Take one message; dropped when the stream is not up."""
-        self._checks.message_sent(source.node_id, target, group_id, message)
+        source.machine.checks.message_sent(source, target, group_id, message)
         stream = self._streams.get((source.node_id, target))
         if stream is None or stream.source is not source or not stream.is_up:
             return
@@ -253,6 +258,8 @@ class Network:
         source, target = stream.source.node_id, stream.target
         if stream.is_ended_at_target or target.accepted_epochs.get(source) != stream.epoch:
             return
+        if stream.source.machine.checks is not target.machine.checks:
+            raise self._world.violation(f"{target.node_id} takes messages from {source}, although one has been emptied")
         self._checks.frame_received(source, target, stream.epoch, number)
         self._world.witness(data)
         for raw in replication_pb2.PeerFrame.FromString(data).messages:
@@ -277,7 +284,8 @@ class Network:
         """Silence one direction; the streams notice if it lasts."""
         pair = (source, target)
         self._cuts[pair] = self._cuts.get(pair, 0) + 1
-        self._world.at(seconds, lambda: self._heal(pair))
+        healings = self._healings
+        self._world.at(seconds, lambda: self._heal(pair) if healings == self._healings else None)
         self._watch(pair, pair)
         if self._randomness.random() < 0.5:
             # Keepalives need both directions: the other stream may die of this cut as well.
@@ -326,6 +334,7 @@ class Network:
 
     def heal_all(self) -> None:
         """End every cut, slowness and loss."""
+        self._healings += 1
         self._slow.clear()
         self._lossy.clear()
         for pair in [pair for pair, count in self._cuts.items() if count]:

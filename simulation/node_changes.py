@@ -13,10 +13,11 @@ from collections.abc import Callable
 
 from node.membership.directory import store_nodes
 from node.membership.joining import join
-from simulation.cluster import CLUSTER_ID, Cluster
+from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, ZONES, NodeChange
 from simulation.moves import Operator
 from simulation.placed import unrest_of_nodes
+from simulation.process import CLUSTER_ID
 from simulation.world import World
 from topology import nodes
 from wire import catalog_pb2 as pb

@@ -7,6 +7,7 @@ number of a report is carried, also those that later work adds.
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from dataclasses import dataclass, field, fields
 from typing import Any
 
@@ -27,6 +28,7 @@ class Outcome:
     # Name of a counter of the report -> its value.
     counts: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
+    situations: list[str] = field(default_factory=list)
 
     @property
     def is_good(self) -> bool:
@@ -48,6 +50,7 @@ def outcome_of(report: Report) -> Outcome:
         virtual_s=report.virtual_s,
         counts={name: value for name, value in numbers.items() if type(value) is int} | report.of_kind,
         faults=report.faults,
+        situations=sorted(report.situations),
     )
 
 
@@ -78,12 +81,15 @@ class Totals:
         self.virtual_s = 0.0
         self.counts: dict[str, int] = {}
         self.faults: dict[str, int] = {}
+        # In how many seeds each occurred.
+        self.situations = Counter[str]()
 
     def add(self, outcome: Outcome) -> None:
         self.seeds += 1
         self.digest = hashlib.blake2b((self.digest + outcome.digest).encode(), digest_size=16).hexdigest()
         self.violations += bool(outcome.violation)
         self.good += outcome.is_good
+        self.situations.update(outcome.situations)
         self.virtual_s += outcome.virtual_s
         for totals, counts in ((self.counts, outcome.counts), (self.faults, outcome.faults)):
             for name, count in counts.items():

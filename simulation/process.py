@@ -16,17 +16,19 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
+from node.disk_space import Gauge
 from node.encryption.keys import StoreKeys
 from node.encryption.rows import is_encrypted
 from node.encryption.store import EncryptedStore
 from node.host import NodeHost
+from node.identity import DataMismatch, claim, identity_in
 from node.machine.state import PartitionState
+from node.membership.founding import FirstDirectories, identify_directory
 from node.metrics import NodeMetrics
 from node.ports import HostSettings, outcome_of
 from node.service import transfer_all
 from node.sessions import RouterSession
 from node.storage.errors import StoreError
-from node.storage.memory import MemoryStore
 from node.timer import HostTimer
 from replication import rebuild
 from replication.messages import PeerMessage
@@ -34,15 +36,19 @@ from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
 from simulation.checks import Checks
 from simulation.clock import DriftingClock
+from simulation.disks.store import SimulatedStore
 from simulation.encryption.plaintext import WatchedStore
 from simulation.knobs import ZONES, Encryption, Knobs
 from simulation.life import Life
 from simulation.network import Network
-from simulation.splits.sums import RangeSums
+from simulation.safety.majorities import log_ends
+from simulation.situations import EMPTIED_FOUNDER_STOPPED
 from simulation.world import Violation, World
+from topology.partition_settings import SplitSettings
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2
 
+CLUSTER_ID = "simulated"
 # How long a turn waits for its place on the event loop.
 TURN_DELAY_S = (0.00002, 0.0003)
 SPACED_TURN_DELAY_S = (0.0003, 0.0008)
@@ -65,7 +71,7 @@ class Process(Life):
     def __init__(self, machine: Machine, number: int) -> None:
         randomness = machine.world.random_stream(f"{machine.node_id}/{number}")
         super().__init__(machine.node_id, machine.world, randomness, machine.clock)
-        self.node_id = machine.node_id
+        self.node_id: str = machine.node_id
         self.machine = machine
         self.accepted_epochs: dict[str, int] = {}
         # The peers to which it has a link, connected or not.
@@ -93,6 +99,7 @@ class Process(Life):
                 index_wait_ms=machine.knobs.index_wait_ms,
                 streams=machine.knobs.streams,
                 membership=machine.knobs.membership,
+                **_automatic_splits(machine.knobs),
             ),
             store=self.store,
             links=self,
@@ -102,7 +109,9 @@ class Process(Life):
             metrics=machine.metrics,
             stop_process=self._stop,
         )
-        machine.checks.watch(machine.node_id, self.host)
+        self.directories = FirstDirectories(self.node_id, machine.founders, self.store, self._stop)
+        self.host.space.gauge = Gauge(self.node_id, lambda: machine.free_bytes, total_bytes=lambda: machine.disk_bytes)
+        machine.checks.watch(self)
         HostTimer(self.host, self.later, machine.knobs.timer_interval_s)
 
     def _decrypted(self, key: bytes, stored: bytes) -> tuple[bytes, bytes]:
@@ -114,10 +123,18 @@ class Process(Life):
             self.machine.crash(power_loss=False)
         elif isinstance(error, StoreError) and self.machine.store.is_full:
             self.machine.crash(power_loss=False, restart_after_s=self._randomness.uniform(*_FULL_RESTART_S))
+        elif isinstance(error, DataMismatch) and self.machine.is_stand_in:
+            self.machine.checks.situations.add(EMPTIED_FOUNDER_STOPPED)
+            self.later(0.0, self.machine.retire)
         elif isinstance(error, Violation):
             raise error
         else:
             raise self._world.violation(f"{self.node_id} stopped itself: {error!r}") from error
+
+    def logged(self, event: str, fields: Mapping[str, Any]) -> None:
+        if self.is_alive:
+            self._world.tell("{} logs {} {}", self.node_id, event, fields, group=fields.get("partition"))
+            self.machine.checks.event(self, event, fields)
 
     def follow_directory(self) -> None:
         """Keep the links up to date, and stop if this node was removed."""
@@ -180,12 +197,12 @@ class Process(Life):
         callback()
         # The host also schedules range reads this way. They can run while a snapshot's switch is still in the batch.
         if self.is_alive and self.machine.metrics.turns != turns_before:
-            self.machine.checks.turn_ended(self.node_id, self.host, self.machine.store)
+            self.machine.checks.turn_ended(self)
 
     def sync_in_thread(self, _sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
         """A sync that covers what is written now and ends later."""
         machine = self.machine
-        covered = machine.store.unsynced_batches
+        covered, ends = machine.store.unsynced_batches, log_ends(self.host.replicas.groups)
         seconds = machine.sync_seconds(self._randomness)
 
         def finished() -> None:
@@ -194,6 +211,7 @@ class Process(Life):
                 ended(SyncFailed("input/output error"))
                 return
             machine.store.sync_first(covered)
+            machine.checks.majorities.synced(self.node_id, ends)
             ended(None)
 
         self.later(seconds, finished)
@@ -203,8 +221,11 @@ class Process(Life):
         self.later(self.machine.compute_s, lambda: ended(outcome_of(work)))
 
 
-def _empty_store() -> MemoryStore:
-    return MemoryStore(RangeSums())
+def _automatic_splits(knobs: Knobs) -> dict[str, Any]:
+    if not knobs.automatic_split_bytes:
+        return {}
+    splits = SplitSettings(rest_ms=1000).model_copy(update={"size_bytes": knobs.automatic_split_bytes})
+    return {"splits": splits, "partitions_max": knobs.children[-1]}
 
 
 class Machine:
@@ -219,10 +240,16 @@ class Machine:
         knobs: Knobs,
         placement: Mapping[int, tuple[str, ...]],
         clock_speed: float = 1.0,
+        *,
+        is_stand_in: bool = False,
     ) -> None:
         """`placement`: where every partition of the cluster was at first."""
+        # Whether this is another machine's process on an empty directory, and the other way round.
+        self.is_stand_in = is_stand_in
+        self.stand_in: Machine | None = None
         self.node_id = node_id
         self.placement = placement
+        self.founding = catalog_pb2.Catalog()
         self.possible_groups = sorted({*placement, *knobs.children})
         self.az = ZONES.get(node_id, "")
         self.address = ""
@@ -232,7 +259,8 @@ class Machine:
         self.network = network
         self.checks = checks
         self.knobs = knobs
-        self.store = _empty_store()
+        self.store = SimulatedStore(world)
+        self.disk_bytes = self.free_bytes = knobs.disk_bytes
         self.keys_file = MemorySecretFile(name=f"{node_id}/keys")
         # A cluster that encrypts replaces it with the one that its routers have.
         self.root_key_file = MemorySecretFile(name="root.key")
@@ -240,6 +268,7 @@ class Machine:
         self.metrics = NodeMetrics(CollectorRegistry())
         self.process: Process | None = None
         self.has_power = True
+        self.is_kept_down = False
         self.next_sync_fails = False
         # How long work in a thread takes.
         self.compute_s = 0.02
@@ -249,24 +278,38 @@ class Machine:
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
         self.on_retired: Callable[[], object] = lambda: None
-        self._randomness = world.random_stream(node_id)
+        self._randomness = world.random_stream(f"{node_id} at {world.now}" if is_stand_in else node_id)
         self.clock = checks.clocks[node_id] = DriftingClock(world, self._randomness, knobs.clock_drift, clock_speed)
 
     def start(self) -> None:
         """Start the process unless it runs."""
-        if self.process is not None or not self.has_power:
+        if self.process is not None or not self.has_power or self.is_kept_down or self.stand_in is not None:
             return
         self.world.tell(f"{self.node_id} starts")
-        self.checks.process_starts(self.node_id)
+        is_new = identity_in(self.store) is None
         try:
+            self._claim(self.store)
             self.process = process = Process(self, self.crashes)
         except Exception as error:
             raise self.world.violation(f"{self.node_id} cannot start: {error!r}") from error
+        if is_new and (self.is_stand_in or self.knobs.hurries_first_election):
+            process.host.hurry_first_elections(self.founding)
         self.network.process_started(process)
         process.host.directory.on_changed = process.follow_directory
         process.follow_directory()
         for started in self.on_start:
             started(process)
+
+    def _claim(self, store: SimulatedStore, **nonce: int) -> SimulatedStore:
+        """What node.process does with a store before it opens any replica. A disk is never too full for that."""
+        is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
+        claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
+        if self.node_id in self.founders:
+            identify_directory(store, self.node_id, self._randomness.getrandbits(63), is_new=is_new)
+        if is_new:
+            store.flush()
+        store.is_full = is_full
+        return store
 
     def crash(self, *, power_loss: bool, restart_after_s: float | None = None) -> None:
         """End the process at once and start it again after a while; power loss takes unsynced batches away."""
@@ -285,6 +328,7 @@ class Machine:
         self.next_sync_fails = False
         self.store = self.store.crash(kept)
         self.network.process_died(process)
+        self.checks.process_ended(self.node_id)
         for crashed in self.on_crash:
             crashed(process)
         seconds = (
@@ -302,16 +346,32 @@ class Machine:
         self.on_retired()
 
     def lose_disk(self, restart_after_s: float | None = None) -> None:
-        """End the process and take everything that was written; it starts again from an empty disk, marked."""
-        self.crash(power_loss=True, restart_after_s=restart_after_s)
+        """End the process, and start it again on an empty disk with --rebuild."""
         self.world.tell(f"{self.node_id} loses its disk")
-        self.checks.disk_lost(self.node_id)
-        self.store = _empty_store()
-        self.keys_file = MemorySecretFile(name=self.keys_file.name)
-        # As node.identity does: nobody knows which replicas had moved here.
-        rebuild.mark_rebuilding(self.store, self.possible_groups, self._randomness.getrandbits(64))
-        self.store.write_batch()
-        self.store.sync()
+        self.continue_with(self.replaced_store(), restart_after_s, is_replaced=True)
+
+    def replaced_store(self) -> SimulatedStore:
+        """What the node would make of an empty disk."""
+        return self._claim(SimulatedStore(self.world), rebuild_nonce=self._randomness.getrandbits(64))
+
+    def cut_store(self, moment: float) -> SimulatedStore:
+        """What the node would make of its disk as it was at an earlier moment."""
+        return self._claim(self.store.as_of(moment), cut_nonce=self._randomness.getrandbits(64))
+
+    def continue_with(self, store: SimulatedStore, restart_after_s: float | None, *, is_replaced: bool) -> None:
+        """End the process, and start it again with a store that has lost data."""
+        self.crash(power_loss=True, restart_after_s=restart_after_s)
+        self.checks.disk_failed(self.node_id)
+        self.store = store
+        if is_replaced:
+            self.keys_file = MemorySecretFile(name=self.keys_file.name)
+
+    def restore_directory(self) -> None:
+        """End the stand-in, if there is one, and start on the real directory."""
+        if self.stand_in is not None:
+            self.stand_in.retire()
+            self.stand_in = None
+            self.start()
 
     @property
     def rebuilding(self) -> list[int]:

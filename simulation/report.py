@@ -49,10 +49,11 @@ class Report:
     # Counts that only some kinds of run have.
     of_kind: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
+    situations: set[str] = field(default_factory=set)
     # None unless it was asked for.
     story: Story | None = None
 
-    def add_cluster(self, cluster: Cluster, faults: Faults, workers: Workers) -> None:
+    def add_cluster(self, cluster: Cluster, faults: Faults, workers: Workers | None = None) -> None:
         """Count what happened in one."""
         self.answered += cluster.clients.answered
         self.refused += cluster.clients.refused
@@ -69,7 +70,9 @@ class Report:
         self.key_changes += faults.key_changes.key_changes
         self.rotations += faults.key_changes.rotations
         self.ciphertexts += cluster.checks.plaintext.checked
-        self.faults = dict(sorted((Counter(self.faults) + Counter(faults.counts | workers.faults)).items()))
+        self.situations |= cluster.checks.situations
+        counts = faults.counts | (workers.faults if workers is not None else {})
+        self.faults = dict(sorted((Counter(self.faults) + Counter(counts)).items()))
 
 
 def new_report(world: World, knobs: Knobs | Plan, violation: str) -> Report:

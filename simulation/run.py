@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from simulation.cluster import Cluster
+from simulation.core.run import CoreRun
 from simulation.dax.run import DaxRun
 from simulation.encryption.nonces import unique_nonces
 from simulation.everything.run import EverythingRun
@@ -32,12 +33,15 @@ from simulation.knobs import (
     with_transactions,
 )
 from simulation.limited import limited
+from simulation.liveness.majority import progress_bound_s
+from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
 from simulation.story import Story
 from simulation.workloads import make_workload
 from simulation.workloads.backups import Backups
-from simulation.workloads.base import WORKERS, Scene
+from simulation.workloads.base import WORKERS, Scene, Workload
+from simulation.workloads.probe import Probe
 from simulation.workloads.streams import Streams
 from simulation.workloads.throttled import Throttled
 from simulation.world import Violation, World
@@ -71,12 +75,13 @@ class Run:
         scene = Scene(self.world, self.knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
         pause_s = WORKERS * len(self.knobs.loads) / self.knobs.request_rate
         self.workloads = [make_workload(load, scene, pause_s) for load in self.knobs.loads]
+        self._probe = Probe(scene, pause_s)
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
         world, pace = self.world, self.knobs.pace
         self.cluster.start()
-        self._do([workload.setup() for workload in self.workloads], SETUP_BOUND_S * pace, "set up")
+        self._do({one: one.setup() for one in (*self.workloads, self._probe)}, SETUP_BOUND_S * pace, "set up")
         self.cluster.clients.last_failure = ""
         for workload in self.workloads:
             self.cluster.clients.begin(workload.start)
@@ -84,6 +89,9 @@ class Run:
         if self.knobs.jobs_bound_s or self.knobs.encryption is not Encryption.NONE:
             self.workers.begin()
         world.run_until(self.knobs.faults_end_s)
+        if self.knobs.faults and self.faults.heal_majority():
+            bound_s = progress_bound_s(self.knobs) + 2 * self.knobs.client_timeout_s
+            self._do({self._probe: self._probe.get_through()}, bound_s, "write and read with a majority healed")
         self.faults.stop()
         self.workers.heal()
         for workload in self.workloads:
@@ -94,7 +102,7 @@ class Run:
         self.faults.finish(world)
         self._converge()
         bound_s = FINAL_READS_BOUND_S * pace + self.knobs.jobs_bound_s
-        self._do([workload.finish() for workload in self.workloads], bound_s, "read what is there")
+        self._do({workload: workload.finish() for workload in self.workloads}, bound_s, "read what is there")
         if not self.knobs.faults and self.cluster.clients.last_failure:
             raise world.violation(f"a request failed without any fault: {self.cluster.clients.last_failure}")
         left = self.cluster.left_behind()
@@ -104,16 +112,16 @@ class Run:
         for workload in self.workloads:
             workload.judge()
 
-    def _do(self, work: list[Coroutine[Any, Any, None]], bound_s: float, what: str) -> None:
+    def _do(self, work: dict[Workload, Coroutine[Any, Any, None]], bound_s: float, what: str) -> None:
         """Let clients do something that must succeed within a bound."""
         tasks: list[asyncio.Task[None]] = []
 
         def begin() -> None:
-            tasks.extend(asyncio.get_running_loop().create_task(one) for one in work)
+            tasks.extend(asyncio.get_running_loop().create_task(one) for one in work.values())
 
         self.cluster.clients.begin(begin)
         self.world.run_until(self.world.now + bound_s, lambda: all(task.done() for task in tasks))
-        for task, workload in zip(tasks, self.workloads, strict=True):
+        for task, workload in zip(tasks, work, strict=True):
             if not task.done():
                 raise self.world.violation(f"{workload.name}: clients could not {what} within {bound_s:.0f} s")
             task.result()
@@ -156,8 +164,10 @@ class Run:
 
 def _new_run(
     seed: int, story: Story | None, only: str, splits: bool | None
-) -> Run | RegionsRun | EverythingRun | DaxRun:
+) -> Run | CoreRun | RegionsRun | EverythingRun | DaxRun:
     match only:
+        case "core":
+            return CoreRun(seed, story, splits=splits)
         case "regions":
             return RegionsRun(seed, story, splits=splits)
         case "everything":
@@ -173,8 +183,9 @@ def run_seed(seed: int, story: Story | None = None, *, only: str = "", splits: b
     `splits` forces or forbids splits. By default the seed decides.
     """
     run = _new_run(seed, story, only, splits)
+    nonces = nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world)
     try:
-        with limited(run.knobs), nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world):
+        with limited(run.knobs), captured_logs(), nonces:
             run.execute()
     except Violation as violation:
         return run.report(str(violation))

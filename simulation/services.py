@@ -6,21 +6,23 @@ channels and clocks are of the simulation.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
 from node.background.replicas import ReplicaDaemon
 from node.encryption.upkeep import EncryptionUpkeep
+from node.membership.sizes import Disk, Share, Size
 from node.service import NodeService
-from node.storage.memory import MemoryStore
+from runtime.machine import Machine
 from runtime.pacing import Pacer
 from runtime.tasks import TaskOwner
+from simulation.disks.store import SimulatedStore
 from simulation.pipes import Pipes, Server
 from simulation.process import Process
+from simulation.safety.reads import watched_pipe
 from simulation.splits.held_reports import HeldReports, LateTableDaemon
-from topology.catalog import bootstrap_catalog
 from topology.settings import ClusterSettings
 from wire import catalog_pb2, data_pb2, services
 
@@ -36,11 +38,11 @@ class _MemoryFiles:
 
     is_waiting_for_scan = False
 
-    def __init__(self, store: MemoryStore) -> None:
+    def __init__(self, store: SimulatedStore) -> None:
         self._store = store
 
     async def purge(self) -> None:
-        self._store.sync()
+        self._store.flush()
 
     def old_copies(self) -> list[str]:
         return []
@@ -50,7 +52,13 @@ class NodeServices:
     """Daemons and service of one node process; made on its loop."""
 
     def __init__(
-        self, process: Process, settings: ClusterSettings, cluster_id: str, pipes: Pipes, held_reports: HeldReports
+        self,
+        process: Process,
+        settings: ClusterSettings,
+        founding: catalog_pb2.Catalog,
+        pipes: Pipes,
+        held_reports: HeldReports,
+        is_growing: Callable[[], bool],
     ) -> None:
         host, machine = process.host, process.machine
         clock = machine.clock
@@ -58,11 +66,17 @@ class NodeServices:
         leaders = LeaderDaemon(
             host,
             clock,
-            bootstrap_catalog(settings, cluster_id),
+            founding,
             lambda peer: machine.network.is_connected(process.node_id, peer),
         )
         upkeep = EncryptionUpkeep(host, process.store, _MemoryFiles(machine.store), _at_once, tasks)
-        tables = LateTableDaemon(host, clock, upkeep, pipes.open_channel(process))
+
+        def sizes(shares: Mapping[int, Share]) -> dict[int, Size]:
+            """Large enough for the rows of each partition to be counted."""
+            return {one: Size(memtable_bytes=machine.knobs.automatic_split_bytes + 1) for one in shares if is_growing()}
+
+        disk = Disk(sizes, host.space.spare_bytes)
+        tables = LateTableDaemon(host, clock, upkeep, pipes.open_channel(process), disk=disk)
         tables.held_reports = held_reports
         replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
@@ -71,7 +85,7 @@ class NodeServices:
             tables,
             sweeper,
             az=machine.az,
-            cluster_id=cluster_id,
+            cluster_id=founding.cluster_id,
             clock=clock,
             pacer=Pacer(0),
             operations_in_flight_max=settings.limits.operations_in_flight_max,
@@ -81,12 +95,14 @@ class NodeServices:
         tasks.start("leaders", leaders.run())
         tasks.start("replicas", replicas.run())
         tasks.start("expiry", sweeper.run())
+        if machine.knobs.automatic_split_bytes:
+            tasks.start("split-watch", tables.split_watch.run(Machine(), process.store))
         pipes.serve(
             machine.address,
             Server(
                 process,
                 {
-                    services.DATA_PIPE: (data_pb2.RouterFrame.FromString, service.pipe),
+                    services.DATA_PIPE: (data_pb2.RouterFrame.FromString, watched_pipe(process, service.pipe)),
                     services.CONTROL_REPORTS: (data_pb2.NodeReport.FromString, services.repeated(service.report)),
                 },
                 {

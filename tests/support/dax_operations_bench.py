@@ -34,8 +34,9 @@ from router.operations.registry import target_of
 from router.regions.elsewhere import for_clients
 from runtime.tasks import TaskOwner
 from services.jobs.client import AwaitedCall
-from simulation.cluster import CLUSTER_ID, Cluster
+from simulation.cluster import Cluster
 from simulation.loop import run_on
+from simulation.process import CLUSTER_ID
 from simulation.quiet import quiet_knobs
 from simulation.router import REGION
 from simulation.world import World

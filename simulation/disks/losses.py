@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 
-from simulation.knobs import Knobs
+from simulation.knobs import Fault, Knobs
 from simulation.network import Network
 from simulation.process import Machine
 from simulation.world import World
@@ -36,7 +36,8 @@ class LostDisks:
     ) -> None:
         self._pace = knobs.pace
         self._groups = knobs.groups
-        self._nodes_change = bool(knobs.node_changes)
+        self._nodes_change = bool(knobs.node_changes) or Fault.LOST_MACHINE in knobs.faults
+        self._may_lose = knobs.may_lose
         self._world = world
         self._machines = machines
         self._network = network
@@ -52,13 +53,24 @@ class LostDisks:
         if self._are_whole:
             machine.lose_disk()
 
+    def lose_machine(self, machine: Machine) -> None:
+        """Switch a machine off for good, if its zone has another one. If losses may overlap, a disk often follows."""
+        zone = [one for one in self._machines.values() if one.az == machine.az]
+        # A cluster that loses a second machine at once takes that for an outage, and replaces neither.
+        if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._are_whole:
+            machine.retire()
+            if self._may_lose and self._randomness.random() < 0.5:
+                self._randomness.choice(list(self._machines.values())).lose_disk()
+
     @property
     def _are_whole(self) -> bool:
-        return not self._is_stopped and self.can_survive_loss()
+        return not self._is_stopped and (self._may_lose or self.can_survive_loss())
 
     def can_survive_loss(self) -> bool:
         """Whether every group would survive the loss of any one disk."""
         machines = self._machines.values()
+        if any(machine.stand_in is not None for machine in machines):
+            return False
         if self._nodes_change and not all(self._sees_full_groups(one) for one in machines):
             return False
         return not any(self._misses_something(one) for one in machines)

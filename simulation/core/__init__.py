@@ -1,0 +1,1 @@
+"""The cheap kind of run: nodes and their daemons under dense faults, without routers."""

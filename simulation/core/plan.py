@@ -1,0 +1,73 @@
+"""What a seed decides about a core run. Pure."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+from replication.group import ReplicationSettings
+from simulation.knobs import AIMS, Fault, Knobs
+from topology.settings import MembershipSettings
+
+FAULTS_S = 5.0
+_MAY_LOSE_PROBABILITY = 0.25
+# Machines and partitions. Three machines cost least, but have nowhere to move a replica to.
+_SHAPES = ((3, 1), (4, 1), (4, 1), (4, 1), (4, 2), (5, 1), (5, 3))
+_DISK_FAULTS = (Fault.FORGETFUL_DISKS, Fault.FORGETFUL_DISKS, Fault.LOST_DISK, Fault.LOST_MACHINE)
+_OTHER_FAULTS = (
+    *(Fault.KILL, Fault.POWER_LOSS, Fault.BLACKOUT, Fault.PAUSE, Fault.RESET, Fault.CUT, Fault.ISOLATE, Fault.SILENCE),
+    *(Fault.SLOW_LINK, Fault.LOSSY_LINK, Fault.SLOW_SYNC, Fault.FAILED_SYNC, Fault.FULL_DISK, Fault.LOW_SPACE),
+    *(Fault.TRANSFER, Fault.ROLLING_RESTART, Fault.CLOCK_RATE, Fault.EMPTIED_FOUNDERS),
+)
+
+
+def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
+    machines, partitions = draw.choice(_SHAPES)
+    may_lose = draw.random() < _MAY_LOSE_PROBABILITY
+    faults = (
+        *draw.sample(_OTHER_FAULTS, draw.randint(1, 3)),
+        *draw.sample(_DISK_FAULTS, may_lose + draw.randint(0, 1)),
+    )
+    knobs = Knobs(
+        replication=_draw_replication(draw),
+        proposals_in_flight_max=draw.choice((6, 64)),
+        latency_s=draw.choice((0.0005, 0.003)),
+        sync_s=draw.choice((0.001, 0.004, 0.02)),
+        slow_sync_probability=draw.choice((0.0, 0.02, 0.1)),
+        clock_drift=draw.choice((0.0, 0.03)),
+        fault_interval_s=draw.choice((0.4, 0.8, 2.0)),
+        faults=faults,
+        faults_end_s=FAULTS_S,
+        timer_interval_s=0.04,
+        request_rate=draw.choice((4.0, 12.0)),
+        machines=machines,
+        partitions=partitions,
+        has_routers=False,
+        may_lose=may_lose,
+        aimed_at=draw.choice(AIMS),
+        hurries_first_election=draw.random() < 0.8,
+        replica_delay_ms=draw.choice((0, 0, 0, 150)),
+        resend_probability=draw.choice((0.0, 0.3)),
+        busy_arrivals=draw.choice((1, 4)),
+        membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000))),
+        split_report_delay_s=draw.choice((0.0, 0.0, 1.0)),
+    )
+    if splits is False:
+        return knobs
+    return replace(knobs, splits=draw.randint(1, 2), automatic_split_bytes=draw.choice((0, 0, 0, 1000)))
+
+
+def _draw_replication(draw: random.Random) -> ReplicationSettings:
+    return ReplicationSettings(
+        election_timeout_min_s=0.3,
+        election_timeout_max_s=0.6,
+        heartbeat_s=0.095,
+        append_bytes_max=draw.choice((300, 100_000)),
+        append_window_entries=draw.choice((8, 4096)),
+        log_entries_kept=draw.choice((2, 8, 40)),
+        snapshot_chunk_bytes=draw.choice((600, 64 << 10)),
+        snapshot_window_chunks=draw.choice((1, 3)),
+        read_lease=(leases := draw.random()) < 0.3,
+        short_lease=leases >= 0.6,
+        shares_cores=draw.random() < 0.5,
+    )

@@ -1,0 +1,147 @@
+"""One core run: five dense seconds of faults, splits and moves on nodes without routers, from one seed.
+
+Invariant: when the faults are over, every group serves again unless decision 0012 allows it to stop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from histories.records import Action
+from simulation.cluster import Cluster
+from simulation.core.clients import KEYS, CoreClients
+from simulation.core.plan import draw_core_knobs
+from simulation.disks.contents import DiskContents
+from simulation.disks.recoverable import groups_on, may_stop
+from simulation.faults import Faults
+from simulation.liveness.majority import progress_bound_s
+from simulation.report import Report, new_report
+from simulation.situations import GROUP_STOPPED
+from simulation.story import Story
+from simulation.transactions import leaders_of
+from simulation.world import World
+from topology import splits
+from topology.catalog import CatalogState
+from topology.placement import CATALOG_PARTITION
+from topology.ring import HASH_BYTES
+from wire import catalog_pb2 as pb
+
+_SETUP_BOUND_S = 20.0
+# For a recovery that is interrupted, for declaring a node lost, and for a move that has to be given up first.
+_HEALING_BOUND_S = 60.0
+_LOOK_S = 0.1
+_MOVES_MAX = 3
+
+
+def _with_table(founding: pb.Catalog) -> pb.Catalog:
+    """Add a table that is recorded for point-in-time recovery, so that replicas have deferred rows."""
+    state = CatalogState()
+    state.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=founding)))
+    recording = pb.Stream(view=pb.StreamView(for_archive=True, defers_rows=True), consumer="archive")
+    keys = [pb.KeyAttribute(name=name, type=pb.KEY_S) for name in ("g", "k")]
+    table = pb.CreateTable(
+        name="core", region="core", partition_key=keys[0], sort_key=keys[1], tables_max=1, streams=[recording]
+    )
+    state.apply(pb.CatalogCommand(create_table=table))
+    return state.catalog
+
+
+class CoreRun:
+    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
+        self.world = world = World(seed, story)
+        self.knobs = draw_core_knobs(world.random_stream("knobs"), splits)
+        self.cluster = Cluster(world, self.knobs)
+        self.cluster.founding = _with_table(self.cluster.founding)
+        self.faults = Faults(self.cluster)
+        self.clients = CoreClients(self.cluster)
+        self._draw = world.random_stream("core")
+        # The groups that may stay without a leader.
+        self._stopped: set[int] = set()
+
+    def execute(self) -> None:
+        """Run to the end. Raises Violation."""
+        world, cluster = self.world, self.cluster
+        cluster.start()
+        self._wait_until(_SETUP_BOUND_S, lambda: "" if cluster.newest_catalog() else "there is no catalog")
+        end_s = world.now + self.knobs.faults_end_s
+        self._plan_operator()
+        self.clients.work_until(end_s)
+        self.faults.break_things()
+        world.run_until(end_s)
+        if self.faults.heal_majority():
+            self._get_through(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
+            self._get_through(progress_bound_s(self.knobs), Action.READ, "with a majority healed")
+        self.faults.stop()
+        if self.knobs.may_lose:
+            disks = {name: DiskContents(one, one.store.crash()) for name, one in cluster.machines.items()}
+            groups = {*groups_on(disks), *cluster.placement, *cluster.checks.ranges.children}
+            self._stopped = {group_id for group_id in groups if may_stop(disks, group_id)}
+        if self._stopped:
+            world.tell(f"groups that may stop: {sorted(self._stopped)}")
+            cluster.checks.situations.add(GROUP_STOPPED)
+        self._wait_until(_HEALING_BOUND_S, self._unrest)
+        self._get_through(_HEALING_BOUND_S, Action.READ, "in the end")
+        if not self._stopped and (left := cluster.left_behind()):
+            raise world.violation(left)
+        self.clients.judge()
+
+    def _plan_operator(self) -> None:
+        """Requests are not repeated for long, and nobody waits for their effect: the catalog may forget them."""
+        draw, operator = self._draw, self.faults.operator
+        moves = draw.randint(1, _MOVES_MAX) if self.knobs.machines > 3 else 0
+        for request in (*[operator.move] * moves, *[self._split] * self.knobs.splits):
+            self.world.at(draw.uniform(0.0, 0.7 * self.knobs.faults_end_s), request)
+
+    def _split(self) -> None:
+        if (catalog := self.cluster.newest_catalog()) is not None:
+            first_hash = self._draw.choice(list(KEYS.values()))[:HASH_BYTES]
+            self.faults.operator.split(splits.ring_of(catalog).locate(first_hash), first_hash)
+
+    def _wait_until(self, bound_s: float, obstacle: Callable[[], str]) -> None:
+        end_s = self.world.now + bound_s
+        while reason := obstacle():
+            if self.world.now > end_s:
+                raise self.world.violation(f"after {bound_s:.0f} s: {reason}")
+            self.world.run_until(self.world.now + _LOOK_S)
+
+    def _get_through(self, bound_s: float, action: Action, when: str) -> None:
+        """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
+        excused = {self._founder_of(group_id) for group_id in self._stopped}
+        keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
+        self._wait_until(bound_s, partial(self._call_again, keys, action, self.world.now, when))
+
+    def _call_again(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
+        failing = [key for key in keys if not self.clients.has_succeeded(key, action, since_s)]
+        for key in failing:
+            self.clients.call(key, action)
+        return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
+
+    def _founder_of(self, group_id: int) -> int:
+        parents = self.cluster.checks.ranges.children
+        return self._founder_of(parents[group_id]) if group_id in parents else group_id
+
+    def _unrest(self) -> str:
+        if not self._stopped:
+            return self.cluster.unrest()
+        catalog, leaders = self.cluster.newest_catalog() or pb.Catalog(), leaders_of(self.cluster.machines)
+        # A stopped partition keeps its parent's members from changing, and its children from being born.
+        excused = {self._founder_of(group_id) for group_id in self._stopped}
+        for partition in catalog.partitions:
+            if self._founder_of(partition.id) in excused:
+                continue
+            if partition.id not in leaders:
+                return f"group {partition.id} has no leader"
+            is_healed = not partition.target_replicas and set(partition.replicas) <= self.cluster.machines.keys()
+            if CATALOG_PARTITION not in self._stopped and not is_healed:
+                return f"partition {partition.id} is not healed, although only {sorted(self._stopped)} have stopped"
+        return ""
+
+    def report(self, violation: str) -> Report:
+        report = new_report(self.world, self.knobs, violation)
+        report.add_cluster(self.cluster, self.faults)
+        report.undecided = self.clients.undecided
+        return report
+
+    def end(self) -> None:
+        self.cluster.end()

@@ -1,0 +1,1 @@
+"""Disks that are lost, emptied or forgetful, and what decision 0012 promises about them."""

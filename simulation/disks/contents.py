@@ -1,0 +1,40 @@
+"""Reads the logs on a copy of a node's disk, whether or not the node is running."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from node.encryption.keys import StoreKeys
+from node.encryption.store import EncryptedStore
+from node.storage.memory import MemoryStore
+from replication.census import LogCondition
+from replication.journal import GroupJournal
+from replication.rebuild import is_marked_cut, read_mark
+from replication.retirement import stored_groups
+from runtime.root_key import RootKey
+from runtime.secret_files import MemorySecretFile
+
+if TYPE_CHECKING:
+    from simulation.process import Machine
+
+
+class _NoHost:
+    def journal_changed(self, group_id: int) -> None:
+        """Nothing is ever synced."""
+
+
+class DiskContents:
+    def __init__(self, machine: Machine, copy: MemoryStore) -> None:
+        """`copy` is a state of the machine's disk that no process uses."""
+        keys = StoreKeys(MemorySecretFile(machine.keys_file.text), RootKey(machine.root_key_file))
+        self.store = EncryptedStore(copy, keys)
+        host: Any = _NoHost()
+        self.logs = {
+            group_id: GroupJournal(self.store, host, group_id, (), lambda _: None)
+            for group_id in sorted(stored_groups(copy))
+        }
+
+    def condition(self, group_id: int) -> LogCondition:
+        if read_mark(self.store, group_id) is None:
+            return LogCondition.WHOLE
+        return LogCondition.CUT if is_marked_cut(self.store, group_id) else LogCondition.LOST

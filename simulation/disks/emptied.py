@@ -1,0 +1,36 @@
+"""The fault EMPTIED_FOUNDERS: two founders start on empty directories, and later get their real ones back.
+
+The two found a second cluster, whose entries have the same terms and indexes as the first one's. It has its own
+simulation.checks, and simulation.network reports any message that passes between the two clusters.
+"""
+
+from __future__ import annotations
+
+import random
+
+from node.membership.founding import stored_directories
+from simulation.checks import Checks
+from simulation.cluster import Cluster
+from simulation.process import Machine
+
+
+def empty_founders(cluster: Cluster, draw: random.Random, seconds: float) -> None:
+    """Do nothing unless all nodes know the first directories of the two."""
+    machines = cluster.machines
+    founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
+    victims = draw.sample(founders, min(2, len(founders)))
+    names = {victim.node_id for victim in victims}
+    if not all(names <= stored_directories(machine.store.crash()).keys() for machine in machines.values()):
+        return
+    checks = Checks(cluster.world)
+    checks.on_event, checks.situations = [], cluster.checks.situations
+    for victim in victims:
+        cluster.world.tell(f"{victim.node_id} starts on an empty directory")
+        victim.crash(power_loss=False)
+        stand_in = Machine(
+            victim.node_id, cluster.world, cluster.network, checks, cluster.knobs, cluster.placement, is_stand_in=True
+        )
+        stand_in.address, stand_in.founders, stand_in.founding = victim.address, victim.founders, victim.founding
+        victim.stand_in = stand_in
+        cluster.world.at(draw.uniform(0.0, 0.1), stand_in.start)
+        cluster.world.at(seconds, victim.restore_directory)

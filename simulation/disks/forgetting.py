@@ -1,0 +1,73 @@
+"""The fault FORGETFUL_DISKS: after a power cut, some disks return to an earlier moment, and one may be lost as well.
+
+Invariant: unless the seed allows losses (`Knobs.may_lose`), every group stays recoverable, and one of its voters keeps
+all committed entries. Such a run must pass every check of a run with honest disks.
+"""
+
+from __future__ import annotations
+
+import random
+
+from simulation.cluster import Cluster
+from simulation.disks.contents import DiskContents
+from simulation.disks.recoverable import Disks, can_recover, groups_on, memberships_on
+from simulation.disks.store import SimulatedStore
+from simulation.process import Machine
+
+# How far a disk goes back at most, in a cluster of pace 1. If that loses too much, the shorter times are tried.
+_FORGOTTEN_S = (2.0, 0.5, 0.05, 0.0)
+_LOST_DISK_PROBABILITY = 0.3
+_RESTART_S = (0.01, 0.5)
+
+
+class ForgetfulDisks:
+    def __init__(self, cluster: Cluster, randomness: random.Random) -> None:
+        self._cluster = cluster
+        self._world = cluster.world
+        self._draw = randomness
+        # No disk forgets what happened before the faults began, such as the founding of the cluster.
+        self.earliest_s = 0.0
+
+    def strike(self, first: Machine) -> None:
+        """Cut the power of `first`, and perhaps of one or all other machines."""
+        draw, machines = self._draw, list(self._cluster.machines.values())
+        others = [machine for machine in machines if machine is not first]
+        victims = [first, *draw.sample(others, draw.choice((0, 1, len(others), len(others))))]
+        lost = draw.choice(machines) if len(victims) > 1 and draw.random() < _LOST_DISK_PROBABILITY else None
+        for forgotten_s in _FORGOTTEN_S[draw.randrange(3) :]:
+            moments = {victim: self._draw_moment(forgotten_s) for victim in victims if victim is not lost}
+            stores = {victim: victim.cut_store(moment) for victim, moment in moments.items()}
+            if lost is not None:
+                stores[lost] = lost.replaced_store()
+            if self._cluster.knobs.may_lose:
+                self._cluster.checks.forget_since(min(moments.values()))
+            elif not self._loses_nothing(stores):
+                continue
+            for victim, store in stores.items():
+                what = f"forgets the time since {moments[victim]:.6f}" if victim in moments else "loses its disk"
+                self._world.tell(f"{victim.node_id} {what}")
+                victim.continue_with(store, draw.uniform(*_RESTART_S), is_replaced=victim is lost)
+            return
+
+    def _draw_moment(self, forgotten_s: float) -> float:
+        seconds = self._draw.choice((0.0, 1.0, 1.0)) * self._draw.uniform(0.0, forgotten_s) * self._cluster.knobs.pace
+        return max(self.earliest_s, self._world.now - seconds)
+
+    def _loses_nothing(self, stores: dict[Machine, SimulatedStore]) -> bool:
+        disks = {
+            node_id: DiskContents(machine, stores.get(machine, machine.store).crash())
+            for node_id, machine in self._cluster.machines.items()
+        }
+        groups = sorted({*groups_on(disks), *self._cluster.checks.majorities.newest})
+        return all(self._keeps_all(disks, group_id) for group_id in groups)
+
+    def _keeps_all(self, disks: Disks, group_id: int) -> bool:
+        memberships = list(memberships_on(disks, group_id))
+        commit = self._cluster.checks.majorities.newest.get(group_id)
+        return all(can_recover(disks, group_id, membership) for membership in memberships) and any(
+            commit is not None
+            and (log := disk.logs.get(group_id)) is not None
+            and (log.last_term, log.last_index) >= commit.position
+            and all(node_id in membership.voters for membership in memberships)
+            for node_id, disk in disks.items()
+        )

@@ -1,0 +1,54 @@
+"""Decides from the disks alone which groups must recover, according to decision 0012. Pure.
+
+None of the code that recovers is used here. A node that is not among `disks` is gone for good.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from replication.census import LogCondition
+from replication.membership import Membership
+from replication.retirement import read_known_membership
+from simulation.disks.contents import DiskContents
+
+Disks = Mapping[str, DiskContents]
+
+
+def groups_on(disks: Disks) -> list[int]:
+    return sorted({group_id for disk in disks.values() for group_id in disk.logs})
+
+
+def can_recover(disks: Disks, group_id: int, membership: Membership) -> bool:
+    """Whether a majority is intact, or else all voters are present and a majority has a log."""
+    conditions = [disks[voter].condition(group_id) for voter in membership.voters if voter in disks]
+    if conditions.count(LogCondition.WHOLE) >= membership.majority:
+        return True
+    needed = membership.members if len(membership.voters) == 2 else membership.voters
+    with_log = len(conditions) - conditions.count(LogCondition.LOST)
+    return all(node_id in disks for node_id in needed) and with_log >= membership.majority
+
+
+def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
+    """Every membership that a replica of the group could count by."""
+    for disk in disks.values():
+        if group_id in disk.logs:
+            candidates = disk.logs[group_id].membership, read_known_membership(disk.store, group_id)
+            yield from (membership for membership in candidates if membership.voters)
+
+
+def may_stop(disks: Disks, group_id: int) -> bool:
+    """Whether the group is allowed to stay without a leader."""
+    logs = {node_id: disk.logs[group_id] for node_id, disk in disks.items() if group_id in disk.logs}
+    if not logs:
+        return True
+    newest = max(logs.values(), key=lambda log: (log.last_term, log.last_index))
+    known = max((read_known_membership(disk.store, group_id) for disk in disks.values()), key=lambda one: one.index)
+    membership = known if known.index > newest.last_index else newest.membership
+    # The group waits if only a node that it has left remembers the most recent entries.
+    best = [node_id for node_id, log in logs.items() if log.ends_with(newest.last_index, newest.last_term)]
+    has_majority = [disks[one].condition(group_id) for one in membership.voters if one in disks]
+    is_outdone = (
+        set(best).isdisjoint(membership.voters) and has_majority.count(LogCondition.WHOLE) < membership.majority
+    )
+    return is_outdone or not can_recover(disks, group_id, membership)

@@ -1,0 +1,64 @@
+"""Heals a majority of each group without restarting it, and makes the faults of the other nodes permanent.
+
+This finds what only a restart or a full heal would cure. TigerBeetle's simulator has the same phase.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+
+from replication.census import LogCondition
+from simulation.cluster import Cluster
+from simulation.disks.contents import DiskContents
+from simulation.disks.recoverable import Disks, groups_on, memberships_on
+from simulation.knobs import Knobs
+from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
+from simulation.process import DRAIN_S, Machine
+
+_ELECTION_TIMEOUTS = 10
+
+
+def progress_bound_s(knobs: Knobs) -> float:
+    """For a drain that has begun, for noticing and replacing a broken stream, and for elections."""
+    elections_s = _ELECTION_TIMEOUTS * knobs.replication.election_timeout_max_s
+    return DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + elections_s
+
+
+def choose_outcasts(cluster: Cluster, draw: random.Random) -> list[Machine] | None:
+    """The machines of one zone, one machine or none, which no group needs. None if a group has no intact majority."""
+    machines = list(cluster.machines.values())
+    disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}
+    zones = list(dict.fromkeys(machine.az for machine in machines))
+    by_zone = [[machine for machine in machines if machine.az == az] for az in draw.sample(zones, len(zones))]
+    for outcasts in (*by_zone, *([machine] for machine in draw.sample(machines, len(machines))), []):
+        if _has_majorities(disks, disks.keys() - {machine.node_id for machine in outcasts}):
+            return outcasts
+    return None
+
+
+def _has_majorities(disks: Disks, healed: set[str]) -> bool:
+    """Also if a learner is promoted, because its leader has heard from it a moment ago."""
+    return all(
+        2 * sum(one in healed and disks[one].condition(group_id) is LogCondition.WHOLE for one in voters) > len(voters)
+        for group_id in groups_on(disks)
+        for membership in memberships_on(disks, group_id)
+        for voters in (membership.voters, membership.members)
+    )
+
+
+def cast_out(cluster: Cluster, machine: Machine, draw: random.Random) -> None:
+    """Give a machine a fault that lasts until everything is healed."""
+    process = machine.process
+    if process is None:
+        cluster.world.tell(f"{machine.node_id} stays down")
+        machine.is_kept_down = True
+    elif process.is_paused:
+        cluster.world.tell(f"{machine.node_id} stays paused")
+        process.pause(math.inf)
+    else:
+        for peer in (one for one in cluster.machines if one != machine.node_id):
+            outgoing, incoming = (machine.node_id, peer), (peer, machine.node_id)
+            for pair in draw.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):
+                cluster.world.tell(f"link {pair[0]}>{pair[1]} stays cut")
+                cluster.network.cut(*pair, math.inf)

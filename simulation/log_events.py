@@ -1,0 +1,30 @@
+"""Passes the log events of simulated processes to the run, which aims faults at them and counts rare situations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from runtime.logs import get_logger
+from simulation.life import Life
+
+_LEVELS = ("info", "warning", "error")
+
+
+def _log(_logger: object, event: str, **fields: Any) -> None:
+    if Life.current is not None:
+        Life.current.logged(event, fields)
+
+
+@contextmanager
+def captured_logs() -> Iterator[None]:
+    """Replace the methods of all loggers. Configuring structlog would miss those that have already been used."""
+    logger_class = type(get_logger())
+    for level in _LEVELS:
+        setattr(logger_class, level, _log)
+    try:
+        yield
+    finally:
+        for level in _LEVELS:
+            delattr(logger_class, level)

@@ -1,0 +1,1 @@
+"""The safety rules that are checked directly, after each turn of a node."""

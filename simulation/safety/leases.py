@@ -1,0 +1,77 @@
+"""Checks that no lease is valid while a majority is free to vote, whether or not anybody reads."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from node.host import NodeHost
+from replication.raft import RaftReplica
+from simulation.clock import DriftingClock
+from simulation.world import World
+
+
+class _Lease(NamedTuple):
+    leader: RaftReplica
+    # In true time.
+    ends_at: float
+
+
+class Leases:
+    def __init__(self, world: World, hosts: Mapping[str, NodeHost], clocks: Mapping[str, DriftingClock]) -> None:
+        """`hosts` are the running nodes."""
+        self._world = world
+        self._hosts = hosts
+        self._clocks = clocks
+        self._leases: dict[int, _Lease] = {}
+
+    def turn_ended(self, node_id: str, host: NodeHost) -> None:
+        """Raises Violation."""
+        for group_id, group in host.replicas.groups.items():
+            lease = self._leases.get(group_id)
+            if lease is not None and lease.leader is not group and self._is_valid(lease):
+                self._check(lease)
+            elif group.is_leader:
+                lease = _Lease(group, self._true_time(node_id, group._lease_end()))
+                if self._is_valid(lease):
+                    self._leases[group_id] = lease
+                    self._check(lease)
+
+    def holds_lease(self, group: RaftReplica) -> bool:
+        lease = self._leases.get(group.group_id)
+        return lease is not None and lease.leader is group and self._is_valid(lease)
+
+    def _true_time(self, node_id: str, shown_s: float) -> float:
+        return self._world.now + self._clocks[node_id].seconds_until(shown_s)
+
+    def _is_valid(self, lease: _Lease) -> bool:
+        leader = lease.leader
+        if lease.ends_at <= self._world.now or not leader.is_ready_leader or leader._lease_void:
+            return False
+        host = self._hosts.get(leader.self_id)
+        return host is not None and host.replicas.groups.get(leader.group_id) is leader
+
+    def _check(self, lease: _Lease) -> None:
+        leader = lease.leader
+        others = [voter for voter in leader.membership.voters if voter != leader.self_id]
+        free = [voter for voter in others if self._free_at(voter, leader) < lease.ends_at]
+        if len(free) >= leader.membership.majority:
+            raise self._world.violation(
+                f"group {leader.group_id}: the lease of {leader.self_id} lasts until {lease.ends_at:.6f} s, "
+                f"but {' and '.join(free)} may vote before that"
+            )
+
+    def _free_at(self, voter: str, leader: RaftReplica) -> float:
+        """When a voter may help to replace the leader. One that is not running waits for a timeout when it starts."""
+        host = self._hosts.get(voter)
+        group = host.replicas.groups.get(leader.group_id) if host is not None else None
+        if host is None or group is None or group.rebuild is not None:
+            return math.inf
+        if group.term > leader.term and group.leader_id is not None:
+            return -math.inf
+        # A quiescent node tells its groups of heartbeats only when something else arrives.
+        if host.quiescence.is_on:
+            return math.inf
+        loyal_until = group._leader_contact + host.settings.replication.election_timeout_min_s
+        return self._true_time(voter, max(loyal_until, group._promised_until))

@@ -1,0 +1,128 @@
+"""Checks that a majority has every committed entry: on its synced disks at first, and in its replicas from then on.
+
+Until a child has committed an entry, its rows count as that entry. A disk that was lost or has forgotten writes counts
+for what it had. Told by simulation.checks; all methods raise Violation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from replication.raft import RaftReplica
+from replication.reviving import INDEXES_SKIPPED
+from simulation.world import World
+from wire import log_pb2
+
+# The term and the index of an entry. A log that ends at or after a committed entry contains it.
+Position = tuple[int, int]
+_NOTHING = (0, 0)
+
+
+@dataclass(slots=True)
+class Commit:
+    """The newest committed entry of a group."""
+
+    position: Position
+    voters: tuple[str, ...]
+    # The group whose Split entry this is, if the group itself has not committed anything.
+    parent: int | None = None
+    # The voters that had the entry when their disks failed.
+    excused: set[str] = field(default_factory=set)
+
+
+def log_ends(groups: Mapping[int, RaftReplica]) -> dict[int, Position]:
+    return {group_id: (group.journal.last_term, group.journal.last_index) for group_id, group in groups.items()}
+
+
+class Majorities:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.newest: dict[int, Commit] = {}
+        # By node and group: the most recent log end that was ever synced.
+        self._synced: dict[tuple[str, int], Position] = {}
+        # The same key: the log end and the applied index after the last turn.
+        self._ends: dict[tuple[str, int], Position] = {}
+        self._applied: dict[tuple[str, int], int] = {}
+
+    def synced(self, node_id: str, ends: Mapping[int, Position]) -> None:
+        for group_id, end in ends.items():
+            if end > self._synced.get((node_id, group_id), _NOTHING):
+                self._synced[node_id, group_id] = end
+
+    def split(self, parent: int, index: int, split: log_pb2.Split) -> None:
+        """The first replica applies a Split entry."""
+        commit = Commit((split.term, index), tuple(split.voters), parent)
+        if split.child not in self.newest:
+            self._begin(split.child, commit, parent)
+
+    def changed(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
+        """A replica's log, commit index or applied index has changed in this turn."""
+        key, journal = (node_id, group.group_id), group.journal
+        self._ends[key], self._applied[key] = (journal.last_term, journal.last_index), group.applied_index
+        # The winner of a recovery skips indexes without committing them.
+        is_commit = group.is_leader and 0 < group.commit_index - commit_before < INDEXES_SKIPPED
+        if is_commit and journal.term_at(group.commit_index) == group.term:
+            self._check_commit(node_id, group, max(commit_before, journal.first_index))
+
+    def _check_commit(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
+        group_id, position = group.group_id, (group.term, group.commit_index)
+        for membership in reversed(group.journal.memberships_since(commit_before)):
+            if len(copies := self._synced_on(group_id, position, membership.voters)) >= membership.majority:
+                if group_id not in self.newest or position > self.newest[group_id].position:
+                    self._begin(group_id, Commit(position, membership.voters), group_id)
+                return
+        raise self._world.violation(
+            f"group {group_id}: {node_id} commits entry {group.commit_index}, which is synced only on {copies}"
+        )
+
+    def _synced_on(self, group_id: int, position: Position, voters: Iterable[str]) -> list[str]:
+        return [voter for voter in voters if self._synced.get((voter, group_id), _NOTHING) >= position]
+
+    def _begin(self, group_id: int, commit: Commit, log_id: int) -> None:
+        # An acknowledgement may arrive after its sender's disk has failed.
+        copies = self._synced_on(log_id, commit.position, commit.voters)
+        commit.excused = {voter for voter in copies if self._ends.get((voter, log_id), _NOTHING) < commit.position}
+        self.newest[group_id] = commit
+
+    def _has(self, node_id: str, group_id: int, commit: Commit) -> bool:
+        if node_id in commit.excused or self._ends.get((node_id, group_id), _NOTHING) >= commit.position:
+            return True
+        if commit.parent is None:
+            return False
+        parent = node_id, commit.parent
+        return self._ends.get(parent, _NOTHING) >= commit.position and self._applied[parent] < commit.position[1]
+
+    def check_copies(self, node_id: str, held: Mapping[int, RaftReplica]) -> None:
+        """After a turn in which a node has deleted a replica, or changed one."""
+        for group_id in self.newest:
+            if group_id not in held:
+                self._ends.pop((node_id, group_id), None)
+        for group_id, commit in self.newest.items():
+            if node_id in commit.voters and not self._has(node_id, group_id, commit):
+                copies = [voter for voter in commit.voters if self._has(voter, group_id, commit)]
+                if 2 * len(copies) <= len(commit.voters):
+                    what = f"entry {commit.position[1]} is" if commit.parent is None else "the child's rows are"
+                    raise self._world.violation(f"group {group_id}: {what} left only on {copies} of {commit.voters}")
+
+    def disk_failed(self, node_id: str) -> None:
+        for group_id, commit in self.newest.items():
+            if self._has(node_id, group_id, commit):
+                commit.excused.add(node_id)
+        self._ends = {key: end for key, end in self._ends.items() if key[0] != node_id}
+
+    def recovered(self, node_id: str, group: RaftReplica, *, may_lose: bool) -> bool:
+        """All voters have elected this replica. Returns whether it has every committed entry.
+
+        Only entries that none of their disks has may be missing.
+        """
+        group_id = group.group_id
+        commit, end = self.newest.pop(group_id, None), self._ends.get((node_id, group_id), _NOTHING)
+        if commit is not None and end < commit.position:
+            better = [one for one in group.membership.voters if self._ends.get((one, group_id), _NOTHING) > end]
+            if better or not may_lose:
+                raise self._world.violation(
+                    f"group {group_id} recovers on {node_id} from entry {end[1]}, without committed entry "
+                    f"{commit.position[1]}, although {' and '.join(better) or 'another disk'} has more"
+                )
+        return commit is None or end >= commit.position

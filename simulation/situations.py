@@ -1,0 +1,132 @@
+"""Rare situations that the seeds must reach now and then. A batch prints their counts, and a soak fails on a zero.
+
+A check proves nothing about a situation that never occurs. Most are recognized by an event of a node: something that it
+logs, or a rare message that it sends (simulation.checks).
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from replication.raft import RaftReplica
+from replication.records import FIRST_POSITION
+from topology.moves import find
+from topology.placement import CATALOG_PARTITION, REPLICAS
+from wire import catalog_pb2
+
+if TYPE_CHECKING:
+    from simulation.process import Process
+
+
+class _Event:
+    def __init__(self, process: Process, fields: Mapping[str, Any]) -> None:
+        self.process = process
+        self.host = process.host
+        self.fields = fields
+
+    def __getitem__(self, name: str) -> Any:
+        return self.fields[name]
+
+    @cached_property
+    def group(self) -> RaftReplica:
+        return self.host.group(self["partition"])
+
+    @property
+    def child(self) -> RaftReplica:
+        return self.host.group(self["child"])
+
+    @property
+    def is_child(self) -> bool:
+        return self["partition"] not in self.host.settings.partitions
+
+    def shares_rows(self, node_id: str) -> bool:
+        host = self.process.machine.checks.hosts.get(node_id)
+        replica = host.replicas.get(self["partition"]) if host is not None else None
+        return replica is not None and replica.state.lineage.is_shared
+
+    @property
+    def is_automatic_split(self) -> bool:
+        parent = find(self.host.catalog or catalog_pb2.Catalog(), self["partition"])
+        return parent is not None and parent.split.reason == catalog_pb2.SPLIT_BY_SIZE
+
+
+# By event, the situations that it shows. None: always.
+_BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
+    "partition_split": {
+        "a child born marked": lambda event: event.child.rebuild,
+        "a child born cut": lambda event: event.child.journal.is_cut,
+        "a child that inherits its leader": lambda event: event.group.is_leader,
+        "a split of a child": lambda event: event.is_child,
+        "a split by size": lambda event: event.is_automatic_split,
+    },
+    "split_waits": {"a split that waits for transactions": lambda event: event["open_transactions"]},
+    "replica_opened": {"a child opened empty": lambda event: event.is_child},
+    "membership_proposed": {
+        "a promotion": lambda event: event["change"] == "promote",
+        "a move of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
+        "a move of a child": lambda event: event.is_child,
+        "a lost voter removed early": lambda event: len(event["voters"]) < REPLICAS,
+    },
+    "move_waits": {"a move that waits for a new child": lambda event: "new child" in event["reason"]},
+    "move_stalled": {"a stalled move": None},
+    "leadership_hand_over": {"a leadership handed over": None},
+    "replica_closed": {"a deleted replica": None},
+    "node_change_planned": {
+        "a node declared lost": lambda event: event["change"] == "mark_node_lost",
+        "a lost node that comes back": lambda event: event["change"] == "mark_node_found",
+        "a node declared full": lambda event: event["change"] == "mark_node_full",
+    },
+    "replica_rebuilt": {"a rebuilt replica": None, "a rebuilt child": lambda event: event.is_child},
+    "writes_may_be_missing": {
+        "a recovery by all voters": None,
+        "a recovery of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
+        "a recovery of a child": lambda event: event.is_child,
+        "a recovery during a move": lambda event: len(event.group.membership.members) != REPLICAS,
+        "a recovery after a move": lambda event: event.group.known_membership.index > 1,
+    },
+    "store_rewritten": {"a store rewritten with a new key": None},
+    "snapshot_chunk": {
+        "a snapshot from a shared prefix": lambda event: event.shares_rows(event.process.node_id),
+        "a snapshot over a shared prefix": lambda event: event.shares_rows(event["target"]),
+        "a snapshot to a learner": lambda event: event["target"] in event.group.membership.learners,
+    },
+    "vote_of_all_request": {"an election by all voters": None},
+    "vote_granted": {
+        "a vote from an empty child": lambda event: (
+            event.is_child and event.group.journal.last_index == FIRST_POSITION[0]
+        ),
+        "a vote from a lost disk": lambda event: event.group.rebuild and not event.group.journal.is_cut,
+    },
+    "rebuild_request": {"a replica that returns to a node": lambda event: event.group.journal.had_before(1)},
+    "timeout_now_refused": {"a refused leadership transfer": None},
+    "not_a_member": {"a dismissed replica": None},
+}
+# The simulation reports these by name.
+READ_UNDER_LEASE = "a read under a lease"
+ENTRIES_LOST = "committed entries that no disk has"
+GROUP_STOPPED = "a group that may stop"
+MINORITY_BROKEN = "progress while a minority stays broken"
+EMPTIED_FOUNDER_STOPPED = "an emptied founder that stops"
+JOB_WAITS_FOR_SPACE = "a job that waits for disk space"
+
+NAMES = (
+    *(name for situations in _BY_EVENT.values() for name in situations),
+    *(READ_UNDER_LEASE, ENTRIES_LOST, GROUP_STOPPED, MINORITY_BROKEN, EMPTIED_FOUNDER_STOPPED, JOB_WAITS_FOR_SPACE),
+)
+
+
+class Situations(set[str]):
+    """The names of those that have occurred in one cluster."""
+
+    def event(self, process: Process, name: str, fields: Mapping[str, Any]) -> None:
+        for situation, is_shown in _BY_EVENT.get(name, {}).items():
+            if situation not in self and (is_shown is None or is_shown(_Event(process, fields))):
+                self.add(situation)
+
+
+def describe_counts(seeds: Counter[str]) -> str:
+    """In how many seeds each situation occurred, rarest first."""
+    return "\n".join(f"{seeds[name]:7} {name}" for name in sorted(NAMES, key=seeds.__getitem__))

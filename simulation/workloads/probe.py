@@ -1,0 +1,26 @@
+"""Writes and reads a few items while only a majority of each group is healed (simulation.liveness.majority)."""
+
+from __future__ import annotations
+
+from simulation.knobs import ROUTERS
+from simulation.workloads.base import Workload, together
+
+_TABLE = "probe"
+# Enough to reach most partitions.
+_KEYS = 8
+
+
+class Probe(Workload):
+    name = "probe"
+
+    async def setup(self) -> None:
+        await self.make_table(_TABLE, ("k",))
+
+    async def get_through(self) -> None:
+        """Return when each router has served writes and strong reads."""
+        await together(self._write_and_read(number) for number in range(_KEYS))
+
+    async def _write_and_read(self, number: int) -> None:
+        router_id, key = ROUTERS[number % len(ROUTERS)], {"k": {"S": f"probe{number}"}}
+        await self.insist_at(router_id, "PutItem", {"TableName": _TABLE, "Item": key})
+        await self.insist_at(router_id, "GetItem", {"TableName": _TABLE, "Key": key, "ConsistentRead": True})
