@@ -168,6 +168,12 @@ sim: $(TESTS)
 soak: $(TESTS) compile
 	@$(BIN)/python -m simulation --all --soak --seconds $(or $(SECONDS),1800) --first $(or $(FIRST),$$(date +%s))
 
+# Change one condition of the replication code at a time, and list the changes that no seed or test notices.
+.PHONY: mutants
+mutants: $(TESTS)
+	@test -x .venv-mutants/bin/cosmic-ray || { $(BIN)/python -m venv .venv-mutants && .venv-mutants/bin/pip install --quiet cosmic-ray==8.9.0; }
+	@.venv-mutants/bin/python tests/mutation/mutants.py --python $(abspath $(BIN))/python --first $(or $(FIRST),$$(date +%s)) $(ARGS)
+
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)
 
@@ -261,4 +267,4 @@ chaos-page: $(TESTS)
 	done
 
 clean:
-	rm -rf $(VENV) extensions
+	rm -rf $(VENV) .venv-mutants extensions

@@ -9,13 +9,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from archive import chain, runs
-from node import base_pages
+from node import base_pages, identity
 from node.indexing import backfill, feeder, leader
 from node.machine import requests, transactions
 from router import limits
 from services.backups import copying, shipping
 from services.global_tables.strong import receipts, trimming
 from simulation.knobs import Knobs
+from topology.ring import PARTITIONS_MAX
 
 
 @contextmanager
@@ -23,6 +24,8 @@ def limited(knobs: Knobs) -> Iterator[None]:
     """Run with small steps of indexes, archive and global tables, a short memory of requests and transactions, and a
     router's timer as slow as the seed's cluster."""
     wanted = {
+        # Marking a thousand groups that no seed has would take a fifth of a core run's time.
+        (identity, "_ALL_GROUPS"): (*range(32), PARTITIONS_MAX),
         (requests, "WINDOW_MS"): knobs.request_memory_ms,
         (requests, "REQUESTS_MAX"): knobs.requests_max,
         (transactions, "WINDOW_MS"): knobs.request_memory_ms,

@@ -55,6 +55,11 @@ class Majorities:
         commit = Commit((split.term, index), tuple(split.voters), parent)
         if split.child not in self.newest:
             self._begin(split.child, commit, parent)
+            copies = self._synced_on(parent, commit.position, commit.voters)
+            # The winner of a recovery also applies entries that were never committed. The other voters have never had
+            # such a child, and start it from their older state (decision 0042).
+            if 2 * len(copies) <= len(commit.voters):
+                commit.excused.update(set(commit.voters).difference(copies))
 
     def changed(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
         """A replica's log, commit index or applied index has changed in this turn."""

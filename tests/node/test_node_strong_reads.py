@@ -63,8 +63,8 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
     sent: Counter[tuple[str, str]] = Counter()
     send = cluster.checks.message_sent
 
-    def message_sent(source: str, target: str, group_id: int, message: Message) -> None:
-        sent[source, message.kind.name] += 1
+    def message_sent(source, target: str, group_id: int, message: Message) -> None:
+        sent[source.node_id, message.kind.name] += 1
         send(source, target, group_id, message)
 
     monkeypatch.setattr(cluster.checks, "message_sent", message_sent)

@@ -30,7 +30,7 @@ class Listener(Checks):
         self.__dict__ = checks.__dict__
         self.said: Counter[Kind] = Counter()
 
-    def message_sent(self, source: str, target: str, group_id: int, message: PeerMessage) -> None:
+    def message_sent(self, source, target: str, group_id: int, message: PeerMessage) -> None:
         """Count it."""
         super().message_sent(source, target, group_id, message)
         if isinstance(message, Message):
@@ -41,7 +41,8 @@ def led_by_one(level: int) -> tuple[QuietCluster, Listener]:
     """A cluster at `level` whose groups all have their leader on one node."""
     cluster = QuietCluster()
     listener = Listener(cluster.checks)
-    cluster.network._checks = listener
+    for machine in cluster.machines.values():
+        machine.checks = listener
     catalog = simulated_catalog(version=2)
     catalog.level = level
     cluster.publish(catalog)

@@ -11,14 +11,15 @@ from property_tests import examples
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.census import LogCondition, VoterReport, successor
-from replication.rebuild import mark_cut, mark_rebuilding
+from replication.rebuild import mark_cut
 from replication.retirement import stored_groups
 from replication.reviving import TERMS_SKIPPED
 from replication.syncobj import CANDIDATE, LEADER
+from simulation.disks.store import SimulatedStore
 from simulation.process import Machine
 from simulation.quiet import QuietCluster
-from simulation.splits.sums import RangeSums
 from simulation.table import GROUPS, NODES
+from simulation.world import World
 from wire import data_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
@@ -86,32 +87,34 @@ def disks(cluster: QuietCluster) -> dict[str, MemoryStore]:
 
 
 def empty() -> MemoryStore:
-    return MemoryStore(RangeSums())
+    return SimulatedStore(World(0))
 
 
-def forget(store: MemoryStore, held: Set[int] = frozenset()) -> MemoryStore:
+def forget(store: MemoryStore, held: Set[int] = frozenset(), nonce: int = 77) -> MemoryStore:
     """As a node marks a store whose log ends before what was synced."""
-    mark_cut(store, GROUPS, held or stored_groups(store), 77)
+    mark_cut(store, GROUPS, held or stored_groups(store), nonce)
     store.write_batch()
     store.sync()
     return store
 
 
-def lose(_store: MemoryStore) -> MemoryStore:
-    """As a node marks an empty store in place of one that is gone."""
-    store = empty()
-    mark_rebuilding(store, GROUPS, 78)
-    store.write_batch()
-    store.sync()
-    return store
+def lose(_store: MemoryStore) -> None:
+    """In place of a store, None stands for an empty disk and --rebuild."""
 
 
-def power_cut(cluster: QuietCluster, found: Mapping[str, MemoryStore]) -> None:
+def start_with(cluster: QuietCluster, node_id: str, store: MemoryStore | None) -> None:
+    machine = cluster.machines[node_id]
+    machine.continue_with(store or machine.replaced_store(), 1e9, is_replaced=store is None)
+    machine.start()
+
+
+def power_cut(cluster: QuietCluster, found: Mapping[str, MemoryStore | None]) -> None:
     """All lose power; those in `found` start again with what is there."""
     for machine in cluster.machines.values():
-        machine.crash(power_loss=True, restart_after_s=1.0 if machine.node_id in found else 1e9)
+        machine.crash(power_loss=True, restart_after_s=1e9)
+    cluster.run(1.0)
     for node_id, store in found.items():
-        cluster.machines[node_id].store = store
+        start_with(cluster, node_id, store)
     cluster.run(WHILE_S)
 
 
@@ -188,7 +191,7 @@ def test_one_of_them_may_have_lost_its_disk(cluster: QuietCluster) -> None:
     ],
 )
 def test_a_group_stands_still_rather_than_lose_what_somebody_may_have(
-    cluster: QuietCluster, found: dict[str, Callable[[MemoryStore], MemoryStore]]
+    cluster: QuietCluster, found: dict[str, Callable[[MemoryStore], MemoryStore | None]]
 ) -> None:
     put(cluster, 0, 5)
     now = disks(cluster)
@@ -203,8 +206,7 @@ def test_the_third_ends_the_wait_when_it_comes(cluster: QuietCluster) -> None:
     now = disks(cluster)
     power_cut(cluster, {"n1": forget(early["n1"]), "n2": forget(early["n2"])})
     assert leaders(cluster) == []
-    cluster.machines["n3"].store = now["n3"]
-    cluster.machines["n3"].start()
+    start_with(cluster, "n3", now["n3"])
     cluster.run(WHILE_S)
     assert leaders(cluster) == ["n3"]
     assert {frozenset(items_on(cluster, node_id)) for node_id in NODES} == {frozenset(range(10))}
@@ -216,8 +218,7 @@ def test_a_leader_elected_by_all_that_dies_at_once_is_followed_by_another(cluste
     now = disks(cluster)
     power_cut(cluster, {})
     for node_id, store in now.items():
-        cluster.machines[node_id].store = forget(store)
-        cluster.machines[node_id].start()
+        start_with(cluster, node_id, forget(store))
     for _ in range(6):
         cluster.world.run_until(cluster.world.now + WHILE_S, lambda: bool(_leading(cluster)))
         for machine in _leading(cluster):
@@ -240,8 +241,7 @@ def start_with_cut_logs(cluster, *, n3_lost_its_disk=False):
     found = early | {"n2": disks(cluster)["n2"]}
     power_cut(cluster, {})
     for node_id, store in found.items():
-        cluster.machines[node_id].store = lose(store) if node_id == "n3" and n3_lost_its_disk else forget(store)
-        cluster.machines[node_id].start()
+        start_with(cluster, node_id, lose(store) if node_id == "n3" and n3_lost_its_disk else forget(store))
 
 
 def assert_recovered(cluster):
@@ -262,6 +262,16 @@ def test_an_interrupted_election_by_all_is_repeated(cluster, has_won):
     cluster.run(3.0)
     assert leaders(cluster) == []
     cluster.network.heal_all()
+    cluster.run(WHILE_S)
+    assert_recovered(cluster)
+
+
+def test_the_winner_steps_down_if_its_electors_forget_again_before_they_are_rebuilt(cluster):
+    start_with_cut_logs(cluster)
+    group = cluster.process("n2").host.group(GROUP)
+    cluster.world.run_until(cluster.world.now + WHILE_S, lambda: group.role == LEADER)
+    for node_id in ("n1", "n3"):
+        start_with(cluster, node_id, forget(cluster.machines[node_id].store.crash(), nonce=79))
     cluster.run(WHILE_S)
     assert_recovered(cluster)
 

@@ -258,7 +258,7 @@ def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_clus
     cluster.settle()
     process, checked = cluster.machines["n1"].process, []
     # This makes the next check look at every replica.
-    cluster.checks.process_starts("n1")
+    cluster.checks._seen.clear()
     cluster.checks.on_state = checked.append
     process.run(lambda: process._turn(process.host._read_ranges))
     assert checked == []

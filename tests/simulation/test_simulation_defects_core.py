@@ -1,0 +1,104 @@
+"""Each check of the replication core can fail: core seeds, drawn as in CI, find a defect that breaks its rule."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from node.background import replicas
+from node.machine.state import PartitionState
+from replication import raft
+from replication.elections import ElectingReplica
+from replication.journal import GroupJournal
+from replication.members import MemberReplica
+from replication.raft import RaftReplica
+from replication.rebuild import RebuildRequests
+from simulation.run import run_seed
+
+pytestmark = pytest.mark.simulation
+
+SEEDS_MAX = 40
+
+
+def count_unsynced_leader_copy(patch):
+    unsynced = property(lambda self: self.last_index, lambda self, index: None)
+    patch.setattr(GroupJournal, "durable_index", unsynced, raising=False)
+
+
+def read_from_an_old_state(patch):
+    """A leader answers strong reads by its own belief, even before it has committed an entry."""
+    patch.setattr(RaftReplica, "read_barrier", lambda self, callback: callback(self.commit_index))
+    patch.setattr(ElectingReplica, "_heard_from_quorum", lambda self, within_s: True)
+
+
+def trust_leases_too_long(patch):
+    original = raft.lease_end
+    patch.setattr(raft, "lease_end", lambda *arguments: original(*arguments) + 0.2)
+
+
+def forget_applied_index(patch):
+    patch.setattr(PartitionState, "flush", lambda self: None)
+
+
+def vote_twice(patch):
+    original = ElectingReplica._on_vote_request
+
+    def on_vote_request(self, node, message):
+        self._SyncObj__votedForNodeId = None
+        original(self, node, message)
+
+    patch.setitem(raft._HANDLERS, raft.Kind.VOTE_REQUEST, on_vote_request)
+
+
+def change_two_members_at_once(patch):
+    patch.setattr(MemberReplica, "is_membership_committed", property(lambda self: True))
+
+
+def move_a_parent_right_after_its_split(patch):
+    patch.setattr(replicas, "unconfirmed_child", lambda host, parent_id: 0)
+
+
+def leave_the_data_of_deleted_replicas(patch):
+    patch.setattr(PartitionState, "delete", lambda self: None)
+
+
+def grant_a_rebuild_without_asking_all(patch):
+    patch.setattr(RebuildRequests, "missing", lambda self, peer, members: [])
+
+
+def campaign_only_once(patch):
+    """A restart cures this one, so it shows only while nothing is restarted."""
+    original = ElectingReplica._start_pre_vote
+
+    def start_pre_vote(self, now):
+        if self.term <= vars(self).setdefault("first_term", self.term):
+            original(self, now)
+
+    patch.setattr(ElectingReplica, "_start_pre_vote", start_pre_vote)
+
+
+DEFECTS = {
+    count_unsynced_leader_copy: "which is synced only on",
+    read_from_an_old_state: "was committed before it arrived",
+    trust_leases_too_long: "may vote before that",
+    forget_applied_index: "a restart would change the",
+    vote_twice: "voted for",
+    change_two_members_at_once: "was committed right after|counts by|left only on",
+    move_a_parent_right_after_its_split: "the child's rows are left only on",
+    leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
+    grant_a_rebuild_without_asking_all: "voted for|without committed entry|left only on|before it arrived",
+    campaign_only_once: "with a majority healed",
+}
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.__name__)
+def test_core_seeds_find(monkeypatch, defect):
+    with monkeypatch.context() as patch:
+        defect(patch)
+        reports = (run_seed(seed, only="core") for seed in range(1, SEEDS_MAX + 1))
+        found = next((report for report in reports if re.search(DEFECTS[defect], report.violation)), None)
+    assert found is not None, f"{SEEDS_MAX} seeds do not notice it"
+    print("seed", found.seed, found.violation)
+    assert not run_seed(found.seed, only="core").violation, f"seed {found.seed} fails without the defect too"
