@@ -166,6 +166,7 @@ class Checks:
     def forget_since(self, moment: float) -> None:
         """Any disk may lose what it has stored since then, so a group may use its terms and indexes again."""
         self.may_have_lost = True
+        self.majorities.forget_splits()
         self.forgettable_values.update(value for value, at in self.committed_at.items() if at >= moment)
         for records in (self._leaders, self._votes, self._committed, self._applied, self._states, self._memberships):
             records.clear()

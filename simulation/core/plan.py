@@ -26,7 +26,7 @@ def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
     may_lose = draw.random() < _MAY_LOSE_PROBABILITY
     faults = (
         *draw.sample(_OTHER_FAULTS, draw.randint(1, 3)),
-        *draw.sample(_DISK_FAULTS, may_lose + draw.randint(0, 1)),
+        *draw.sample(_DISK_FAULTS, may_lose + draw.choice((0, 1, 1))),
     )
     knobs = Knobs(
         replication=_draw_replication(draw),

@@ -31,7 +31,8 @@ _SETUP_BOUND_S = 20.0
 # For a recovery that is interrupted, for declaring a node lost, and for a move that has to be given up first.
 _HEALING_BOUND_S = 60.0
 _LOOK_S = 0.1
-_MOVES_MAX = 3
+_MOVES_MAX = 2
+_MOVE_AFTER_SPLIT_PROBABILITY = 0.5
 
 
 def _with_table(founding: pb.Catalog) -> pb.Catalog:
@@ -96,7 +97,10 @@ class CoreRun:
     def _split(self) -> None:
         if (catalog := self.cluster.newest_catalog()) is not None:
             first_hash = self._draw.choice(list(KEYS.values()))[:HASH_BYTES]
-            self.faults.operator.split(splits.ring_of(catalog).locate(first_hash), first_hash)
+            parent = splits.ring_of(catalog).locate(first_hash)
+            self.faults.operator.split(parent, first_hash)
+            if self._draw.random() < _MOVE_AFTER_SPLIT_PROBABILITY:
+                self.world.at(self._draw.uniform(0.0, 0.15), partial(self.faults.operator.move, parent))
 
     def _wait_until(self, bound_s: float, obstacle: Callable[[], str]) -> None:
         end_s = self.world.now + bound_s

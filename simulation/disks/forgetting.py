@@ -16,7 +16,7 @@ from simulation.process import Machine
 
 # How far a disk goes back at most, in a cluster of pace 1. If that loses too much, the shorter times are tried.
 _FORGOTTEN_S = (2.0, 0.5, 0.05, 0.0)
-_LOST_DISK_PROBABILITY = 0.3
+_LOST_DISK_PROBABILITY = 0.4
 _RESTART_S = (0.01, 0.5)
 
 
@@ -33,7 +33,7 @@ class ForgetfulDisks:
         draw, machines = self._draw, list(self._cluster.machines.values())
         others = [machine for machine in machines if machine is not first]
         victims = [first, *draw.sample(others, draw.choice((0, 1, len(others), len(others))))]
-        lost = draw.choice(machines) if len(victims) > 1 and draw.random() < _LOST_DISK_PROBABILITY else None
+        lost = self._draw_lost() if len(victims) > 1 and draw.random() < _LOST_DISK_PROBABILITY else None
         for forgotten_s in _FORGOTTEN_S[draw.randrange(3) :]:
             moments = {victim: self._draw_moment(forgotten_s) for victim in victims if victim is not lost}
             stores = {victim: victim.cut_store(moment) for victim, moment in moments.items()}
@@ -48,6 +48,14 @@ class ForgetfulDisks:
                 self._world.tell(f"{victim.node_id} {what}")
                 victim.continue_with(store, draw.uniform(*_RESTART_S), is_replaced=victim is lost)
             return
+
+    def _draw_lost(self) -> Machine:
+        """Preferably a machine with a replica that it got later, and cannot know of from its settings."""
+        cluster = self._cluster
+        voters = {(voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters}
+        later = {voter for voter, group_id in voters if voter not in cluster.placement.get(group_id, (voter,))}
+        machines = list(cluster.machines.values())
+        return self._draw.choices(machines, [1 + 5 * (machine.node_id in later) for machine in machines])[0]
 
     def _draw_moment(self, forgotten_s: float) -> float:
         seconds = self._draw.choice((0.0, 1.0, 1.0)) * self._draw.uniform(0.0, forgotten_s) * self._cluster.knobs.pace

@@ -76,10 +76,24 @@ class Majorities:
             if len(copies := self._synced_on(group_id, position, membership.voters)) >= membership.majority:
                 if group_id not in self.newest or position > self.newest[group_id].position:
                     self._begin(group_id, Commit(position, membership.voters), group_id)
+                    self._check_children(group)
                 return
         raise self._world.violation(
             f"group {group_id}: {node_id} commits entry {group.commit_index}, which is synced only on {copies}"
         )
+
+    def _check_children(self, parent: RaftReplica) -> None:
+        """A parent keeps its members until its child has committed an entry (decision 0042)."""
+        members = set(parent.journal.membership_at(parent.commit_index).members)
+        for child, commit in self.newest.items():
+            if commit.parent == parent.group_id and members != set(commit.voters):
+                raise self._world.violation(
+                    f"group {parent.group_id} changes its members before its child {child} has committed an entry"
+                )
+
+    def forget_splits(self) -> None:
+        """Disks have failed so badly that a split may be undone."""
+        self.newest = {group_id: commit for group_id, commit in self.newest.items() if commit.parent is None}
 
     def _synced_on(self, group_id: int, position: Position, voters: Iterable[str]) -> list[str]:
         return [voter for voter in voters if self._synced.get((voter, group_id), _NOTHING) >= position]

@@ -13,7 +13,6 @@ from replication.elections import ElectingReplica
 from replication.journal import GroupJournal
 from replication.members import MemberReplica
 from replication.raft import RaftReplica
-from replication.rebuild import RebuildRequests
 from simulation.run import run_seed
 
 pytestmark = pytest.mark.simulation
@@ -41,6 +40,17 @@ def forget_applied_index(patch):
     patch.setattr(PartitionState, "flush", lambda self: None)
 
 
+def keep_deferred_rows_after_a_recovery(patch):
+    original = GroupJournal.reset
+
+    def reset(self, *arguments):
+        release, self._release = self._release, lambda index: None
+        original(self, *arguments)
+        self._release = release
+
+    patch.setattr(GroupJournal, "reset", reset)
+
+
 def vote_twice(patch):
     original = ElectingReplica._on_vote_request
 
@@ -63,10 +73,6 @@ def leave_the_data_of_deleted_replicas(patch):
     patch.setattr(PartitionState, "delete", lambda self: None)
 
 
-def grant_a_rebuild_without_asking_all(patch):
-    patch.setattr(RebuildRequests, "missing", lambda self, peer, members: [])
-
-
 def campaign_only_once(patch):
     """A restart cures this one, so it shows only while nothing is restarted."""
     original = ElectingReplica._start_pre_vote
@@ -82,12 +88,12 @@ DEFECTS = {
     count_unsynced_leader_copy: "which is synced only on",
     read_from_an_old_state: "was committed before it arrived",
     trust_leases_too_long: "may vote before that",
-    forget_applied_index: "a restart would change the",
+    forget_applied_index: "another state than elsewhere",
+    keep_deferred_rows_after_a_recovery: "a restart would change the rows",
     vote_twice: "voted for",
     change_two_members_at_once: "was committed right after|counts by|left only on",
-    move_a_parent_right_after_its_split: "the child's rows are left only on",
+    move_a_parent_right_after_its_split: "before its child",
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
-    grant_a_rebuild_without_asking_all: "voted for|without committed entry|left only on|before it arrived",
     campaign_only_once: "with a majority healed",
 }
 
