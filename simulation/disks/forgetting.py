@@ -52,7 +52,9 @@ class ForgetfulDisks:
     def _draw_lost(self) -> Machine:
         """Preferably a machine with a replica that it got later, and cannot know of from its settings."""
         cluster = self._cluster
-        voters = {(voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters}
+        voters = {
+            (voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters
+        }
         later = {voter for voter, group_id in voters if voter not in cluster.placement.get(group_id, (voter,))}
         machines = list(cluster.machines.values())
         return self._draw.choices(machines, [1 + 5 * (machine.node_id in later) for machine in machines])[0]

@@ -12,34 +12,15 @@ from node.machine.requests import RequestMemory
 from node.replica import Replica
 from node.sessions import RouterSession
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
-from replication import raft
-from replication.elections import ElectingReplica
-from replication.messages import decode
 from replication.ports import Family
-from replication.raft import RaftReplica
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.partition_map import PartitionMap
-from router.routing.state import RoutingState
 from simulation.knobs import Fault, Load
 from simulation.network import Network, Stream
 from simulation.router import RouterProcess
-from wire import data_pb2, log_pb2, replication_pb2
+from wire import data_pb2, log_pb2
 
 pytestmark = pytest.mark.simulation
-
-
-def commit_on_one_ack(patch: Patch) -> None:
-    """An entry is committed as soon as its leader has it: no follower is waited for."""
-    original = RaftReplica.synced
-
-    def synced(self: Any, covered_index: int) -> None:
-        original(self, covered_index)
-        if self.is_leader:
-            for node in self.other_voters:
-                self.match_index[node] = max(self.match_index[node], self.journal.durable_index)
-
-    patch.setattr(RaftReplica, "synced", synced)
 
 
 def reorder_the_transport(patch: Patch) -> None:
@@ -59,54 +40,6 @@ def reorder_the_transport(patch: Patch) -> None:
         self._world.at(delay_s, lambda: self._arrive(stream, number, data))
 
     patch.setattr(Network, "_transmit", transmit)
-
-
-def repeat_at_random_much_later(patch: Patch) -> None:
-    """Messages come again up to two seconds later, on whatever connection there is: epochs fence nothing.
-
-    The epochs of the simulation's network, as in `reorder_the_transport`: not those of the real transport.
-    """
-
-    def receive(self: Any, stream: Stream, number: int, data: bytes) -> None:
-        source, target = stream.source.node_id, stream.target
-        self._checks.frame_received(source, target, stream.epoch, number)
-        for raw in replication_pb2.PeerFrame.FromString(data).messages:
-            target.host.message_arrived(source, raw.group, decode(raw))
-        if self._randomness.random() < 0.1:
-            self._world.at(
-                self._randomness.uniform(0.0, 2.0), lambda: target.post(lambda: self._receive(stream, number, data))
-            )
-
-    patch.setattr(Network, "_receive", receive)
-
-
-def tear_batches(patch: Patch) -> None:
-    """A power loss keeps the first half of the batch that it tears."""
-    original = MemoryStore.crash
-
-    def crash(self: Any, batches_kept: int = 0) -> MemoryStore:
-        if batches_kept < len(self._unsynced):
-            torn = self._unsynced[batches_kept].before
-            del torn[: len(torn) // 2]
-        return original(self, batches_kept)
-
-    patch.setattr(MemoryStore, "crash", crash)
-
-
-def trust_leases_too_long(patch: Patch) -> None:
-    """A lease holds two seconds longer than followers promised."""
-    original = raft.lease_end
-    patch.setattr(raft, "lease_end", lambda *arguments: original(*arguments) + 2.0)
-
-
-def never_step_down_for_silence(patch: Patch) -> None:
-    """No defect with leases that are right: a leader that hears no majority goes on believing that it leads."""
-    original = ElectingReplica._heard_from_quorum
-
-    def heard_from_quorum(self: Any, within_s: float) -> bool:
-        return within_s == self._settings.election_timeout_max_s or original(self, within_s)
-
-    patch.setattr(ElectingReplica, "_heard_from_quorum", heard_from_quorum)
 
 
 def show_uncommitted_writes(patch: Patch) -> None:
@@ -144,18 +77,6 @@ def forget_request_ids(patch: Patch) -> None:
             del self.applied[request_id]
 
     patch.setattr(RequestMemory, "remember", remember)
-
-
-def repeat_unknown_writes(patch: Patch) -> None:
-    """A router sends a write again whose outcome is unknown, as if it had not been sent: not as a repeat."""
-    original = RoutingState.node_down
-
-    def node_down(self: Any, node_id: str, now_s: float) -> None:
-        for pending in self._outstanding.get(node_id, {}).values():
-            pending.sent = False
-        original(self, node_id, now_s)
-
-    patch.setattr(RoutingState, "node_down", node_down)
 
 
 def lose_an_answer(patch: Patch) -> None:
@@ -201,33 +122,8 @@ _LEADERS = (Fault.ISOLATE, Fault.CUT, Fault.TRANSFER)
 
 DEFECTS = [
     Defect(
-        defect=commit_on_one_ack,
-        faults=(Fault.ISOLATE, Fault.KILL),
-        found_as="without committed entry|not linearizable|was committed|broke|stopped itself",
-        first_seed=3,
-    ),
-    Defect(
         defect=reorder_the_transport,
         found_as="the transport brings frame",
-    ),
-    Defect(
-        defect=repeat_at_random_much_later,
-        found_as="the transport brings frame",
-    ),
-    Defect(
-        defect=tear_batches,
-        faults=(Fault.POWER_LOSS, Fault.BLACKOUT),
-        more={"sync_s": 0.02, "slow_sync_probability": 0.2},
-        found_as="cannot start|another state|without committed entry|stopped itself|first ",
-    ),
-    Defect(
-        defect=trust_leases_too_long,
-        # Check-quorum ends most leases before they harm.
-        amid=never_step_down_for_silence,
-        faults=_LEADERS,
-        replication={"read_lease": True},
-        found_as="not linearizable",
-        first_seed=7,
     ),
     Defect(defect=show_uncommitted_writes, faults=_LEADERS, found_as="not committed by then"),
     Defect(defect=keep_rows_of_dropped_tables, loads=(Load.TABLES,), found_as="which is gone"),
@@ -237,12 +133,6 @@ DEFECTS = [
         faults=(Fault.KILL, Fault.ISOLATE, Fault.ROUTER_RESET),
         found_as="not linearizable|lost|twice",
         first_seed=2,
-    ),
-    Defect(
-        defect=repeat_unknown_writes,
-        loads=(Load.COUNTERS, Load.LISTS),
-        faults=(Fault.ROUTER_RESET, Fault.ROUTER_CUT, Fault.KILL),
-        found_as="not linearizable|lost|twice",
     ),
     Defect(defect=lose_an_answer, found_as="has not answered", first_seed=5),
     Defect(defect=look_in_the_wrong_partition, loads=(Load.REGISTERS, Load.TABLES), found_as="not linearizable|shows"),

@@ -17,7 +17,7 @@ from simulation.run import run_seed
 
 pytestmark = pytest.mark.simulation
 
-SEEDS_MAX = 40
+SEEDS_MAX = 200
 
 
 def count_unsynced_leader_copy(patch):
@@ -65,6 +65,15 @@ def change_two_members_at_once(patch):
     patch.setattr(MemberReplica, "is_membership_committed", property(lambda self: True))
 
 
+def install_snapshots_without_members(patch):
+    original = GroupJournal.reset
+
+    def reset(self, index, term, membership):
+        original(self, index, term, self.membership if self.membership.voters else membership)
+
+    patch.setattr(GroupJournal, "reset", reset)
+
+
 def move_a_parent_right_after_its_split(patch):
     patch.setattr(replicas, "unconfirmed_child", lambda host, parent_id: 0)
 
@@ -91,7 +100,8 @@ DEFECTS = {
     forget_applied_index: "another state than elsewhere",
     keep_deferred_rows_after_a_recovery: "a restart would change the rows",
     vote_twice: "voted for",
-    change_two_members_at_once: "was committed right after|counts by|left only on",
+    change_two_members_at_once: "was committed right after",
+    install_snapshots_without_members: "counts by",
     move_a_parent_right_after_its_split: "before its child",
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
     campaign_only_once: "with a majority healed",

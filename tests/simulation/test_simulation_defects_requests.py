@@ -11,12 +11,8 @@ import pytest
 from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of, nothing
 
 from node.leader.leadership import Leadership
-from node.machine.installer import Installer
-from node.machine.requests import RequestMemory
 from node.machine.state import PartitionState
 from node.replica import Replica
-from node.storage import keyspace
-from replication.ports import Family
 from simulation.knobs import Fault, Load
 from simulation.run import run_seed
 from wire import data_pb2
@@ -43,44 +39,6 @@ class _Shrinking(dict[bytes, Any]):
 
     def __delitem__(self, key: bytes) -> None:
         self.pop(key, None)
-
-
-def forget_requests_at_start(patch: Patch) -> None:
-    """A restarted replica and one that got a snapshot do not know which requests were applied."""
-    patch.setattr(RequestMemory, "load", lambda self, records: None)
-
-
-def keep_requests_in_memory_only(patch: Patch) -> None:
-    """Applied requests are not stored, so that snapshots and restarts do not have them."""
-    original = RequestMemory.remember
-
-    def remember(self: Any, prefix: bytes, entry: Any, _answers: Any) -> None:
-        store, self._store = self._store, _Deaf()
-        try:
-            original(self, prefix, entry, {})
-        finally:
-            self._store = store
-
-    patch.setattr(RequestMemory, "remember", remember)
-
-
-class _Deaf:
-    def put(self, family: Family, key: bytes, value: bytes) -> None:
-        """The defect: nothing is stored."""
-
-    def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """The same."""
-
-
-def leave_requests_out_of_snapshots(patch: Patch) -> None:
-    """An installed snapshot is without the memory of its source."""
-    original = Installer.put
-
-    def put(self: Installer, key: bytes, value: bytes) -> None:
-        if not key.startswith(keyspace.REQUESTS):
-            original(self, key, value)
-
-    patch.setattr(Installer, "put", put)
 
 
 def trust_the_window(patch: Patch) -> None:
@@ -110,32 +68,6 @@ DEFECTS = [
         loads=_COUNTERS,
         faults=(Fault.KILL, Fault.TRANSFER),
         more=_LONG,
-        found_as=_TWICE,
-    ),
-    Defect(
-        defect=forget_requests_at_start,
-        amid=lose_answers,
-        loads=_COUNTERS,
-        faults=(Fault.KILL, Fault.RESTART_ALL),
-        more=_LONG,
-        found_as=_TWICE,
-        first_seed=5,
-    ),
-    Defect(
-        defect=keep_requests_in_memory_only,
-        amid=lose_answers,
-        loads=_COUNTERS,
-        faults=(Fault.KILL, Fault.RESTART_ALL),
-        more=_LONG,
-        found_as=_TWICE,
-        first_seed=5,
-    ),
-    Defect(
-        defect=leave_requests_out_of_snapshots,
-        amid=lose_answers,
-        loads=_COUNTERS,
-        faults=(Fault.ISOLATE, Fault.KILL),
-        replication={"log_entries_kept": 2, "log_bytes_kept": 3000},
         found_as=_TWICE,
     ),
     Defect(

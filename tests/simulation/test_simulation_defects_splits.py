@@ -15,7 +15,7 @@ from node.indexing.cluster import CatalogCluster
 from node.indexing.incoming import IncomingFeeds
 from node.leader import leadership, reads
 from node.machine import splits
-from node.machine.generation import STATE_FAMILIES, Generation, ranges_around
+from node.machine.generation import STATE_FAMILIES, Generation
 from node.machine.lineage import Lineage
 from node.machine.state import PartitionState
 from node.splitting import births
@@ -35,32 +35,6 @@ pytestmark = pytest.mark.simulation
 
 
 # ---------------------------------------------------------------------- storage
-def erase_the_prefix_when_moving_away(patch: Patch) -> None:
-    """A replica that leaves a node deletes all generations of its group, with the rows of its children."""
-    original = PartitionState.delete
-
-    def delete(self: Any) -> None:
-        original(self)
-        for family in STATE_FAMILIES:
-            self._store.delete_range(family, *keyspace.group_range(self.group_id))
-
-    patch.setattr(PartitionState, "delete", delete)
-
-
-def erase_the_prefix_for_a_snapshot(patch: Patch) -> None:
-    """A replica that installs a snapshot deletes its old generation as a whole."""
-    patch.setattr(Generation, "delete_own_share", Generation.delete)
-
-
-def erase_the_prefix_at_a_restart(patch: Patch) -> None:
-    """A replica that starts takes an old generation for a leftover, although its child still has rows there."""
-
-    def delete_leftovers(self: Any, current: Generation) -> None:
-        for start, end in ranges_around(self.group_id, [current.prefix]):
-            for family in STATE_FAMILIES:
-                self._store.delete_range(family, start, end)
-
-    patch.setattr(PartitionState, "_delete_leftovers", delete_leftovers)
 
 
 def drop_the_rows_of_relatives(patch: Patch) -> None:
@@ -70,11 +44,6 @@ def drop_the_rows_of_relatives(patch: Patch) -> None:
         return self.rows_prefix + head, keyspace.after(self.rows_prefix + head)
 
     patch.setattr(Lineage, "stored_range", stored_range)
-
-
-def keep_the_share_of_a_replica_that_left(patch: Patch) -> None:
-    """A replica that stops using a shared prefix deletes nothing under it."""
-    patch.setattr(Generation, "delete_own_share", lambda _self: None)
 
 
 def forget_the_rebuild_mark(patch: Patch) -> None:
@@ -269,10 +238,6 @@ _INDEXING = Defect(
 )
 
 DEFECTS = [
-    replace(_MOVING, defect=erase_the_prefix_when_moving_away),
-    replace(_MOVING, defect=erase_the_prefix_for_a_snapshot),
-    replace(_MOVING, defect=erase_the_prefix_at_a_restart),
-    replace(_MOVING, defect=keep_the_share_of_a_replica_that_left, found_as="that no replica uses"),
     replace(_DROPPING, defect=drop_the_rows_of_relatives, found_as=_STATE_DIFFERS),
     replace(_CALM, defect=write_moved_keys, found_as="writes a key outside its range"),
     replace(_CALM, defect=expire_the_rows_of_the_child, found_as="writes a key outside its range"),

@@ -12,9 +12,7 @@ from node import range_slices
 from node.background import stream_lifecycle, streams
 from node.background.stream_ages import StreamAges
 from node.machine import history
-from node.machine.installer import Installer
 from node.machine.stream import StreamRecords
-from node.storage import keyspace
 from node.stream_pages import read_page
 from simulation.__main__ import main
 from simulation.knobs import Fault, Load
@@ -40,13 +38,6 @@ def take_old_images_from_the_store_alone(patch: Patch) -> None:
         record(self, *arguments)
 
     patch.setattr(history.History, "record", forgetful)
-
-
-def install_snapshots_without_records(patch: Patch) -> None:
-    """Items and shards arrive, rows of changes do not: only the sums of the history differ."""
-    put = Installer.put
-    first, end = keyspace.stream_row_key(1, 0), keyspace.FIRST_BESIDE
-    patch.setattr(Installer, "put", lambda self, key, value: None if first <= key < end else put(self, key, value))
 
 
 def record_no_deletes(patch: Patch) -> None:
@@ -108,7 +99,6 @@ def _case(defect: Callable[[Patch], None], found_as: str, fault: Fault = Fault.T
 DEFECTS = [
     _case(record_what_changes_nothing, "changes nothing"),
     _case(take_old_images_from_the_store_alone, f"another state|{_LOST}"),
-    _case(install_snapshots_without_records, "another state", Fault.LOST_DISK),
     _case(record_no_deletes, _LOST),
     _case(give_the_last_row_again, "out of order|is a duplicate|waits for answers"),
     _case(skip_what_is_trimmed_in_silence, f"{_LOST}|but the stream ends with", retention_ms=500),

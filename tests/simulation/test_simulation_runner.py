@@ -24,6 +24,7 @@ from simulation.outcome import Outcome, Totals, parse_outcome
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines
 from simulation.run import run_seed
+from simulation.situations import NAMES
 
 pytestmark = pytest.mark.simulation
 
@@ -60,6 +61,8 @@ WRONG = [
     ["--seconds", "0"],
     ["--seconds", "-1"],
     ["--seconds", "nan"],
+    ["--soak"],
+    ["--all", "--seed", "1"],
 ]
 
 
@@ -141,6 +144,19 @@ def test_a_time_limit_does_not_cut_the_first_round_of_a_mixed_batch_short(
     assert kinds == (
         "seeds by kind: 6 ordinary, 1 transactions, 1 streams, 1 backups, 1 regions, 1 everything, 1 dax, 1 throttling"
     )
+
+
+@pytest.mark.parametrize(("seen", "options", "status"), [(":", ["--soak"], 0), ("1:", ["--soak"], 1), ("1:", [], 0)])
+def test_only_a_soak_fails_if_a_rare_situation_never_occurs(monkeypatch, capsys, seen, options, status):
+    worker = (
+        "import json, sys\n"
+        f"for line in sys.stdin: print(json.dumps(dict(seed=int(line), situations={NAMES!r}[{seen}])), flush=True)"
+    )
+    monkeypatch.setattr(pool, "PROGRAM", ("-c", worker))
+    assert __main__.main(["--all", "--seeds", "13", *options]) == status
+    output = capsys.readouterr().out
+    assert f"     26 {NAMES[1]}" in output
+    assert (f"never occurred: {NAMES[0]}\n" in output) == bool(status)
 
 
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:

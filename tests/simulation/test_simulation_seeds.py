@@ -13,6 +13,7 @@ import pytest
 from simulation.__main__ import explain
 from simulation.knobs import Load, draw_knobs
 from simulation.limited import limited
+from simulation.log_events import captured_logs
 from simulation.report import Report
 from simulation.run import Run, run_seed
 from simulation.story import Story
@@ -46,7 +47,7 @@ def test_no_two_workloads_write_the_same_value() -> None:
     print("seed", seed)
     run = Run(seed)
     try:
-        with limited(run.knobs):
+        with limited(run.knobs), captured_logs():
             run.execute()
     finally:
         run.cluster.end()
@@ -73,7 +74,7 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
         asked.append(asyncio.get_running_loop().create_task(clients.ask("r1", "DescribeTable", request, 0.01)))
 
     try:
-        with limited(run.knobs):
+        with limited(run.knobs), captured_logs():
             run.execute()
             assert not run.cluster.unrest()
             for node_id in run.cluster.machines:
