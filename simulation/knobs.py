@@ -111,6 +111,7 @@ class Load(enum.Enum):
     BACKUPS = "backups"
     THROTTLED = "throttled"
     FROZEN = "frozen"
+    TRIGGERS = "triggers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,8 +193,13 @@ class Knobs:
 
     @property
     def jobs_bound_s(self) -> float:
-        """For a backup and its restore, with leases to wait for, which are as long at any pace; 0: no workers run."""
-        return 60.0 + 15.0 * self.pace if Load.BACKUPS in self.loads else 0.0
+        """For a backup and its restore, or a trigger, whose leases are as long at any pace; 0: there are neither."""
+        return 60.0 + 15.0 * self.pace if Load.BACKUPS in self.loads or Load.TRIGGERS in self.loads else 0.0
+
+    @property
+    def has_workers(self) -> bool:
+        """Whether the cluster has jobs for them."""
+        return bool(self.jobs_bound_s or self.regions.own) or self.encryption is not Encryption.NONE
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -236,7 +242,15 @@ _DENSE_PROBABILITY = 0.08
 _SDK_PROBABILITY = 0.5
 _SLOW_PACE = 6.0
 # Streams come on top of these, and take their share of the same rate of requests.
-_DRAWN_LOADS = [load for load in Load if load not in (Load.STREAMS, Load.BACKUPS, Load.THROTTLED, Load.FROZEN)]
+_DRAWN_LOADS = [
+    *(Load.REGISTERS, Load.COUNTERS, Load.LISTS, Load.BANK),
+    *(Load.INDEXES, Load.TABLES, Load.TRANSFERS, Load.TRANSACTIONS),
+]
+# Few seeds get extra workloads, because those that need workers cost several times as much as an ordinary seed.
+_EXTRA_LOADS = (Load.BACKUPS, Load.THROTTLED, Load.TRIGGERS, Load.STREAMS, Load.TRANSACTIONS)
+_EXTRA_LOADS_PROBABILITY = 0.06
+# The first extends the second, and uses the same values or tokens.
+_REPLACES = {Load.BACKUPS: Load.TRANSFERS, Load.THROTTLED: Load.INDEXES}
 _STREAMS_PROBABILITY = 0.2
 # Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
 # in the smallest chunks leaves a follower with one snapshot after the other (replication.truncation).
@@ -244,6 +258,9 @@ _BACKUPS_LOG_BYTES_MIN = 20_000
 _NODE_CHANGES_PROBABILITY = 0.5
 _REPLACE_FOUNDERS_PROBABILITY = 0.2
 _SPLITS_PROBABILITY = 0.5
+# Of the seeds in which an operator splits.
+_ALSO_AUTOMATIC_PROBABILITY = 0.15
+_AUTOMATIC_SPLIT_BYTES = 1000
 # Seeds with these remainders modulo 7 use encryption. That reaches every kind of run in a mixed batch.
 _ENCRYPTED_REMAINDERS: tuple[int, ...] = (5, 6)
 _SMALL_CHANGES = [change for change in NodeChange if change is not NodeChange.REPLACE_FOUNDERS] + [NodeChange.LOSE]
@@ -349,6 +366,40 @@ def with_throttling(drawn: Knobs) -> Knobs:
     return replace(drawn, loads=(Load.THROTTLED, Load.FROZEN), faults=faults, adds_index=False)
 
 
+def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
+    """The same cluster, in a few seeds with workloads that its kind of run lacks. `weight` multiplies their share."""
+    draw = random.Random(f"{seed}/extra loads")
+    if draw.random() >= _EXTRA_LOADS_PROBABILITY * weight:
+        return drawn
+    extra = draw.sample(_EXTRA_LOADS, draw.randint(2, 4))
+    loads = dict.fromkeys((*drawn.loads, *extra))
+    if Load.BACKUPS in extra:
+        drawn = with_backups(drawn, draw)
+    if Load.THROTTLED in extra:
+        # The index would need a capacity of its own.
+        drawn = replace(drawn, adds_index=False)
+    if Load.TRIGGERS in extra:
+        drawn = with_expiry(drawn, draw)
+    replaced = [_REPLACES.get(load) for load in loads]
+    return replace(drawn, loads=tuple(load for load in loads if load not in replaced))
+
+
+def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
+    """The same cluster, fit for the checks of time to live and triggers, which need every record of a stream."""
+    return replace(
+        drawn,
+        # A clock that is set by hours expires items early and trims streams.
+        faults=tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP),
+        streams=StreamSettings(shard_ms=drawn.streams.shard_ms),
+        ttl_sweep_interval_ms=randomness.choice((1000, 4000)),
+    )
+
+
+def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
+    """The same cluster with the node changes, encryption and splits of a seed."""
+    return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
+
+
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:
     """The same cluster, with encryption in two of seven seeds. Each region of such a seed draws its own way."""
     if seed % 7 not in _ENCRYPTED_REMAINDERS:
@@ -381,8 +432,10 @@ def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
     if wanted is None:
         lot = random.Random(f"{seed}/has splits").random()
         if lot < _SPLITS_PROBABILITY / 4:
-            return replace(drawn, automatic_split_bytes=1000)
+            return replace(drawn, automatic_split_bytes=_AUTOMATIC_SPLIT_BYTES)
         wanted = lot < _SPLITS_PROBABILITY
+        if wanted and random.Random(f"{seed}/also splits by itself").random() < _ALSO_AUTOMATIC_PROBABILITY:
+            drawn = replace(drawn, automatic_split_bytes=_AUTOMATIC_SPLIT_BYTES)
     if not wanted:
         return drawn
     draw = random.Random(f"{seed}/{drawn.regions.own}/split knobs")

@@ -22,9 +22,9 @@ _CHECK_INTERVAL_S = 1.0
 class AllFeatures:
     """Every feature on one table."""
 
-    def __init__(self, table: SharedTable) -> None:
+    def __init__(self, table: SharedTable, features: tuple[type[Feature], ...] = FEATURES) -> None:
         self.table = table
-        self._features = [feature(table) for feature in FEATURES]
+        self._features = [feature(table) for feature in features]
 
     async def enable(self) -> None:
         """Enable them before the load starts. Raises GaveUp."""

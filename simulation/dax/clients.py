@@ -49,6 +49,7 @@ class Clients:
         self._draw = cluster.world.random_stream("dax/clients")
         self._cache_keys: dict[str, bytes] = {}
         self._values = 0
+        self._kinds_of_write = [one for one in _WRITES if one != "transaction" or cluster.database.has_transactions]
         self._ends_s = 0.0
         # What every id must mean. As real clients do, these never forget one.
         self._lists: dict[int, Names] = {}
@@ -201,7 +202,7 @@ class Clients:
 
         async def request() -> None:
             if draw.random() < plan.write_share:
-                await self.write(process, draw.choice(_WRITES), keys)
+                await self.write(process, draw.choice(self._kinds_of_write), keys)
             else:
                 await self.read(process, keys if draw.random() < 0.2 else keys[:1])
 

@@ -34,6 +34,8 @@ class Database(Protocol):
 
     settings: ClusterSettings
     table: TableInfo
+    # A table with multi-region strong consistency has none.
+    has_transactions: bool
 
     def start(self) -> None:
         """Run the world until the table exists. Raises Violation."""

@@ -61,6 +61,7 @@ class ModelDatabase:
     """Implements simulation.dax.database.Database."""
 
     table = _TABLE_INFO
+    has_transactions = True
 
     def __init__(
         self,

@@ -10,7 +10,7 @@ import random
 from dataclasses import dataclass
 
 # One in this many seeds runs on a simulated storage cluster, which is much slower than the model.
-_STORED_EVERY = 25
+_STORED_EVERY = 5
 # The margin between LEASE_S and LEASE_WAIT_S allows clocks to be up to a seventh fast or slow.
 DRIFT_MAX = 0.14
 

@@ -15,9 +15,7 @@ from simulation.dax.model import LATE_S_MAX, Conditions, ModelDatabase
 from simulation.dax.nodes import CacheCluster, CacheProcess
 from simulation.dax.plan import Plan, draw_plan
 from simulation.dax.scenarios import Scenarios
-from simulation.dax.stored import StoredDatabase, storage_knobs
-from simulation.jobs import Workers
-from simulation.knobs import with_splits
+from simulation.dax.stored import StoredDatabase, draw_storage, storage_knobs
 from simulation.report import Report, new_report
 from simulation.story import Story
 from simulation.world import World
@@ -34,13 +32,14 @@ class DaxRun:
         """`splits` forces or forbids splits of the storage cluster, if the seed has one."""
         self.world = world = World(seed, story)
         self.plan = plan = draw_plan(seed, world.random_stream("dax/plan"))
-        self.knobs = with_splits(storage_knobs(world), seed, splits)
         self._history = History(world, plan.doubt_s)
         self._conditions = Conditions()
         self._database: Database
         if plan.is_stored:
-            self._database = StoredDatabase(world, self.knobs, self._applied)
+            self._database = StoredDatabase(world, draw_storage(world), splits, self._applied)
+            self.knobs = self._database.cluster.knobs
         else:
+            self.knobs = storage_knobs(world)
             self._database = ModelDatabase(world, plan, cluster_settings(self.knobs), self._conditions, self._applied)
         self._cluster = CacheCluster(world, plan, self._database, self._history)
         self._clients = Clients(self._cluster)
@@ -56,6 +55,8 @@ class DaxRun:
             self._check_entries()
             self._run_scenarios()
             self._history.judge()
+        if isinstance(self._database, StoredDatabase):
+            self._database.judge()
 
     def _run_faults(self) -> None:
         world, plan = self.world, self.plan
@@ -128,16 +129,16 @@ class DaxRun:
         """What happened so far."""
         report, counts = new_report(self.world, self.plan, violation), self._clients.counts
         report.faults = dict(sorted(self._faults.counts.items()))
-        if isinstance(stored := self._database, StoredDatabase):
-            report.add_cluster(stored.cluster, stored.faults, Workers(stored.cluster))
-        report.answered, report.refused, report.unknown = counts["answered"], counts["refused"], counts["unknown"]
         report.of_kind = {"cached_reads": counts["cached_reads"], "takeovers": self._cluster.takeovers}
+        if isinstance(self._database, StoredDatabase):
+            self._database.add_to(report)
+        report.answered, report.refused, report.unknown = counts["answered"], counts["refused"], counts["unknown"]
         return report
 
     def end(self) -> None:
         self._cluster.end()
         if isinstance(self._database, StoredDatabase):
-            self._database.cluster.end()
+            self._database.end()
 
 
 def _leftovers(process: CacheProcess, replicas: int) -> list[str]:

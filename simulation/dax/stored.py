@@ -1,6 +1,7 @@
-"""A simulated storage cluster as the database of a DAX run, with its own faults and checks.
+"""A simulated storage cluster as the database of a DAX run, with its own faults, workloads and checks.
 
 Each cache node runs a real router core. Like a worker, it has the network and the clock of one of the routers.
+In some seeds the table is a global table, and writes in another region bypass DAX.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 import orjson
 
@@ -16,22 +18,37 @@ from dax.cache.record import StoredRecord
 from dax.operations.router_tables import RouterTables
 from dynamo.records import record_json
 from dynamo.values import Item
-from simulation.cluster import Cluster
+from simulation.client import Answer, Outcome
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
-from simulation.faults import Faults
-from simulation.knobs import ROUTERS, Knobs, draw_knobs
+from simulation.knobs import ROUTERS, Knobs, draw_knobs, with_extra_loads
+from simulation.regions.links import Links
+from simulation.regions.plan import REGIONS, other_regions
+from simulation.regions.region import Region
 from simulation.replay import LogReplay
+from simulation.report import Report
 from simulation.router import REGION, RouterProcess
-from simulation.workloads.base import Scene, Workload
+from simulation.workloads.base import Workload, is_active
 from simulation.world import World
+from topology.region_settings import RegionSettings
 from topology.tables import TableInfo
 from wire import log_pb2
 
-_SETUP_S_MAX = 30.0
+_SETUP_S_MAX = 60.0
 # For restarts, reconnects and elections after the last fault.
 _RECOVERY_S = 8.0
 _PACE = 2.0
+_EXTRA_LOADS_WEIGHT = 7.0
+# Mostly one. Two have a global table with eventual consistency, and three have one with strong consistency.
+_REGION_COUNTS = (1, 1, 1, 1, 1, 1, 2, 3)
+_REGION_LATENCY_S = 0.005
+
+
+class Storage(NamedTuple):
+    """The clusters behind a DAX run. The cache nodes use the first one."""
+
+    knobs: list[Knobs]
+    is_strong: bool
 
 
 def storage_knobs(world: World) -> Knobs:
@@ -58,18 +75,33 @@ def storage_knobs(world: World) -> Knobs:
     )
 
 
-class _Changes(LogReplay):
-    """Reports the committed writes of one table."""
+def draw_storage(world: World) -> Storage:
+    """Only the first cluster has faults and other tables."""
+    drawn = storage_knobs(world)
+    names = REGIONS[: world.random_stream("dax/regions").choice(_REGION_COUNTS)]
+    clusters = [with_extra_loads(drawn, world.seed, _EXTRA_LOADS_WEIGHT)]
+    clusters += [replace(drawn, faults=(), machines=3, partitions=1) for _ in names[1:]]
+    for number, name in enumerate(names if len(names) > 1 else ()):
+        regions = RegionSettings(own=name, others=other_regions(name, names), token="known-to-all-regions")
+        clusters[number] = replace(clusters[number], regions=regions)
+    return Storage(clusters, is_strong=len(names) == len(REGIONS))
 
-    def __init__(self, table: TableInfo, applied: Callable[[str, str], None]) -> None:
+
+class _Changes(LogReplay):
+    """Reports the committed writes of the cached table, once that exists."""
+
+    table: TableInfo | None = None
+
+    def __init__(self, applied: Callable[[str, str], None]) -> None:
         super().__init__()
-        self._table = table
         self._applied = applied
 
     def _write(self, mutation: log_pb2.Mutation, hybrid_time: int) -> None:
         super()._write(mutation, hybrid_time)
-        for write in self.writes.pop(self._table.table_id, ()):
-            key = self._table.key_schema.key_of_item_key(write.key)["k"]["S"]
+        if self.table is None:
+            return
+        for write in self.writes.pop(self.table.table_id, ()):
+            key = self.table.key_schema.key_of_item_key(write.key)["k"]["S"]
             self._applied(key, orjson.loads(record_json(write.record))["v"]["S"] if write.record else ABSENT)
 
 
@@ -82,31 +114,58 @@ class _CoreProcess(RouterProcess):
         self.core.dispatcher.acknowledges_catalog = False
 
 
+def _has_active_replicas(answer: Answer) -> bool:
+    return is_active(answer) and {one["ReplicaStatus"] for one in answer.body["Table"].get("Replicas", ())} == {
+        "ACTIVE"
+    }
+
+
 class StoredDatabase:
     """Implements simulation.dax.database.Database."""
 
     table: TableInfo
 
-    def __init__(self, world: World, knobs: Knobs, applied: Callable[[str, str], None]) -> None:
-        self.cluster = Cluster(world, knobs)
-        self.faults = Faults(self.cluster)
+    def __init__(
+        self, world: World, storage: Storage, splits: bool | None, applied: Callable[[str, str], None]
+    ) -> None:
+        self._regions = [Region(world, knobs, 0, splits) for knobs in storage.knobs]
+        self._home = self._regions[0]
+        if len(self._regions) > 1:
+            Links(world, {region.name: region for region in self._regions}, _REGION_LATENCY_S)
+        self.cluster = self._home.cluster
         self.settings = self.cluster.settings
+        self.has_transactions = not storage.is_strong
+        self._changes = self.cluster.checks.replay = _Changes(applied)
+        self._workloads = self._home.add_workloads(world)
         self._world = world
-        self._applied = applied
+        self._is_strong = storage.is_strong
+        # Where the writes that bypass DAX go.
+        self._bypassing = self._home
         self._processes = 0
 
     def start(self) -> None:
-        cluster, world = self.cluster, self._world
-        cluster.start()
-        scene = Scene(world, cluster.knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
-        creation = cluster.clients.loop.create_task(Workload(scene, 0.0).make_table(TABLE, ("k",)))
-        world.run_until(world.now + _SETUP_S_MAX, creation.done)
-        copies = [router.process.core.copy for router in cluster.routers.values() if router.process is not None]
-        tables = [table for copy in copies if (table := copy.tables.find(REGION, TABLE))]
-        if not creation.done() or not tables:
-            raise world.violation(f"clients could not create a table within {_SETUP_S_MAX:.0f} s")
-        self.table = tables[0]
-        cluster.checks.replay = _Changes(self.table, self._applied)
+        for region in self._regions:
+            region.cluster.start()
+            if region.cluster.knobs.has_workers:
+                region.workers.begin()
+        self._workloads.set_up()
+        owner = Workload(self._home.scene, 0.0)
+        self._workloads.complete({owner: self._make_table(owner)}, _SETUP_S_MAX, "create the cached table")
+        routers = [router.process for router in self.cluster.routers.values() if router.process is not None]
+        found = (table for router in routers if (table := router.core.copy.tables.find(REGION, TABLE)))
+        self.table = self._changes.table = next(found)
+
+    async def _make_table(self, owner: Workload) -> None:
+        await owner.make_table(TABLE, ("k",))
+        if len(self._regions) == 1:
+            return
+        request = {
+            "TableName": TABLE,
+            "MultiRegionConsistency": "STRONG" if self._is_strong else "EVENTUAL",
+            "ReplicaUpdates": [{"Create": {"RegionName": region.name}} for region in self._regions[1:]],
+        }
+        await owner.insist("UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is Outcome.ERROR)
+        await owner.insist("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
 
     def start_process(self, node_id: str) -> Host:
         self._processes += 1
@@ -125,13 +184,40 @@ class StoredDatabase:
         self.cluster.pipes.died(host.life)
 
     def put(self, item: Item) -> None:
-        clients = self.cluster.clients
+        clients = self._bypassing.cluster.clients
         clients.loop.create_task(clients.ask(ROUTERS[0], "PutItem", {"TableName": TABLE, "Item": item}))
 
     def begin_faults(self) -> None:
-        self.faults.begin()
+        self._bypassing = self._regions[-1]
+        self._workloads.start()
+        for region in self._regions:
+            region.faults.begin()
 
     def end_faults(self) -> None:
-        self.faults.stop()
-        self.faults.finish(self._world)
+        self._bypassing = self._home
+        self._workloads.stop()
+        for region in self._regions:
+            region.faults.stop()
+            region.workers.heal()
+        for region in self._regions:
+            region.faults.finish(self._world)
         self._world.run_until(self._world.now + _RECOVERY_S)
+        self._workloads.finish(self._home.unrest_of_routers)
+
+    def judge(self) -> None:
+        """Check the cluster and its other tables at the end of the run. Raises Violation."""
+        for region in self._regions:
+            region.workers.dismiss()
+        self._workloads.wait_until_no(self.cluster.unrest)
+        self.cluster.check_for_plaintext(self.cluster.machines)
+        self._workloads.judge()
+
+    def add_to(self, report: Report) -> None:
+        for region in self._regions:
+            report.add_cluster(region.cluster, region.faults, region.workers)
+        self._workloads.add_to(report)
+
+    def end(self) -> None:
+        for region in self._regions:
+            region.workers.end()
+            region.cluster.end()

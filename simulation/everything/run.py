@@ -13,22 +13,20 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
-from dynamo.streams.names import PLACES
 from histories.features import AllFeatures
 from histories.features.base import Finding, Step
-from histories.features.table import GaveUp, Restored, SharedTable
+from histories.features.table import GaveUp, Restored
 from histories.regions import check_regions
 from histories.stream_records import item_text
 from histories.stream_writer import Json, Reply
 from services.jobs.kinds import Kind
 from services.triggers.specs import MAPPING
-from simulation.cluster import GRPC_PORTS
-from simulation.everything.function import RecordingFunction
 from simulation.everything.ledger import Ledger
 from simulation.jobs import Workers, possible_job_kinds
-from simulation.knobs import ROUTERS, Fault, IndexLimits, Knobs, draw_knobs, with_backups
+from simulation.knobs import ROUTERS, IndexLimits, Knobs, draw_knobs, with_backups, with_expiry
 from simulation.loop import run_on
 from simulation.regions.links import Links
+from simulation.regions.plan import other_regions
 from simulation.regions.region import TABLE, Region
 from simulation.regions.versions import name_of
 from simulation.regions.writers import Writers
@@ -36,35 +34,32 @@ from simulation.report import Report, new_report
 from simulation.story import Story
 from simulation.table import from_item, key_item
 from simulation.workloads.base import WORKERS, Workload, is_active
+from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of
 from simulation.workloads.transfers import ACCOUNTS
+from simulation.workloads.triggers import counts_of, problems_of, shared_table
 from simulation.world import World
-from topology.region_settings import OtherRegion, RegionSettings
-from topology.settings import StreamSettings
+from topology.region_settings import RegionSettings
 
 HOME, REPLICA = "us-east-1", "us-west-1"
 FAULTS_S = 35.0
 # For each phase without faults: elections, leases that run out, restores and copies, one after the other.
 BOUND_S = 200.0
-_PATIENCE_S = 90.0
 _LOOK_S = 0.5
 # The mean pause of a feature's client, and the mean time between two faults of workers at pace 1.
 _STEP_PAUSE_S = 0.5
 _WORKER_FAULT_INTERVAL_S = 2.5
 # How far two clocks are apart at most (simulation.clock), since none is set in these runs.
 _CLOCK_ERROR_S = 2.1
-_PROBLEMS_SHOWN = 3
 
 _Result = TypeVar("_Result")
 
 
-def _draw_region(draw: random.Random, name: str, other: str) -> Knobs:
+def draw_region(draw: random.Random, name: str) -> Knobs:
+    """The knobs of HOME or REPLICA."""
     drawn = with_backups(draw_knobs(draw, may_be_dense=False), draw)
-    routers = tuple(f"{other}:{port}" for port in GRPC_PORTS.values())
-    return replace(
+    drawn = replace(
         drawn,
-        # A clock that is set by hours expires items early and trims the streams that the checks depend on.
-        faults=tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP),
         fault_interval_s=draw.choice((3.0, 8.0)),
         faults_end_s=FAULTS_S,
         partitions=draw.choice((2, 3) if name == HOME else (1, 2)),
@@ -72,15 +67,14 @@ def _draw_region(draw: random.Random, name: str, other: str) -> Knobs:
         padding_bytes=min(drawn.padding_bytes, 50),
         index_limits=IndexLimits(step_items_max=draw.choice((5, 200))),
         object_bytes=draw.choice((0, 2000)),
-        streams=StreamSettings(shard_ms=drawn.streams.shard_ms),
-        ttl_sweep_interval_ms=draw.choice((1000, 4000)),
         regions=RegionSettings(
             own=name,
-            others=(OtherRegion(name=other, routers=routers),),
+            others=other_regions(name, (HOME, REPLICA)),
             token="known-to-all-regions",
             horizon_interval_ms=4000,
         ),
     )
+    return with_expiry(drawn, draw)
 
 
 class EverythingRun:
@@ -89,31 +83,18 @@ class EverythingRun:
     def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, story)
         self._draw = draw = world.random_stream("everything")
-        pairs = (HOME, REPLICA), (REPLICA, HOME)
-        self.regions = {name: Region(world, _draw_region(draw, name, other), 0, splits) for name, other in pairs}
+        self.regions = {name: Region(world, draw_region(draw, name), 0, splits) for name in (HOME, REPLICA)}
         self.home = home = self.regions[HOME]
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = home.cluster.knobs
-        self.function = RecordingFunction(home.cluster)
+        self.function = RecordingFunction(home.scene)
         kinds = {**possible_job_kinds(self.knobs, has_backups=True), MAPPING: Kind(self.function.run_job)}
         home.workers = Workers(home.cluster, interval_s=_WORKER_FAULT_INTERVAL_S, jobs=kinds)
         self.links = Links(world, self.regions, draw.choice((0.005, 0.04, 0.1)))
         self.ledger = Ledger(home.scene, WORKERS / self.knobs.request_rate)
         self.writers = [Writers(one, number, is_strong=False) for number, one in enumerate(self.regions.values())]
-        self.table = SharedTable(
-            name=TABLE,
-            regions={writers.region.name: partial(self._ask, writers) for writers in self.writers},
-            key_of=key_item,
-            balance="cash",
-            function=self.function,
-            logged_ms=lambda sequence: sequence // PLACES >> 16,
-            now_s=lambda: world.now,
-            wall_s=lambda: home.cluster.routers[ROUTERS[0]].clock.wall_ms() / 1000,
-            sleep=asyncio.sleep,
-            gather=asyncio.gather,
-            draw=world.random_stream("features"),
-            patience_s=_PATIENCE_S,
-        )
+        asks = {writers.region.name: partial(self._ask, writers) for writers in self.writers}
+        self.table = shared_table(home.scene, TABLE, asks, self.function)
         self.features = AllFeatures(self.table)
         self._findings: list[Finding] = []
 
@@ -212,10 +193,8 @@ class EverythingRun:
     def check_features(self) -> None:
         """Raises Violation, which names every feature whose check does not hold."""
         self._findings = self.complete("check the features", self.features.check())
-        failed = [f"{one.name}: {'; '.join(one.problems[:_PROBLEMS_SHOWN])}" for one in self._findings if one.problems]
-        failed += [f"{one.name}: there was no {one.unit} to check" for one in self._findings if not one.checked]
-        if failed:
-            raise self.world.violation("\n".join(failed))
+        if problems := problems_of(self._findings):
+            raise self.world.violation(problems)
 
     def differences(self) -> Iterator[str]:
         """The items that are not the same in both regions, byte for byte."""
@@ -240,7 +219,7 @@ class EverythingRun:
             report.add_cluster(region.cluster, region.faults, region.workers)
         report.records = sum(len(consumer.records) for consumer in self.table.consumers.values())
         report.restores = len(self.ledger.restored)
-        report.of_kind = {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in self._findings}
+        report.of_kind = counts_of(self._findings)
         return report
 
     def end(self) -> None:

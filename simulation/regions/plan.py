@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import math
 import random
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from simulation.cluster import GRPC_PORTS
-from simulation.knobs import Fault, IndexLimits, Knobs, draw_knobs
+from simulation.knobs import Fault, IndexLimits, Knobs, draw_knobs, with_extra_loads
 from topology.region_settings import OtherRegion, RegionSettings
 from topology.settings import DAY_MS, StreamSettings
 
@@ -16,6 +17,8 @@ REGIONS = ("us-east-1", "us-west-1", "eu-west-1")
 FAULTS_S = 70.0
 SHORT_LEAVE_WAIT_S = 3.0
 _STRONG_PROBABILITY = 0.3
+# Extra workloads add little to the cost of three clusters.
+_EXTRA_LOADS_WEIGHT = 4.0
 # Between two machines whose clocks nobody has set wrong (simulation.clock).
 _CLOCK_ERROR_S = 2.1
 _OUTBOX_LIMITS: tuple[dict[str, Any], ...] = (
@@ -70,13 +73,23 @@ def draw_plan(draw: random.Random) -> Plan:
     )
 
 
+def with_loads_at_home(plan: Plan, seed: int) -> Plan:
+    """The same plan, whose first region in some seeds also has workloads on tables of its own."""
+    home = with_extra_loads(plan.knobs[REGIONS[0]], seed, _EXTRA_LOADS_WEIGHT)
+    return replace(plan, knobs=plan.knobs | {REGIONS[0]: home})
+
+
+def other_regions(own: str, names: Sequence[str]) -> tuple[OtherRegion, ...]:
+    """The setting `regions.others` of one of these regions."""
+    return tuple(
+        OtherRegion(name=other, routers=tuple(f"{other}:{port}" for port in GRPC_PORTS.values()))
+        for other in names
+        if other != own
+    )
+
+
 def _draw_region(draw: random.Random, name: str, partitions: int, shared: RegionSettings) -> Knobs:
     drawn = draw_knobs(draw, may_be_dense=False)
-    others = tuple(
-        OtherRegion(name=other, routers=tuple(f"{other}:{port}" for port in GRPC_PORTS.values()))
-        for other in REGIONS
-        if other != name
-    )
     return replace(
         drawn,
         loads=(),
@@ -90,5 +103,5 @@ def _draw_region(draw: random.Random, name: str, partitions: int, shared: Region
         index_limits=IndexLimits(step_items_max=draw.choice((5, 200))),
         object_bytes=draw.choice((0, 500)),
         streams=StreamSettings(when_full="trim").model_copy(update=draw.choice(_OUTBOX_LIMITS)),
-        regions=shared.model_copy(update={"own": name, "others": others}),
+        regions=shared.model_copy(update={"own": name, "others": other_regions(name, REGIONS)}),
     )

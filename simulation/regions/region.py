@@ -9,9 +9,10 @@ from simulation.cluster import Cluster
 from simulation.faults import Faults
 from simulation.index_rows import schema_of
 from simulation.jobs import WORKER_FAULTS, Workers
-from simulation.knobs import Knobs, with_encryption, with_node_changes, with_splits
+from simulation.knobs import Knobs, with_operators
 from simulation.table import TABLE_KEY
 from simulation.workloads.base import Scene
+from simulation.workloads.running import Workloads
 from simulation.world import Action, Violation, World
 from wire import catalog_pb2
 
@@ -52,12 +53,12 @@ class _View(World):
 
 
 class Region:
-    """That of `knobs.regions.own`."""
+    """That of `knobs.regions.own`, which is empty for a cluster that is alone."""
 
     def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None) -> None:
         self.name = knobs.regions.own
-        knobs = with_splits(with_encryption(with_node_changes(knobs, world.seed), world.seed), world.seed, splits)
-        self.cluster = cluster = Cluster(_View(world, self.name), knobs)
+        knobs = with_operators(knobs, world.seed, splits)
+        self.cluster = cluster = Cluster(_View(world, self.name) if self.name else world, knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S)
         self.scene = Scene(cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
@@ -68,6 +69,18 @@ class Region:
         for router in cluster.routers.values():
             router.clock.jump(clock_offset_ms)
             router.answer_bound_s += _OTHER_REGIONS_S
+
+    def add_workloads(self, world: World) -> Workloads:
+        """Create those of `Knobs.loads`, and workers that can run their jobs. Call this before the workers begin."""
+        workloads = Workloads(world, self.cluster)
+        self.workers = Workers(self.cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S, workloads.job_kinds())
+        return workloads
+
+    def unrest_of_routers(self) -> str:
+        """Whether one may still carry out a write that its client has given up."""
+        routers = [router.process for router in self.cluster.routers.values()]
+        is_idle = all(router is not None and router.core.dispatcher.state.idle for router in routers)
+        return "" if is_idle else "a router is down or still repeats operations"
 
     def power_off(self) -> None:
         """Every machine loses power, until `power_on` has been called as often."""

@@ -14,7 +14,7 @@ from histories.regions import check_regions
 from simulation.index_rows import differences_in
 from simulation.regions.links import Links
 from simulation.regions.owner import Owner
-from simulation.regions.plan import FAULTS_S, REGIONS, draw_plan
+from simulation.regions.plan import FAULTS_S, REGIONS, draw_plan, with_loads_at_home
 from simulation.regions.region import Region
 from simulation.regions.versions import Versions, name_of
 from simulation.report import Report, new_report
@@ -34,10 +34,11 @@ class RegionsRun:
     def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, story)
         self._draw = world.random_stream("regions")
-        self.plan = plan = draw_plan(self._draw)
+        self.plan = plan = with_loads_at_home(draw_plan(self._draw), seed)
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = plan.knobs[REGIONS[0]]
         self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name], splits) for name in REGIONS}
+        self.workloads = self.regions[REGIONS[0]].add_workloads(world)
         self.links = Links(world, self.regions, plan.latency_s)
         self.owner = Owner(world, plan, self.regions, self.links)
         self.versions = Versions(world, self.regions)
@@ -51,7 +52,9 @@ class RegionsRun:
         for region in self.regions.values():
             region.cluster.start()
             region.workers.begin()
+        self.workloads.set_up()
         self._finish("make the table", [self._begin(home, owner.found())])
+        self.workloads.start()
         end_s = self.world.now + FAULTS_S
         changes = [] if self.plan.is_strong else [self._begin(home, owner.change_replicas(end_s))]
         self._break_until(end_s)
@@ -65,6 +68,7 @@ class RegionsRun:
         self._finish(
             "read", [self._begin(one.region, one.read(key)) for one in owner.replicas.values() for key in keys]
         )
+        self.workloads.finish(home.unrest_of_routers)
         self._converge(self.differences)
         for region in self.regions.values():
             region.workers.dismiss()
@@ -72,6 +76,7 @@ class RegionsRun:
         self._converge(self._unrest_of_clusters)
         for region in self.regions.values():
             region.cluster.check_for_plaintext(region.cluster.machines)
+        self.workloads.judge()
         self._judge()
 
     def _break_until(self, end_s: float) -> None:
@@ -80,6 +85,7 @@ class RegionsRun:
             region.faults.begin()
         self.world.run_until(end_s)
         self._horizons_amid_faults = self.versions.horizons
+        self.workloads.stop()
         for region in self.regions.values():
             region.faults.stop()
             region.workers.heal()
@@ -188,6 +194,7 @@ class RegionsRun:
             "strong_calls": calls if self.plan.is_strong else 0,
             "strong_pages": self.versions.strong_pages,
         }
+        self.workloads.add_to(report)
         return report
 
     def end(self) -> None:

@@ -65,6 +65,8 @@ class Splitter:
             resume_at = self._cluster.world.now + draw.uniform(0.0, 1.5 * self._knobs.faults_end_s / (count + 1))
             await self._sleep_until(resume_at)
             while not (self._is_stopped and self._family) and not await self._split():
+                if not self._family and len(self._cluster.checks.ranges.children) == len(self._knobs.children):
+                    return  # automatic splits have reached the limit of partitions
                 await self._wait("no partition can be split")
             if draw.random() < _MOVE_PROBABILITY and len(self._cluster.machines) > 3:
                 await self._until("the child is not in the catalog", self._has_last_child)

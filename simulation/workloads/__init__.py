@@ -15,6 +15,7 @@ from simulation.workloads.tables import Tables
 from simulation.workloads.throttled import Frozen, Throttled
 from simulation.workloads.transactions import Transactions
 from simulation.workloads.transfers import Transfers
+from simulation.workloads.triggers import Triggers
 
 _WORKLOADS: dict[Load, type[Workload]] = {
     Load.REGISTERS: Registers,
@@ -29,6 +30,7 @@ _WORKLOADS: dict[Load, type[Workload]] = {
     Load.BACKUPS: Backups,
     Load.THROTTLED: Throttled,
     Load.FROZEN: Frozen,
+    Load.TRIGGERS: Triggers,
 }
 
 

@@ -49,7 +49,7 @@ class Backups(Transfers):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._replay = self.scene.checks.replay = LogReplay()
+        self._replay = self.scene.checks.replay = self.scene.checks.replay or LogReplay()
         self._table = catalog_pb2.Table()
         # Names of restored tables, and their moments.
         self.restored: dict[str, int] = {}

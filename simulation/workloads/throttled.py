@@ -16,9 +16,8 @@ from dynamo.errors import DynamoError
 from histories.records import Action, Call
 from services.capacity.switch_api import set_throttling
 from simulation.client import Answer, Outcome
-from simulation.knobs import ROUTERS
+from simulation.knobs import ROUTERS, Fault
 from simulation.loop import run_on
-from simulation.router import REGION
 from simulation.sdk import NAMED_WRITES
 from simulation.workloads.base import READS, WORKERS, together
 from simulation.workloads.indexes import BY_VALUE, Indexes
@@ -118,7 +117,7 @@ class Throttled(Indexes):
         request = {"state": state, "table": self.table, **members}
         while True:
             try:
-                await run_on(first.loop, set_throttling(first.core.cluster, request, REGION))
+                await run_on(first.loop, set_throttling(first.core.cluster, request, first.machine.region))
                 break
             except DynamoError:
                 await self.pause()
@@ -179,7 +178,7 @@ class Throttled(Indexes):
             return
         for call in calls:
             self._wrote(call, answer, request)
-        if answer.is_ok and token:
+        if answer.is_ok and token and self.keeps_tokens:
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
             again = await super().ask(worker + 1, "TransactWriteItems", repeated)
             self.denied(again, request)
@@ -202,6 +201,8 @@ class Throttled(Indexes):
             self._judge_limit(resource, kind, admissions)
 
     def _judge_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
+        if Fault.CLOCK_JUMP in self.scene.knobs.faults:
+            return  # buckets refill by wall clocks
         rate = self._rates[resource]
         excess, at = worst_excess(admissions, rate, self._since)
         allowed = rate * (INITIAL_S + CLOCK_SLACK_S) + SLACK_UNITS

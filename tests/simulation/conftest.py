@@ -29,3 +29,4 @@ def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     """No seed changes its nodes or splits. For tests that rely on what happens in a particular seed."""
     monkeypatch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
     monkeypatch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
+    monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)

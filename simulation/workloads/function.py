@@ -22,9 +22,9 @@ from services.triggers.consumer import StreamConsumer
 from services.triggers.failures import Discarded
 from services.triggers.shards import Delivery
 from services.triggers.status import Status
-from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on
+from simulation.workloads.base import Scene
 
 _CALL_S = 0.03
 _FAILURE_PROBABILITY = 0.1
@@ -34,15 +34,15 @@ _RETRY_S = 0.5
 class RecordingFunction:
     """Implements histories.features.table.FunctionHost and services.triggers.shards.Receiver."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, scene: Scene) -> None:
         self.records: list[Json] = []
-        self._cluster = cluster
-        self._draw = draw = cluster.world.random_stream("function")
+        self._scene = scene
+        self._draw = draw = scene.world.random_stream("function")
         self._policy = Policy(batch_size=draw.choice((3, 100)), lanes=draw.choice((1, 3)), bisects=draw.random() < 0.5)
 
     async def attach(self, stream_arn: str) -> None:
         """Add the job that CreateEventSourceMapping would add. No fault has begun yet, so the router is running."""
-        router = self._cluster.routers[ROUTERS[0]].process
+        router = self._scene.clients.routers[ROUTERS[0]].process
         assert router is not None
         spec = specs.DEFAULTS | {"EventSourceArn": stream_arn, "StartingPosition": "TRIM_HORIZON"}
         while True:
@@ -73,4 +73,4 @@ class RecordingFunction:
 
     async def report(self, discarded: Discarded) -> None:
         """See Receiver. The policy has no limits, so nothing may be discarded."""
-        raise self._cluster.world.violation(f"the trigger discarded records: {discarded}")
+        raise self._scene.world.violation(f"the trigger discarded records: {discarded}")

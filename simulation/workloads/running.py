@@ -1,0 +1,117 @@
+"""Takes the workloads of one cluster through their phases. Every kind of run with routers can have any of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator
+from typing import Any
+
+from services.jobs.kinds import Kind
+from services.triggers.specs import MAPPING
+from simulation.cluster import Cluster
+from simulation.jobs import possible_job_kinds
+from simulation.knobs import Load
+from simulation.report import Report
+from simulation.workloads import make_workload
+from simulation.workloads.backups import Backups
+from simulation.workloads.base import WORKERS, Scene, Workload
+from simulation.workloads.streams import Streams
+from simulation.workloads.throttled import Throttled
+from simulation.workloads.triggers import Triggers, counts_of
+from simulation.world import World
+
+# Times of a cluster of pace 1, in seconds. For elections, the catalog's first entry and tables.
+SETUP_BOUND_S = 20.0
+FINAL_READS_BOUND_S = 5.0
+_LOOK_S = 0.2
+
+
+class Workloads:
+    """Those of `Knobs.loads`. The methods that run the world raise Violation."""
+
+    def __init__(self, world: World, cluster: Cluster) -> None:
+        self._world = world
+        self._cluster = cluster
+        self._knobs = knobs = cluster.knobs
+        self.scene = Scene(cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
+        self.pause_s = WORKERS * len(knobs.loads) / knobs.request_rate
+        self._all = [make_workload(load, self.scene, self.pause_s) for load in knobs.loads]
+
+    def __iter__(self) -> Iterator[Workload]:
+        return iter(self._all)
+
+    def job_kinds(self) -> dict[str, Kind]:
+        """What the cluster's workers must be able to run."""
+        kinds = possible_job_kinds(self._knobs, has_backups=Load.BACKUPS in self._knobs.loads)
+        for workload in self:
+            if isinstance(workload, Triggers):
+                kinds[MAPPING] = Kind(workload.function.run_job)
+        return kinds
+
+    def set_up(self, *others: Workload) -> None:
+        """Create the tables, before any fault."""
+        self.complete({one: one.setup() for one in (*self, *others)}, SETUP_BOUND_S * self._knobs.pace, "set up")
+
+    def start(self) -> None:
+        for workload in self:
+            self._cluster.clients.begin(workload.start)
+
+    def stop(self) -> None:
+        for workload in self:
+            workload.stop()
+
+    def finish(self, unrest_of_cluster: Callable[[], str]) -> None:
+        """After `stop`: wait until the workloads and the cluster are quiescent, and read the results."""
+        self.wait_until_no(lambda: self._unrest(unrest_of_cluster))
+        bound_s = FINAL_READS_BOUND_S * self._knobs.pace + self._knobs.jobs_bound_s
+        self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
+
+    def judge(self) -> None:
+        """Call this while the cluster is quiescent."""
+        for workload in self:
+            workload.judge()
+
+    def complete(self, work: dict[Workload, Coroutine[Any, Any, None]], bound_s: float, what: str) -> None:
+        """Let clients do something that must succeed within a bound."""
+        if not work:
+            return
+        tasks: list[asyncio.Task[None]] = []
+
+        def begin() -> None:
+            tasks.extend(asyncio.get_running_loop().create_task(one) for one in work.values())
+
+        self._cluster.clients.begin(begin)
+        self._world.run_until(self._world.now + bound_s, lambda: all(task.done() for task in tasks))
+        for task, workload in zip(tasks, work, strict=True):
+            if not task.done():
+                raise workload.violation(f"clients could not {what} within {bound_s:.0f} s")
+            task.result()
+
+    def wait_until_no(self, unrest: Callable[[], str]) -> None:
+        """Run the world until `unrest` returns nothing."""
+        world, bound_s = self._world, self._knobs.convergence_bound_s
+        end_s = world.now + bound_s
+        while world.now < end_s:
+            world.run_until(world.now + _LOOK_S * self._knobs.pace)
+            if not unrest():
+                return
+        raise self._cluster.world.violation(f"no rest {bound_s:.0f} s after the last fault: {unrest()}")
+
+    def _unrest(self, unrest_of_cluster: Callable[[], str]) -> str:
+        for workload in self:
+            if workload.waiting:
+                return f"{workload.name} waits for answers"
+        return unrest_of_cluster() or next(filter(None, (workload.unrest() for workload in self)), "")
+
+    def add_to(self, report: Report) -> None:
+        """Count what they have checked."""
+        consumers = [one for load in self if isinstance(load, Streams) for one in load.consumers]
+        report.records += sum(len(one.records) for one in consumers)
+        report.gaps += sum(len(one.runs) - len(one.lineages) for one in consumers)
+        report.restores += sum(len(load.restored) for load in self if isinstance(load, Backups))
+        report.undecided += sum(workload.undecided for workload in self)
+        for load in self:
+            if isinstance(load, Throttled):
+                report.of_kind |= {f"{what}_{load.counted_as}": count for what, count in sorted(load.counts.items())}
+            elif isinstance(load, Triggers):
+                report.of_kind |= counts_of(load.findings)

@@ -1,0 +1,89 @@
+"""Triggers and time to live: a table whose items expire, and a function that receives every record of its stream.
+
+The clients and the checks are those of histories.features, on a table of one region.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Mapping
+
+from dynamo.streams.names import PLACES
+from histories.features import AllFeatures
+from histories.features.base import Finding
+from histories.features.expiry import Expiry
+from histories.features.function import Function
+from histories.features.stream import Stream
+from histories.features.table import SharedTable
+from histories.stream_writer import Ask, Json, Reply
+from simulation.knobs import ROUTERS
+from simulation.table import key_item
+from simulation.workloads.base import Scene, Workload
+from simulation.workloads.function import RecordingFunction
+from simulation.workloads.streams import reply_of
+
+_PATIENCE_S = 90.0
+_PROBLEMS_SHOWN = 3
+
+
+def shared_table(scene: Scene, name: str, regions: Mapping[str, Ask], function: RecordingFunction) -> SharedTable:
+    """A table for histories.features. `scene` is that of the first region."""
+    return SharedTable(
+        name=name,
+        regions=regions,
+        key_of=key_item,
+        balance="cash",
+        function=function,
+        logged_ms=lambda sequence: sequence // PLACES >> 16,
+        now_s=lambda: scene.world.now,
+        wall_s=lambda: scene.clients.routers[ROUTERS[0]].clock.wall_ms() / 1000,
+        sleep=asyncio.sleep,
+        gather=asyncio.gather,
+        draw=random.Random(f"{scene.world.seed}/features"),
+        patience_s=_PATIENCE_S,
+    )
+
+
+def problems_of(findings: list[Finding]) -> str:
+    """A line for each feature whose check does not hold, or had nothing to examine."""
+    failed = [f"{one.name}: {'; '.join(one.problems[:_PROBLEMS_SHOWN])}" for one in findings if one.problems]
+    failed += [f"{one.name}: there was no {one.unit} to check" for one in findings if not one.checked]
+    return "\n".join(failed)
+
+
+def counts_of(findings: list[Finding]) -> dict[str, int]:
+    """How much each check examined, for the summary of a run."""
+    return {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in findings}
+
+
+class Triggers(Workload):
+    name = "triggers"
+
+    def __init__(self, scene: Scene, pause_s: float) -> None:
+        super().__init__(scene, pause_s)
+        self.function = RecordingFunction(scene)
+        self.findings: list[Finding] = []
+        table = shared_table(scene, self.name, {"the region": self._ask}, self.function)
+        self._features = AllFeatures(table, (Stream, Function, Expiry))
+
+    async def _ask(self, action: str, request: Json) -> Reply:
+        return reply_of(await self.ask(self.draw.randrange(len(ROUTERS)), action, request))
+
+    async def setup(self) -> None:
+        stream = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+        await self.make_table(self.name, ("g", "k"), StreamSpecification=stream)
+        await self._features.enable()
+
+    async def step(self, worker: int, draw: random.Random) -> None:
+        """Each client of the features belongs to one worker, because a consumer must not poll twice at once."""
+        del draw
+        for step in self._features.steps()[worker : worker + 1]:
+            await step()
+
+    async def finish(self) -> None:
+        self.findings = await self._features.check()
+
+    def judge(self) -> None:
+        if problems := problems_of(self.findings):
+            raise self.violation(problems)

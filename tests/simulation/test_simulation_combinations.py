@@ -1,0 +1,89 @@
+"""Any feature can occur with any other, and with any fault, in one cluster of a mixed batch. No seed is run here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import combinations, product
+
+import pytest
+
+from simulation.dax import plan as dax
+from simulation.dax.stored import draw_storage
+from simulation.everything import run as everything
+from simulation.kinds import MIXED, kind_of
+from simulation.knobs import Encryption, Fault, Knobs, Load, with_operators
+from simulation.regions import plan as regions
+from simulation.run import knobs_of
+from simulation.world import World
+
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+
+SEEDS = range(1, 5001)
+EVENTUAL, STRONG = "eventual global table", "strong global table"
+OF_LOADS = {
+    Load.INDEXES: {"indexes"},
+    Load.TRANSFERS: {"transactions"},
+    Load.TRANSACTIONS: {"transactions", "indexes"},
+    Load.STREAMS: {"streams", "transactions"},
+    Load.BACKUPS: {"backups", "transactions"},
+    Load.THROTTLED: {"throttling", "indexes"},
+    Load.TRIGGERS: {"triggers", "time to live", "streams"},
+}
+OF_KNOBS = {
+    "planned splits": lambda knobs: knobs.splits,
+    "automatic splits": lambda knobs: knobs.automatic_split_bytes,
+    "node changes": lambda knobs: knobs.node_changes,
+    "encryption": lambda knobs: knobs.encryption is not Encryption.NONE,
+    "long leases": lambda knobs: knobs.replication.read_lease,
+    "short leases": lambda knobs: knobs.replication.short_lease,
+    "shared cores": lambda knobs: knobs.replication.shares_cores,
+    "SDK retries": lambda knobs: knobs.uses_sdk,
+    "aimed faults": lambda knobs: knobs.aimed_at and knobs.faults,
+}
+FEATURES = sorted({"DAX", EVENTUAL, STRONG, *OF_KNOBS}.union(*OF_LOADS.values()))
+# Only core runs have LOST_MACHINE. The others lose machines through node changes.
+FAULTS = [fault.value for fault in Fault if fault is not Fault.LOST_MACHINE]
+
+_NEEDS_CLOCKS = "a clock that is set by hours expires items early, and trims the stream that the check reads"
+REASONS = {
+    frozenset((EVENTUAL, STRONG)): "a table has one consistency mode, and a run has one global table",
+    frozenset(("long leases", "short leases")): "they are two values of one setting",
+    frozenset(("time to live", Fault.CLOCK_JUMP.value)): _NEEDS_CLOCKS,
+    frozenset(("triggers", Fault.CLOCK_JUMP.value)): _NEEDS_CLOCKS,
+    frozenset(("node changes", Fault.EMPTIED_FOUNDERS.value)): (
+        "a node that joins could not tell the founders' second cluster from the first, so the fault is skipped"
+    ),
+}
+
+
+def clusters_of(seed: int) -> Iterator[tuple[Knobs, set[str]]]:
+    """Each cluster of a seed, with the features that its kind of run adds."""
+    world = World(seed)
+    match kind_of(seed, MIXED):
+        case "regions":
+            plan = regions.with_loads_at_home(regions.draw_plan(world.random_stream("regions")), seed)
+            for knobs in plan.knobs.values():
+                yield with_operators(knobs, seed), {STRONG} if plan.is_strong else {EVENTUAL, "transactions"}
+        case "everything":
+            knobs = everything.draw_region(world.random_stream("everything"), everything.HOME)
+            yield with_operators(knobs, seed), {EVENTUAL, "indexes", *OF_LOADS[Load.TRIGGERS]}
+        case "dax":
+            if dax.draw_plan(seed, world.random_stream("dax/plan")).is_stored:
+                (knobs, *others), is_strong = draw_storage(world)
+                yield with_operators(knobs, seed), {"DAX", *([STRONG if is_strong else EVENTUAL] if others else [])}
+        case kind:
+            yield knobs_of(world, kind), set()
+
+
+def features_and_faults(knobs: Knobs, of_kind: set[str]) -> frozenset[str]:
+    found = of_kind.union(*(OF_LOADS.get(load, ()) for load in knobs.loads))
+    found |= {name for name, is_on in OF_KNOBS.items() if is_on(knobs)}
+    skipped = Fault.EMPTIED_FOUNDERS if knobs.node_changes else None
+    return frozenset(found | {fault.value for fault in knobs.faults if fault is not skipped})
+
+
+def test_every_pair_occurs_or_has_a_reason() -> None:
+    clusters = {features_and_faults(*cluster) for seed in SEEDS for cluster in clusters_of(seed)}
+    pairs = map(frozenset, (*combinations(FEATURES, 2), *product(FEATURES, FAULTS)))
+    missing = {pair for pair in pairs if not any(pair <= cluster for cluster in clusters)}
+    assert sorted(map(sorted, missing)) == sorted(map(sorted, REASONS))
