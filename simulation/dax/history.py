@@ -44,6 +44,8 @@ class History:
     def __init__(self, world: World, doubt_s: float) -> None:
         self._world = world
         self._doubt_s = doubt_s
+        # A strong global table acknowledges a write once it is in the journal, perhaps before this region applies it.
+        self.applies_late = False
         # By key: the values that the table has had, in order.
         self._versions: defaultdict[str, list[str]] = defaultdict(lambda: [ABSENT])
         self._acknowledged: defaultdict[str, list[Write]] = defaultdict(list)
@@ -115,7 +117,7 @@ class History:
         for read, value, count in self._reads:
             versions, first = self._versions[read.key], oldest[read.key][read.acknowledged]
             # A transaction may be acknowledged, and its items cached, before its partitions have applied it.
-            if value not in versions[first : None if value else count]:
+            if value not in versions[first : None if value or self.applies_late else count]:
                 why = f"after {versions[first]!r} was acknowledged" if value in versions else "which was never written"
                 raise self._world.violation(
                     f"a read at {read.began_s:.6f} s on {read.node_id} returned {read.key} = {value!r}, {why}"

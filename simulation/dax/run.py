@@ -36,7 +36,9 @@ class DaxRun:
         self._conditions = Conditions()
         self._database: Database
         if plan.is_stored:
-            self._database = StoredDatabase(world, draw_storage(world), splits, self._applied)
+            storage = draw_storage(world)
+            self._history.applies_late = storage.is_strong
+            self._database = StoredDatabase(world, storage, splits, self._applied)
             self.knobs = self._database.cluster.knobs
         else:
             self.knobs = storage_knobs(world)

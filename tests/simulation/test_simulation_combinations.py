@@ -18,7 +18,8 @@ from simulation.world import World
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
-SEEDS = range(1, 5001)
+# The rarest pairs are those of DAX on a global table, so more DAX seeds are drawn.
+SEEDS = [seed for seed in range(1, 20_001) if seed <= 1000 or kind_of(seed, MIXED) == "dax"]
 EVENTUAL, STRONG = "eventual global table", "strong global table"
 OF_LOADS = {
     Load.INDEXES: {"indexes"},
