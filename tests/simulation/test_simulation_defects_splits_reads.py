@@ -41,7 +41,8 @@ class Script(run.Run):
 
     def execute(self) -> None:
         self.cluster.start()
-        self._do([self._set_up_and_play()], 30.0, "finish the script")
+        (user,) = self.workloads
+        self.workloads.complete({user: self._set_up_and_play()}, 30.0, "finish the script")
 
     async def _set_up_and_play(self) -> None:
         (user,) = self.workloads
