@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from simulation.limited import limited
+from simulation.log_events import captured_logs
 from simulation.replay import LogReplay
 from simulation.run import Run, run_seed
 from simulation.workloads.backups import Backups
@@ -48,7 +49,7 @@ def test_a_seed_gives_the_same_run_in_another_process() -> None:
 def ended() -> Iterator[Run]:
     run = Run(1, only="backups")
     try:
-        with limited(run.knobs):
+        with limited(run.knobs), captured_logs():
             run.execute()
         yield run
     finally:

@@ -13,6 +13,7 @@ from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
 from simulation.limited import limited
+from simulation.log_events import captured_logs
 from simulation.world import World
 from topology import nodes
 from topology.settings import MembershipSettings
@@ -39,7 +40,7 @@ def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest
     monkeypatch.setattr(run, "draw_knobs", lambda randomness: replace(draw_knobs(randomness), **changes))
     one = run.Run(1)
     try:
-        with limited(one.knobs):
+        with limited(one.knobs), captured_logs():
             one.execute()
     finally:
         one.end()
