@@ -3,8 +3,8 @@
 Used by replication.reviving. Syncs that never reached the disks and one power cut leave no majority that remembers: by
 the rules of a lost disk (replication.rebuild) the group would stand still for ever, with nearly all of its data there.
 
-Invariant: only when every voter has said what it has, those that remember everything are no majority, and a majority
-has a log. Then the newest log is taken: it holds whatever survived anywhere.
+Invariant: only when every voter has said what it has, those that remember everything are no majority (or cannot know
+that they are one), and a majority has a log. Then the newest log is taken: it holds whatever survived anywhere.
 """
 
 from __future__ import annotations
@@ -32,14 +32,19 @@ class VoterReport:
     memory: LogCondition
 
 
-def successor(said: dict[str, VoterReport], voters: Collection[str]) -> str | None:
-    """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without."""
+def successor(said: dict[str, VoterReport], voters: Collection[str], voters_since: int = 0) -> str | None:
+    """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without.
+
+    `voters_since` is the index of the entry that lists `voters`.
+    """
     if not voters or not said.keys() >= set(voters):
         return None
     majority = len(voters) // 2 + 1
     with_log = [voter for voter in voters if said[voter].memory is not LogCondition.LOST]
     whole = [voter for voter in with_log if said[voter].memory is LogCondition.WHOLE]
-    if len(whole) >= majority or len(with_log) < majority:
+    # Intact voters that all lack that entry count by the previous membership, in which they may be no majority.
+    can_elect = len(whole) >= majority and any(said[voter].position[1] >= voters_since for voter in whole)
+    if can_elect or len(with_log) < majority:
         return None
     # A voter that lost its disk may have copied the most recent log since. It would reject every other candidate.
     # Among equals the first is chosen, because two candidates at once would both fail.

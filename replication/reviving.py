@@ -125,7 +125,8 @@ class RevivingReplica(ElectingReplica):
             message.term, (message.log_term, message.index), LogCondition(message.sequence)
         )
         is_complete = all(other.id in self._said for other in self._census_nodes())
-        is_successor = is_complete and successor(self._said, self.membership.voters) == self.self_id
+        membership = self.membership
+        is_successor = is_complete and successor(self._said, membership.voters, membership.index) == self.self_id
         if is_successor and self.journal.has_all_it_had and not self._is_outdone(self.journal.newest_position):
             self.adopt_term(max(standing.term for standing in self._said.values()) + TERMS_SKIPPED)
             self._campaign(forced=False, asks_all=True)

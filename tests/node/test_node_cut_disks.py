@@ -147,6 +147,20 @@ def test_a_replica_that_is_being_rebuilt_supplies_the_log_if_it_has_the_most_rec
     assert cluster.read(LOW) == "newer"
 
 
+def test_a_group_recovers_if_only_a_cut_log_has_the_removal_of_its_fourth_voter(cluster):
+    """n2 and n4 are a majority of the three voters in n1's log, but not of the four in their own."""
+    cluster.move(*MOVED)
+    leader = cluster.host("n1").group(GROUP)
+    cluster.until(lambda: leader.membership.voters == MOVED, "n1 has proposed the removal of n3")
+    cluster.isolate("n1")
+    cluster.until(lambda: leader.journal.durable_index >= leader.membership.index, "n1 has stored that")
+    assert len(cluster.host("n2").group(GROUP).membership.voters) == 4
+    disks = {node_id: marked(node_id, cluster.machines[node_id].store.crash()) for node_id in ("n1", "n3")}
+    restart_with(cluster, {node_id: marked(node_id, store, cut_nonce=77) for node_id, store in disks.items()})
+    cluster.heal("n1")
+    assert cluster.read(LOW) == "low"
+
+
 def test_two_lost_disks_still_stop_a_moved_partition(cluster):
     move(cluster)
     restart_with(cluster, cut_disks(cluster, "n1") | lost_disk("n2") | lost_disk("n4"))
