@@ -67,10 +67,14 @@ class RevivingReplica(ElectingReplica):
                 self.send(node, question, durable=False)
 
     def _recall_members(self) -> None:
-        """If this log was cut before a move, ask the voters from after it. They may be the only ones with any data."""
+        """If this log ends before a move, a recovery asks the voters from after it. Only they may have the newest data.
+
+        An intact replica does so too, because the cut logs may end even earlier. It cannot win an ordinary election in
+        that way: a majority of those voters had the entry that it lacks.
+        """
         journal, known = self.journal, self.known_membership
-        has_forgotten = journal.is_cut and FIRST_POSITION[0] < journal.last_index < known.index
-        if has_forgotten and self.self_id in known.voters and self.membership != known:
+        is_behind = self._knows_of_cut and FIRST_POSITION[0] < journal.last_index < known.index
+        if is_behind and self.self_id in known.voters and self.membership != known:
             self._switch_members(known)
 
     def _census_nodes(self) -> list[ReplicaNode]:

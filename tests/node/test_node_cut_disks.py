@@ -161,6 +161,18 @@ def test_a_group_recovers_if_only_a_cut_log_has_the_removal_of_its_fourth_voter(
     assert cluster.read(LOW) == "low"
 
 
+def test_an_intact_voter_that_missed_a_move_supplies_the_log_if_the_others_forgot_even_more(cluster):
+    before = cut_disks(cluster, "n1", "n4")
+    assert cluster.write(LOW, "newer")
+    cluster.run(0.2)
+    cluster.crash("n2", power_loss=False)
+    cluster.move(*MOVED)
+    cluster.until(lambda: "n3" not in cluster.holders(), "n3 has left")
+    restart_with(cluster, before)
+    cluster.start("n2")
+    assert cluster.read(LOW) == "newer"
+
+
 def test_two_lost_disks_still_stop_a_moved_partition(cluster):
     move(cluster)
     restart_with(cluster, cut_disks(cluster, "n1") | lost_disk("n2") | lost_disk("n4"))
