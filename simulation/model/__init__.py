@@ -1,0 +1,1 @@
+"""A small model of our Raft extensions, searched exhaustively: see OVERVIEW.md."""

@@ -1,0 +1,81 @@
+"""Writes a replica of the model to an in-memory store, so that the product's code can be asked about it."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+
+from node.storage.memory import MemoryStore
+from replication.census import LogCondition
+from replication.group import ReplicaParts
+from replication.journal import GroupJournal, put_base, put_hard_state
+from replication.membership import Membership
+from replication.messages import Message
+from replication.raft import RaftReplica
+from replication.rebuild import is_marked_cut, mark_cut, read_mark
+from replication.retirement import put_known_membership, put_membership, retire
+from runtime.clock import ManualClock
+from simulation.lone import SETTINGS, ListMachine
+from simulation.model.state import CUT, LOST, NODES, PARENT, WHOLE, Replica
+
+GROUP_IDS = (1, 2)
+
+
+class Disk:
+    """Implements replication.ports.Host, and what simulation.disks.recoverable reads of a disk."""
+
+    def __init__(self, replicas: Iterable[tuple[int, Replica]], known: Membership) -> None:
+        """`replicas` are pairs of a group and its replica. `known` is the parent's membership in the catalog."""
+        self.store = store = MemoryStore()
+        self.logs: dict[int, GroupJournal] = {}
+        self.sent: list[tuple[str, Message]] = []
+        put_known_membership(store, GROUP_IDS[PARENT], known)
+        for group, replica in replicas:
+            group_id = GROUP_IDS[group]
+            put_hard_state(store, group_id, replica.term, None)
+            if replica.mark is not WHOLE:
+                mark_cut(store, [group_id], [group_id] if replica.mark is CUT else [], nonce=1)
+            if replica.former is not None:
+                retire(store, group_id, replica.former.position)
+            if replica.log is not None:
+                put_base(store, group_id, replica.log.index, replica.log.term)
+                put_membership(store, group_id, replica.log.membership)
+            store.write_batch()
+            if replica.log is not None:
+                self.logs[group_id] = GroupJournal(store, self, group_id, (), lambda _: None)
+
+    def condition(self, group_id: int) -> LogCondition:
+        if read_mark(self.store, group_id) is None:
+            return WHOLE
+        return CUT if is_marked_cut(self.store, group_id) else LOST
+
+    def start(self, node: str, known: Membership) -> RaftReplica:
+        """Start the disk's only replica, and let so much time pass that it is loyal to nobody and due to campaign."""
+        ((group_id, journal),) = self.logs.items()
+        clock, machine = ManualClock(), ListMachine()
+        machine.applied_index = journal.last_index
+        replica = RaftReplica(
+            ReplicaParts(
+                group_id=group_id,
+                self_id=node,
+                journal=journal,
+                machine=machine,
+                host=self,
+                monotonic=clock.monotonic,
+                randomness=random.Random(0),
+                settings=SETTINGS,
+            )
+        )
+        replica.known_membership = known
+        for peer in NODES:
+            replica.peer_connected(peer)
+        clock.advance(2 * SETTINGS.election_timeout_max_s)
+        return replica
+
+    def send(self, _group_id: int, target: str, message: Message, *, durable: bool) -> None:  # noqa: ARG002
+        self.sent.append((target, message))
+
+    def journal_changed(self, group_id: int) -> None:
+        """Nothing is ever synced."""
+
+    wake = leadership_changed = journal_changed

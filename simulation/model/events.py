@@ -1,0 +1,108 @@
+"""All steps from a state: those of its groups, and the events from outside (moves, time, lost and cut disks)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+
+from simulation.model.rules import Rules
+from simulation.model.state import (
+    CHILD,
+    CUT,
+    FOUNDERS,
+    FOUNDING,
+    LOST,
+    MOVED,
+    NODES,
+    PARENT,
+    Log,
+    Replica,
+    State,
+    Step,
+)
+from simulation.model.steps import GroupSteps
+
+
+def steps_from(state: State, rules: Rules) -> Iterator[Step]:
+    if state.undecided:
+        yield from _power_returns(state)
+        return
+    groups = [GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))]
+    # This bound saves most of the states: after the last fault, followers catch up first and in a fixed order.
+    for group in () if state.left.losses or state.left.cuts or state.left.upsets else groups:
+        if steps := group.catch_up():
+            yield from steps
+            return
+    for group in groups:
+        yield from group
+    for follower, leader in sorted(state.promises):
+        after = state._replace(promises=state.promises - {(follower, leader)})
+        yield Step(f"the lease that {follower} granted {leader} ends", after)
+    if state.left.moves:
+        wanted = MOVED if state.catalog.wanted == FOUNDERS else FOUNDERS
+        after = state.spend("moves")._replace(catalog=state.catalog._replace(wanted=wanted))
+        yield Step(f"catalog: the parent is to move to {', '.join(wanted)}", after, True)
+    if state.left.losses or state.left.cuts:
+        used = tuple(node for node in NODES if node in FOUNDERS or state.replica(PARENT, node) != Replica())
+        for node in used if state.left.losses else ():
+            yield Step(f"{node} loses its disk", _forgive(_lose_disk(state.spend("losses"), node)), True)
+        if state.left.cuts:
+            yield Step("the power fails", state.spend("cuts")._replace(undecided=used), True)
+
+
+def _with_disk(state: State, node: str, parent: Replica, child: Replica) -> State:
+    # Without a split, the marks of the child would only multiply the states.
+    child = child if state.left.splits else Replica()
+    return state.with_replica(PARENT, node, parent).with_replica(CHILD, node, child)
+
+
+def _lose_disk(state: State, node: str) -> State:
+    return _with_disk(state, node, Replica(FOUNDING if node in FOUNDERS else None, mark=LOST), Replica(mark=LOST))
+
+
+def _power_returns(state: State) -> Iterator[Step]:
+    """Decide the fate of one node. Deciding for all of them in one step would repeat the same work many times."""
+    node, state = state.undecided[0], state._replace(undecided=state.undecided[1:])
+    fates = [(f"{node} is not affected", state)]
+    for text, parent, child in _earlier_disks(node, state.replica(PARENT, node), state.replica(CHILD, node)):
+        fates.append((f"{node}'s disk is cut: {text}", _with_disk(state, node, parent, child)))
+    if all(replica.mark is not LOST for replica in state.groups[PARENT].replicas):
+        fates.append((f"{node}'s disk is lost", _lose_disk(state, node)))
+    for text, after in fates:
+        yield Step(text, after if after.undecided else _forgive(after), True)
+
+
+@cache
+def _earlier_disks(node: str, parent: Replica, child: Replica) -> list[tuple[str, Replica, Replica]]:
+    """What a disk may return to. The child appears in the same batch in which the parent applies the split."""
+    disks = []
+    unborn = _cut(child, None)
+    # A cut may undo the deletion of a replica.
+    newest = parent.log or parent.former
+    for log in newest.prefixes() if newest else ():
+        if node in FOUNDERS or node in log.membership.members:
+            text = f"the parent's log ends at {log.index}"
+            disks.append((text, _cut(parent, log), unborn))
+            if log.split_entry and (parent.has_split or not parent.log):
+                applied = _cut(parent, log)._replace(has_split=True)
+                for rest in child.log.prefixes() if child.log else ():
+                    disks.append((f"{text}, the child's at {rest.index}", applied, _cut(child, rest)))
+    if parent.log is None or node not in FOUNDERS:
+        disks.append(("it has no replica", _cut(parent, None)._replace(former=parent.former), unborn))
+    return disks
+
+
+def _cut(replica: Replica, log: Log | None) -> Replica:
+    return Replica(log, log.term if log else 0, LOST if replica.mark is LOST else CUT)
+
+
+def _forgive(state: State) -> State:
+    """Stop expecting the committed entries that no voter has any more. A recovery asks no learner or former voter."""
+    for number, group in enumerate(state.groups):
+        named = {*state.catalog.replicas, *state.catalog.wanted} if number == PARENT else set(NODES)
+        held = ((node, one.log) for node, one in group.by_node().items() if node in named)
+        logs = [log for node, log in held if log and node in log.membership.voters]
+        prefixes = group.committed.prefixes() if group.committed else ()
+        kept = next((one for one in prefixes if any(log.contains(one) for log in logs)), None)
+        state = state.with_group(number, group._replace(committed=kept))
+    return state

@@ -1,0 +1,98 @@
+"""What must hold in every state of the model, and which states serve or must recover."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+from replication.membership import Membership
+from simulation.disks.recoverable import may_stop
+from simulation.model.disk import GROUP_IDS, Disk
+from simulation.model.rules import Rules, known_membership
+from simulation.model.state import CHILD, EMPTY, GROUP_NAMES, NODES, PARENT, WHOLE, Group, Replica, State
+
+
+def violation_in(state: State, rules: Rules) -> str | None:
+    if state.undecided:
+        return None
+    for name, group in zip(GROUP_NAMES, state.groups, strict=True):
+        if len(set(group.terms)) < len(group.terms):
+            return f"the {name} has had two leaders in term {group.terms[-1]}"
+        if _has_lost_entry(group):
+            return f"the {name} has lost a committed entry"
+    parent, child = _serving_leader(state.groups[PARENT]), _serving_leader(state.groups[CHILD])
+    if parent and child and not parent.has_split:
+        return "the parent and the child serve the same keys"
+    return _too_few_rows(state) or _stale_lease(state, rules)
+
+
+def _has_lost_entry(group: Group) -> bool:
+    committed = group.committed
+    if committed is None:
+        return False
+    for one in group.replicas:
+        if one.leads and one.log and one.term >= committed.term and not one.log.contains(committed):
+            return True
+        if one.commit and not (committed.contains(one.commit) or one.commit.contains(committed)):
+            return True
+    return not any(one.log and one.log.contains(committed) for one in group.replicas)
+
+
+def _too_few_rows(state: State) -> str | None:
+    """A voter has the rows in a child, or in a parent that will still create one. A failed disk counts for what it had."""
+    committed = state.groups[PARENT].committed
+    entry = committed and committed.split_entry
+    if entry is None:
+        return None
+    holders = []
+    for node in entry.membership.voters:
+        parent, child = state.replica(PARENT, node), state.replica(CHILD, node)
+        will_create = child.log is None and not parent.has_split and parent.log and parent.log.contains(entry)
+        if will_create or child.log not in (None, EMPTY) or child.mark is not WHOLE:
+            holders.append(node)
+    if len(holders) >= entry.membership.majority:
+        return None
+    return f"the child's rows are only on {', '.join(holders) or 'no node'}"
+
+
+def _stale_lease(state: State, rules: Rules) -> str | None:
+    parent = state.groups[PARENT]
+    for node, leader in parent.by_node().items() if state.left.leases else ():
+        if leader.log and leader.commit and not leader.commit.contains(parent.committed):
+            promised = [follower for follower, holder in state.promises if holder == node]
+            if rules.has_lease(node, leader.log.membership, promised):
+                return f"{node} holds a lease but lacks a commit"
+    return None
+
+
+def _serving_leader(group: Group) -> Replica | None:
+    """The leader that has committed an entry in its term, and that a majority of intact voters still follows."""
+    for leader in group.replicas:
+        if leader.log and leader.commit:
+            voters = (group.replicas[NODES.index(voter)] for voter in leader.log.membership.voters)
+            following = [one for one in voters if one.log and one.term == leader.term and one.mark is WHOLE]
+            if len(following) >= leader.log.membership.majority:
+                return leader
+    return None
+
+
+def is_serving(state: State) -> bool:
+    """Whether every key is served."""
+    parent = _serving_leader(state.groups[PARENT])
+    return parent is not None and (not parent.has_split or _serving_leader(state.groups[CHILD]) is not None)
+
+
+@cache
+def _disk(parent: Replica, child: Replica, known: Membership) -> Disk:
+    return Disk([(PARENT, parent), (CHILD, child)], known)
+
+
+def is_recoverable(state: State) -> bool:
+    """Whether decision 0012 promises that all groups recover."""
+    known = known_membership(state.catalog)
+    # An empty log never adopts the catalog's voters, so a moved partition waits if they have no entry left at all.
+    if known.index > 1 and all((state.replica(PARENT, node).log or EMPTY).before is None for node in known.voters):
+        return False
+    disks: Any = {node: _disk(state.replica(PARENT, node), state.replica(CHILD, node), known) for node in NODES}
+    has_child = any(replica.has_split for replica in state.groups[PARENT].replicas)
+    return not any(may_stop(disks, group_id) for group_id in GROUP_IDS[: 1 + has_child])

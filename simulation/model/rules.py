@@ -1,0 +1,197 @@
+"""The rules that the model's steps follow. Most of them ask the product's code, and remember its answers.
+
+Tests replace single rules with broken ones.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+
+from node.background import moves
+from node.placement import Placement
+from node.splitting.births import ChildBirths
+from node.splitting.duties import unconfirmed_child
+from replication.census import LogCondition, VoterReport, successor
+from replication.membership import Membership, first_membership
+from replication.messages import Kind, Message
+from replication.read_barrier import lease_end
+from replication.retirement import stored_groups
+from simulation.model.disk import GROUP_IDS, Disk
+from simulation.model.state import CHILD, FOUNDERS, PARENT, WHOLE, Catalog, Log, Replica, first_log
+from wire import catalog_pb2, log_pb2
+
+_PARENT_ID, _CHILD_ID = GROUP_IDS
+
+
+class Candidacy(NamedTuple):
+    """What a replica without a leader does."""
+
+    membership: Membership
+    pre_votes: tuple[str, ...]  # the nodes that it asks for an ordinary pre-vote
+    census: tuple[str, ...]  # the nodes that it asks for the state of their logs
+
+
+@cache
+def known_membership(catalog: Catalog, group: int = PARENT) -> Membership:
+    return first_membership(catalog.replicas).at(catalog.generation) if group == PARENT else Membership()
+
+
+@cache
+def _real_catalog(catalog: Catalog) -> catalog_pb2.Catalog:
+    real = catalog_pb2.Catalog()
+    target = catalog.wanted if catalog.wanted != catalog.replicas else ()
+    real.partitions.add(id=_PARENT_ID, replicas=catalog.replicas, target_replicas=target, generation=catalog.generation)
+    if catalog.child_replicas:
+        real.partitions.add(id=_CHILD_ID, parent=_PARENT_ID, replicas=catalog.child_replicas, generation=1)
+    return real
+
+
+@cache
+def _placement(node: str, catalog: Catalog) -> Placement:
+    placement = Placement(node, {_PARENT_ID: FOUNDERS})
+    placement.take(_real_catalog(catalog))
+    return placement
+
+
+def _response(node: str, replica: Replica, known: Membership, request: Message) -> Message | None:
+    disk = Disk([(PARENT, replica)], known)
+    disk.start(node, known).receive("candidate", request)
+    return disk.sent[0][1] if disk.sent else None
+
+
+def _request(kind: Kind, replica: Replica, log: Log, *, flag: bool = False) -> Message:
+    return Message(kind, max(replica.term, log.term) + 1, index=log.index, log_term=log.term, flag=flag)
+
+
+@cache
+def candidacy(node: str, replica: Replica, known: Membership, knows_of_cut: bool) -> Candidacy:
+    assert replica.log is not None
+    disk = Disk([(PARENT, replica)], known)
+    real = disk.start(node, known)
+    if knows_of_cut:
+        real.receive("candidate", _request(Kind.PRE_VOTE_REQUEST, replica, replica.log, flag=True))
+    real.tick()
+    asked = [(peer, message.flag) for peer, message in disk.sent if message.kind is Kind.PRE_VOTE_REQUEST]
+    census = tuple(peer for peer, flag in asked if flag) if real.journal.has_all_it_had else ()
+    return Candidacy(real.membership, tuple(peer for peer, flag in asked if not flag), census)
+
+
+@cache
+def votes_for(node: str, replica: Replica, log: Log, request: Kind) -> bool:
+    response = _response(node, replica, Membership(), _request(request, replica, log))
+    return response is not None and response.kind is Kind.VOTE_GRANTED
+
+
+@cache
+def census_report(node: str, replica: Replica, log: Log, known: Membership) -> VoterReport | None:
+    response = _response(node, replica, known, _request(Kind.PRE_VOTE_REQUEST, replica, log, flag=True))
+    if response is None:
+        return None
+    return VoterReport(response.term, (response.log_term, response.index), LogCondition(response.sequence))
+
+
+@cache
+def may_open(node: str, group: int, kind: Kind, catalog: Catalog, parent: Replica, is_marked: bool) -> bool:
+    children = {_PARENT_ID: {_CHILD_ID: catalog.child_replicas} if parent.has_split else {}} if parent.log else {}
+    return _placement(node, catalog).may_open(GROUP_IDS[group], kind, children, is_marked=is_marked)
+
+
+@cache
+def may_delete(node: str, log: Log, catalog: Catalog, is_dismissed: bool, is_marked: bool, applied: int) -> bool:
+    placement = _placement(node, catalog)
+    return bool(placement.unplaced([_PARENT_ID])) and placement.may_delete(
+        _PARENT_ID, log.membership, is_dismissed=is_dismissed, is_marked=is_marked, applied=applied
+    )
+
+
+@cache
+def next_step(leader: str, log: Log, catalog: Catalog, caught_up: tuple[str, ...]) -> moves.Step | None:
+    return moves.next_step(log.membership, _real_catalog(catalog).partitions[0], leader, caught_up.__contains__)
+
+
+@cache
+def is_settled(log: Log, catalog: Catalog) -> bool:
+    return moves.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
+
+
+def _split_record(entry: Log) -> log_pb2.Split:
+    return log_pb2.Split(child=_CHILD_ID, index=entry.index, term=entry.term, voters=entry.membership.voters)
+
+
+@cache
+def waits_for_child(parent: Replica, child: Replica, catalog: Catalog) -> bool:
+    assert parent.log is not None
+    entry = parent.log.split_entry
+    record = SimpleNamespace(children=[_split_record(entry)] if entry and parent.has_split else [])
+    proposal = SimpleNamespace(is_proposed=not parent.has_split, wanted=entry and _split_record(entry))
+    replica = SimpleNamespace(
+        leadership=SimpleNamespace(split=proposal),
+        state=SimpleNamespace(lineage=SimpleNamespace(record=record)),
+        group=parent.log,
+    )
+    groups = {_CHILD_ID: SimpleNamespace(commit_index=child.commit.index if child.commit else 0)} if child.log else {}
+    replicas = type("Replicas", (dict,), {"groups": groups})({_PARENT_ID: replica})
+    host: Any = SimpleNamespace(replicas=replicas, catalog=_real_catalog(catalog))
+    return bool(unconfirmed_child(host, _PARENT_ID))
+
+
+@cache
+def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, snapshot: Log | None) -> Replica:
+    """The node's child after its parent has applied the Split `entry`, or has installed a `snapshot` that shows it."""
+    assert parent.log is not None
+    disk, split = Disk([(PARENT, parent), (CHILD, child)], Membership()), _split_record(entry)
+    journal = disk.logs[_PARENT_ID]
+    group = SimpleNamespace(journal=journal, term=parent.term, applied_index=min(journal.last_index, entry.index - 1))
+    parts: Any = SimpleNamespace(store=disk.store, settings=SimpleNamespace(node_id=node))
+    replicas: Any = SimpleNamespace(groups={_PARENT_ID: group})
+    births = ChildBirths(parts, replicas, parts)
+
+    def apply_through(index: int, _term: int) -> None:
+        if parent.log is not None and parent.log.contains(entry):
+            group.applied_index = index
+            births.begin(_PARENT_ID, split)
+
+    group.apply_through = apply_through
+    if snapshot is None:
+        births.begin(_PARENT_ID, split)
+    elif births.catch_up(_PARENT_ID, split, snapshot.index):
+        split.index = group.applied_index
+        births.begin(_PARENT_ID, split)
+    disk.store.write_batch()
+    if child.log is None and _CHILD_ID in stored_groups(disk.store):
+        child = Replica(first_log(split.term, split.index, entry.membership.voters), split.term)
+    return child._replace(mark=disk.condition(_CHILD_ID))
+
+
+def has_lease(leader: str, membership: Membership, promised: list[str]) -> bool:
+    echoes = [0.0 if voter in promised else -math.inf for voter in membership.voters if voter != leader]
+    return lease_end(echoes, membership.majority - 1, promised_s=1.0) > 0
+
+
+def confirms_rebuild(voter: Replica, term: int) -> bool:
+    """Restates FollowingReplica._on_rebuild_check."""
+    return voter.log is not None and voter.term == term and voter.mark is WHOLE
+
+
+def may_promote(learner: Log, leader: Log) -> bool:
+    """Restates LeadingReplica._may_vote."""
+    return leader.contains(learner) and learner.index >= leader.membership.index
+
+
+@dataclass(frozen=True, slots=True)
+class Rules:
+    candidacy: Callable[[str, Replica, Membership, bool], Candidacy] = candidacy
+    votes_for: Callable[[str, Replica, Log, Kind], bool] = votes_for
+    successor: Callable[[dict[str, VoterReport], tuple[str, ...], int], str | None] = successor
+    may_open: Callable[[str, int, Kind, Catalog, Replica, bool], bool] = may_open
+    may_delete: Callable[[str, Log, Catalog, bool, bool, int], bool] = may_delete
+    waits_for_child: Callable[[Replica, Replica, Catalog], bool] = waits_for_child
+    child_after_split: Callable[[str, Replica, Replica, Log, Log | None], Replica] = child_after_split
+    has_lease: Callable[[str, Membership, list[str]], bool] = has_lease
+    confirms_rebuild: Callable[[Replica, int], bool] = confirms_rebuild
+    may_promote: Callable[[Log, Log], bool] = may_promote

@@ -1,0 +1,275 @@
+"""The steps that one Raft group can take: elections, copies, commits, rebuilds, moves, splits and leases.
+
+Each step is atomic, and no message is in flight between two steps. A delayed message is a step that is taken later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import combinations
+
+from node.background.moves import TransferLeadership
+from replication.membership import ChangeKind, Membership, MembershipChange
+from replication.messages import Kind
+from replication.reviving import INDEXES_SKIPPED, TERMS_SKIPPED
+from simulation.model.rules import Candidacy, Rules, census_report, is_settled, known_membership, next_step
+from simulation.model.state import CHILD, CUT, EMPTY, GROUP_NAMES, PARENT, WHOLE, Log, Replica, State, Step, append
+
+
+class GroupSteps:
+    def __init__(self, state: State, group: int, rules: Rules) -> None:
+        self.state, self.group, self.rules = state, group, rules
+        self.name = GROUP_NAMES[group]
+        self.replicas = state.groups[group].by_node()
+        self.known = known_membership(state.catalog, group)
+
+    def __iter__(self) -> Iterator[Step]:
+        has_leader = False
+        top_term = max(replica.term for replica in self.replicas.values())
+        for node, replica in self.replicas.items():
+            if replica.leads and replica.log is not None:
+                has_leader |= replica.term == top_term
+                yield from self._lead(node, replica, replica.log)
+            elif replica.log is not None and self.group == PARENT and node not in self.state.catalog.replicas:
+                yield from self._delete(node, replica, replica.log)
+        if not has_leader:
+            yield from self._elections()
+        elif self.state.left.upsets:
+            yield from (Step(text, state.spend("upsets"), True) for text, state, _ in self._elections())
+
+    def catch_up(self) -> list[Step]:
+        """The steps of the first follower that lags behind the only leader, unless a split is still to reach it."""
+        leaders = [(node, replica) for node, replica in self.replicas.items() if replica.leads]
+        for node, leader in leaders if len(leaders) == 1 else ():
+            assert leader.log is not None
+            for peer, follower in self._followers(node, leader.log):
+                awaits_split = self.group == PARENT and self.state.left.splits and not follower.has_split
+                if not awaits_split and (steps := list(self._replicate(node, leader, leader.log, peer, follower))):
+                    return steps
+        return []
+
+    def _followers(self, leader: str, log: Log) -> list[tuple[str, Replica]]:
+        reached = ((peer, self._reach(peer, Kind.APPEND)) for peer in log.membership.members if peer != leader)
+        return [(peer, follower) for peer, follower in reached if follower]
+
+    def _reach(self, node: str, kind: Kind) -> Replica | None:
+        """The replica that receives a message. The node may open an empty one for it."""
+        replica, state = self.replicas[node], self.state
+        if replica.log is not None:
+            return replica
+        parent, is_marked = state.replica(PARENT, node), replica.mark is not WHOLE
+        may_open = self.rules.may_open(node, self.group, kind, state.catalog, parent, is_marked)
+        return replica._replace(log=EMPTY) if may_open else None
+
+    # ------------------------------------------------------------------ elections
+    def _elections(self) -> Iterator[Step]:
+        knows_of_cut = any(replica.mark is CUT for replica in self.replicas.values())
+        candidates = {
+            node: (replica.log, self.rules.candidacy(node, replica, self.known, knows_of_cut))
+            for node, replica in self.replicas.items()
+            if replica.log is not None and not replica.leads and not self._is_bound(node)
+        }
+        for node, (log, candidacy) in candidates.items():
+            free = tuple(voter for voter in candidacy.pre_votes if not self._is_bound(voter))
+            yield from self._elect(self.state, node, log, candidacy._replace(pre_votes=free), "is elected")
+            # A voter that hears of a more recent log neither campaigns nor votes in a recovery.
+            if candidacy.census and not any(
+                other.position > log.position and {*rival.pre_votes, *rival.census} & {*candidacy.membership.voters}
+                for other, rival in candidates.values()
+            ):
+                yield from self._recover(node, log, candidacy)
+
+    def _is_bound(self, node: str) -> bool:
+        return self.group == PARENT and any(follower == node for follower, _ in self.state.promises)
+
+    def _voters_for(self, log: Log, asked: Sequence[str], request: Kind) -> dict[str, Replica]:
+        reached = ((node, self._reach(node, Kind.PRE_VOTE_REQUEST)) for node in asked)
+        return {node: one for node, one in reached if one and self.rules.votes_for(node, one, log, request)}
+
+    def _elect(self, state: State, node: str, log: Log, candidacy: Candidacy, how: str) -> Iterator[Step]:
+        voters, own = self._voters_for(log, candidacy.pre_votes, Kind.VOTE_REQUEST), self.replicas[node]
+        for quorum in combinations(voters, candidacy.membership.majority - 1) if voters else ():
+            term = 1 + max(own.term, *(voters[voter].term for voter in quorum))
+            after = state
+            for voter in quorum:
+                after = after.with_replica(self.group, voter, _follower(voters[voter], term))
+            after = _take_office(after, self.group, node, append(log, term))
+            yield Step(f"{self.name}: {node} {how} in term {term} by {', '.join(quorum)}", after)
+
+    def _recover(self, node: str, log: Log, candidacy: Candidacy) -> Iterator[Step]:
+        """The census, the election by all voters, and the start of the winner's new log."""
+        reports = {}
+        for asked in (node, *candidacy.census):
+            replica = self._reach(asked, Kind.PRE_VOTE_REQUEST)
+            report = replica and census_report(asked, replica, log, self.known if asked != node else Membership())
+            if report is None or self._is_bound(asked):
+                return
+            reports[asked] = report
+        others = [voter for voter in candidacy.membership.voters if voter != node]
+        if self.rules.successor(reports, candidacy.membership.voters, candidacy.membership.index) != node:
+            return
+        voters = self._voters_for(log, others, Kind.VOTE_OF_ALL_REQUEST)
+        if len(voters) < len(others):
+            return
+        term = max(report.term for report in reports.values()) + TERMS_SKIPPED + 1
+        state = self._commit(self.state, node, log)
+        for voter, replica in voters.items():
+            elector = _follower(replica, term)._replace(is_elector=replica.mark is not WHOLE)
+            state = state.with_replica(self.group, voter, elector)
+        state = _take_office(state, self.group, node, append(log, term, candidacy.membership, skip=INDEXES_SKIPPED))
+        yield Step(f"{self.name}: {node} is elected in term {term} by all voters", state)
+
+    # ------------------------------------------------------------------ leaders
+    def _lead(self, node: str, leader: Replica, log: Log) -> Iterator[Step]:
+        state, membership = self.state, log.membership
+        is_deposed, heard = False, {node}
+        for peer, follower in self._followers(node, log):
+            is_deposed |= follower.term > leader.term
+            if follower.mark is WHOLE or follower.is_elector:
+                heard.add(peer)
+            yield from self._replicate(node, leader, log, peer, follower)
+            may_promise = state.left.leases and self.group == PARENT and peer in membership.voters
+            if may_promise and follower.mark is WHOLE and follower.term == leader.term and not self._is_bound(peer):
+                after = state._replace(promises=state.promises | {(peer, node)})
+                yield Step(f"parent: {peer} grants {node} a lease", after)
+        resigned = _follower(leader, leader.term)
+        if is_deposed or len(heard.intersection(membership.voters)) < membership.majority:
+            yield Step(f"{self.name}: {node} steps down", state.with_replica(self.group, node, resigned))
+        elif state.left.upsets:
+            after = state.spend("upsets").with_replica(self.group, node, resigned)
+            yield Step(f"{self.name}: {node} restarts", after, True)
+        if self.group == CHILD or leader.commit is None:
+            return
+        if state.left.upsets and state.left.leases:
+            handovers = self._hand_over(node, log, membership.voters)
+            yield from (Step(text, after.spend("upsets"), True) for text, after, _ in handovers)
+        if membership.index > leader.commit.index:
+            return
+        is_steady = membership.members == membership.voters == state.catalog.replicas
+        if state.left.splits and log.split_entry is None and is_steady:
+            after = state.with_replica(PARENT, node, leader._replace(log=append(log, leader.term, is_split=True)))
+            yield Step(f"parent: {node} proposes the split", after)
+        yield from self._move(node, leader, log)
+
+    def _replicate(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
+        state, group = self.state, self.group
+        if follower.term > leader.term:
+            return
+        if self.replicas[peer].log is None and group == PARENT:
+            opened = state.with_replica(group, peer, _follower(follower, leader.term))
+            yield Step(f"parent: {peer} opens an empty replica", opened)
+        elif follower.log is not log or follower.term < leader.term or leader.has_split > follower.has_split:
+            yield from self._copy(node, leader, log, peer, _follower(follower, leader.term))
+        elif follower.mark is not WHOLE and (follower.is_elector or self._is_confirmed(node, leader, log, peer)):
+            after = state.with_replica(group, peer, follower._replace(mark=WHOLE, is_elector=False))
+            yield Step(f"{self.name}: {node} ends the rebuild of {peer}", self._count_copies(after, node, log))
+
+    def _is_confirmed(self, node: str, leader: Replica, log: Log, peer: str) -> bool:
+        if leader.commit is None:
+            return False
+        voters = {*log.membership.voters, *leader.commit.membership.voters} - {node, peer}
+        return all(self.rules.confirms_rebuild(self.replicas[voter], leader.term) for voter in voters)
+
+    def _copy(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
+        """The follower gets the leader's whole log. Only for a split does it matter whether by a snapshot."""
+        copied = follower._replace(log=log, has_split=follower.has_split or leader.has_split)
+        state = self.state.with_replica(self.group, peer, copied)
+        entry = log.split_entry
+        ways = {"copies its log": state}
+        if entry is not None and leader.has_split and not follower.has_split:
+            child, split = state.replica(CHILD, peer), self.rules.child_after_split
+            ways = {"sends a snapshot": state.with_replica(CHILD, peer, split(peer, follower, child, entry, log))}
+            assert follower.log is not None
+            if log.index - follower.log.index < INDEXES_SKIPPED // 2:  # a recovery leaves no entries to send
+                ways["copies its log"] = state.with_replica(CHILD, peer, split(peer, copied, child, entry, None))
+        for way, after in ways.items():
+            yield Step(f"{self.name}: {node} {way} to {peer}", self._count_copies(after, node, log))
+
+    def _count_copies(self, state: State, node: str, log: Log) -> State:
+        """Let the leader commit the last entry of its term that a majority has acknowledged."""
+        replicas = state.groups[self.group].by_node()
+        leader, voters = replicas[node], (replicas[voter] for voter in log.membership.voters)
+        copies = [one.log for one in voters if one.log and one.log.term == leader.term == one.term and not one.mark]
+        if len(copies) < log.membership.majority:
+            return state
+        commit = sorted(copies, key=lambda copy: -copy.index)[log.membership.majority - 1]
+        if commit.before is None or (leader.commit is not None and leader.commit.index >= commit.index):
+            return state
+        return self._commit(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
+
+    def _commit(self, state: State, node: str, log: Log) -> State:
+        if log.contains(state.groups[self.group].committed):
+            state = state.with_group(self.group, state.groups[self.group]._replace(committed=log))
+        parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
+        if entry is None or parent.has_split:
+            return state
+        born = self.rules.child_after_split(node, parent, child, entry, None)
+        state = state.with_replica(PARENT, node, parent._replace(has_split=True)).with_replica(CHILD, node, born)
+        state = state._replace(catalog=state.catalog._replace(child_replicas=entry.membership.voters))
+        if born.log and not child.log and born.mark is WHOLE and parent.leads and parent.term == entry.term:
+            return _take_office(state, CHILD, node, append(born.log, entry.term))
+        return state
+
+    # ------------------------------------------------------------------ moves
+    def _move(self, node: str, leader: Replica, log: Log) -> Iterator[Step]:
+        state, catalog = self.state, self.state.catalog
+        if is_settled(log, catalog):
+            settled = catalog._replace(replicas=log.membership.voters, generation=log.membership.index)
+            yield Step(f"catalog: the replicas are {', '.join(settled.replicas)}", state._replace(catalog=settled))
+        following = tuple(
+            peer for peer, one in self.replicas.items() if one.log and one.term == leader.term and one.mark is WHOLE
+        )
+        step = next_step(node, log, catalog, following)
+        if isinstance(step, TransferLeadership):
+            yield from self._hand_over(node, log, step.targets[:1])
+        if not isinstance(step, MembershipChange):
+            return
+        changed = log.membership.after(step)
+        if not isinstance(changed, Membership) or self.rules.waits_for_child(leader, state.replica(CHILD, node), catalog):
+            return
+        if step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(self.replicas[step.node_id].log or EMPTY, log):
+            return
+        if step.kind is ChangeKind.ADD_LEARNER or len({*following} & {*changed.voters}) >= changed.majority:
+            longer = append(log, leader.term, changed)
+            after = self._count_copies(state.with_replica(PARENT, node, leader._replace(log=longer)), node, longer)
+            yield Step(f"parent: {node} proposes to {step.kind.value} {step.node_id}", after)
+
+    def _hand_over(self, node: str, log: Log, targets: Sequence[str]) -> Iterator[Step]:
+        """The leader gives up its lease, and the voters ignore their promises."""
+        state = self.state._replace(promises=frozenset(one for one in self.state.promises if one[1] != node))
+        for target in targets:
+            replica = self.replicas[target]
+            if target != node and replica.log is log and replica.term == log.term:
+                candidacy = self.rules.candidacy(target, replica, self.known, False)
+                yield from self._elect(state, target, log, candidacy, f"takes over from {node}")
+
+    def _delete(self, node: str, replica: Replica, log: Log) -> Iterator[Step]:
+        is_dismissed = any(
+            other.log is not None
+            and other.commit is not None
+            and other.commit.membership is other.log.membership
+            and node not in other.log.membership.members
+            and other.commit.position > next(one.position for one in log.prefixes() if _sets_members(one))
+            for other in self.replicas.values()
+        )
+        committed = self.state.groups[PARENT].committed or EMPTY
+        applied = next((one.index for one in log.prefixes() if committed.contains(one)), 1)
+        if self.rules.may_delete(node, log, self.state.catalog, is_dismissed, replica.mark is not WHOLE, applied):
+            former = max(log, replica.former or log, key=lambda one: one.position)
+            deleted = Replica(None, replica.term, replica.mark, former)
+            yield Step(f"parent: {node} deletes its replica", self.state.with_replica(PARENT, node, deleted))
+
+
+def _sets_members(entry: Log) -> bool:
+    return entry.before is None or entry.membership.index == entry.index
+
+
+def _follower(replica: Replica, term: int) -> Replica:
+    is_elector = replica.is_elector and term == replica.term
+    return Replica(replica.log, term, replica.mark, replica.former, replica.has_split, is_elector=is_elector)
+
+
+def _take_office(state: State, group: int, node: str, log: Log) -> State:
+    own = state.replica(group, node)
+    state = state.with_replica(group, node, Replica(log, log.term, WHOLE, own.former, own.has_split, leads=True))
+    return state.with_group(group, state.groups[group]._replace(terms=(*state.groups[group].terms, log.term)))
