@@ -262,7 +262,8 @@ class LeadingReplica(FollowingReplica):
     def _send_appends(self, node: ReplicaNode, now: float, *, heartbeat: bool = False) -> None:
         progress = self._progress[node.id]
         progress.is_held = False
-        if node not in self.connected_nodes:
+        # A learner never campaigns, so it must not be the only one with an entry of this term (docs/decisions/0013).
+        if node not in self.connected_nodes or (node.id in self.membership.learners and not self.is_ready_leader):
             progress.probe()
             return
         next_index = self.next_index[node]
@@ -273,9 +274,7 @@ class LeadingReplica(FollowingReplica):
             if self._senders.want(node.id, now):
                 self._host.wake(self.group_id)
             return
-        sent = False
-        entries = self.journal.entries
-        last_index = self.journal.last_index
+        entries, last_index, sent = self.journal.entries, self.journal.last_index, False
         while next_index <= last_index or progress.probing:
             message = next_append(progress, entries, next_index, self.term, self.commit_index, now, self._settings)
             if message is None:

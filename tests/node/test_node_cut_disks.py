@@ -173,6 +173,22 @@ def test_an_intact_voter_that_missed_a_move_supplies_the_log_if_the_others_forgo
     assert cluster.read(LOW) == "newer"
 
 
+def test_a_group_continues_if_a_new_leader_loses_its_disk_after_it_has_reached_only_the_learner(cluster):
+    """n1 counts n4 as a voter and needs its vote, which n4 would refuse if it had the new leader's first entry."""
+    cluster.move(*MOVED)
+    groups = {node_id: cluster.host(node_id).group(GROUP) for node_id in FIRST_NODES}
+    cluster.until(lambda: len(groups["n1"].membership.voters) == 4, "n1 has proposed the promotion of n4")
+    cluster.isolate("n1")
+    cluster.until(lambda: groups["n2"].is_leader or groups["n3"].is_leader, "another voter leads")
+    leader, follower = ("n2", "n3") if groups["n2"].is_leader else ("n3", "n2")
+    cluster.isolate(follower)
+    cluster.run(0.3)
+    restart_with(cluster, lost_disk(leader))
+    cluster.heal("n1")
+    cluster.heal(follower)
+    assert cluster.read(LOW) == "low"
+
+
 def test_two_lost_disks_still_stop_a_moved_partition(cluster):
     move(cluster)
     restart_with(cluster, cut_disks(cluster, "n1") | lost_disk("n2") | lost_disk("n4"))
