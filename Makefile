@@ -174,6 +174,11 @@ mutants: $(TESTS)
 	@test -x .venv-mutants/bin/cosmic-ray || { $(BIN)/python -m venv .venv-mutants && .venv-mutants/bin/pip install --quiet cosmic-ray==8.9.0; }
 	@.venv-mutants/bin/python tests/mutation/mutants.py --python $(abspath $(BIN))/python --first $(or $(FIRST),$$(date +%s)) $(ARGS)
 
+# Search the model of replication exhaustively. PAIRS="move+cut lost+split" selects pairs of events.
+.PHONY: model
+model: $(TESTS)
+	@$(BIN)/python -m simulation.model $(PAIRS)
+
 bench: $(TESTS)
 	$(BIN)/python tests/bench/run.py $(ARGS)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from simulation.model.rules import Rules
+from simulation.model.rules import Rules, known_membership
 from simulation.model.state import (
     CHILD,
     CUT,
@@ -27,7 +27,9 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
     if state.undecided:
         yield from _power_returns(state)
         return
-    groups = [GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))]
+    groups = [
+        GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))
+    ]
     # This bound saves most of the states: after the last fault, followers catch up first and in a fixed order.
     for group in () if state.left.losses or state.left.cuts or state.left.upsets else groups:
         if steps := group.catch_up():
@@ -99,9 +101,12 @@ def _cut(replica: Replica, log: Log | None) -> Replica:
 def _forgive(state: State) -> State:
     """Stop expecting the committed entries that no voter has any more. A recovery asks no learner or former voter."""
     for number, group in enumerate(state.groups):
-        named = {*state.catalog.replicas, *state.catalog.wanted} if number == PARENT else set(NODES)
-        held = ((node, one.log) for node, one in group.by_node().items() if node in named)
-        logs = [log for node, log in held if log and node in log.membership.voters]
+        known = known_membership(state.catalog, number)
+        logs = [
+            log
+            for node, (log, *_) in group.by_node().items()
+            if log and node in log.membership.voters and (node in known.voters or log.index > known.index)
+        ]
         prefixes = group.committed.prefixes() if group.committed else ()
         kept = next((one for one in prefixes if any(log.contains(one) for log in logs)), None)
         state = state.with_group(number, group._replace(committed=kept))

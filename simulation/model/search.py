@@ -11,18 +11,19 @@ from simulation.model.properties import is_recoverable, is_serving, violation_in
 from simulation.model.rules import Rules
 from simulation.model.state import GROUP_NAMES, Bounds, State, first_state
 
-STATES_MAX = 500_000
+STATES_MAX = 200_000
+# A pair has two searches where one with all of their events would be too large.
 PAIRS = {
-    "move+lost": Bounds(moves=2, losses=1, upsets=1),
-    "move+cut": Bounds(moves=1, cuts=1),
-    "move+split": Bounds(moves=1, splits=1, upsets=1),
-    "move+lease": Bounds(moves=1, leases=1, upsets=1),
-    "lost+cut": Bounds(losses=1, cuts=1, upsets=1),
-    "lost+split": Bounds(losses=1, splits=1, upsets=1),
-    "lost+lease": Bounds(losses=1, leases=1, upsets=2),
-    "cut+split": Bounds(cuts=1, splits=1),
-    "cut+lease": Bounds(cuts=1, leases=1, upsets=1),
-    "split+lease": Bounds(splits=1, leases=1, upsets=1),
+    "move+lost": [Bounds(moves=1, losses=1, upsets=1), Bounds(moves=2, losses=1)],
+    "move+cut": [Bounds(moves=1, cuts=1)],
+    "move+split": [Bounds(moves=1, splits=1, upsets=1)],
+    "move+lease": [Bounds(moves=1, leases=1, upsets=1), Bounds(moves=2, upsets=1)],
+    "lost+cut": [Bounds(losses=1, cuts=1, upsets=1)],
+    "lost+split": [Bounds(losses=1, splits=1, upsets=1)],
+    "lost+lease": [Bounds(losses=1, leases=1, upsets=2)],
+    "cut+split": [Bounds(cuts=1, splits=1)],
+    "cut+lease": [Bounds(cuts=1, leases=1, upsets=1)],
+    "split+lease": [Bounds(splits=1, leases=1, upsets=1)],
 }
 
 

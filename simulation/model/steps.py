@@ -112,7 +112,7 @@ class GroupSteps:
         if len(voters) < len(others):
             return
         term = max(report.term for report in reports.values()) + TERMS_SKIPPED + 1
-        state = self._commit(self.state, node, log)
+        state = self._apply(self.state, node, log)
         for voter, replica in voters.items():
             elector = _follower(replica, term)._replace(is_elector=replica.mark is not WHOLE)
             state = state.with_replica(self.group, voter, elector)
@@ -153,7 +153,7 @@ class GroupSteps:
 
     def _replicate(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
         state, group = self.state, self.group
-        if follower.term > leader.term:
+        if follower.term > leader.term or (leader.commit is None and peer in log.membership.learners):
             return
         if self.replicas[peer].log is None and group == PARENT:
             opened = state.with_replica(group, peer, _follower(follower, leader.term))
@@ -195,11 +195,12 @@ class GroupSteps:
         commit = sorted(copies, key=lambda copy: -copy.index)[log.membership.majority - 1]
         if commit.before is None or (leader.commit is not None and leader.commit.index >= commit.index):
             return state
-        return self._commit(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
+        if commit.contains(state.groups[self.group].committed):
+            state = state.with_group(self.group, state.groups[self.group]._replace(committed=commit))
+        return self._apply(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
 
-    def _commit(self, state: State, node: str, log: Log) -> State:
-        if log.contains(state.groups[self.group].committed):
-            state = state.with_group(self.group, state.groups[self.group]._replace(committed=log))
+    def _apply(self, state: State, node: str, log: Log) -> State:
+        """Of all entries, only the split has an effect. It starts the child, which a leader that is intact then leads."""
         parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
         if entry is None or parent.has_split:
             return state
@@ -225,9 +226,13 @@ class GroupSteps:
         if not isinstance(step, MembershipChange):
             return
         changed = log.membership.after(step)
-        if not isinstance(changed, Membership) or self.rules.waits_for_child(leader, state.replica(CHILD, node), catalog):
+        if not isinstance(changed, Membership) or self.rules.waits_for_child(
+            leader, state.replica(CHILD, node), catalog
+        ):
             return
-        if step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(self.replicas[step.node_id].log or EMPTY, log):
+        if step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(
+            self.replicas[step.node_id].log or EMPTY, log
+        ):
             return
         if step.kind is ChangeKind.ADD_LEARNER or len({*following} & {*changed.voters}) >= changed.majority:
             longer = append(log, leader.term, changed)
