@@ -39,7 +39,7 @@ def _has_lost_entry(group: Group) -> bool:
 
 
 def _too_few_rows(state: State) -> str | None:
-    """A voter has the rows in a child, or in a parent that will still create one. A failed disk counts for what it had."""
+    """The rows are in a child, or in a parent that will still create one. A failed disk counts for what it had."""
     committed = state.groups[PARENT].committed
     entry = committed and committed.split_entry
     if entry is None:

@@ -9,13 +9,14 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
-from types import SimpleNamespace
+from types import SimpleNamespace as Stub
 from typing import Any, NamedTuple
 
 from node.background import moves
+from node.background.replicas import ReplicaDaemon
+from node.leader.leadership import MoveProgress
 from node.placement import Placement
 from node.splitting.births import ChildBirths
-from node.splitting.duties import unconfirmed_child
 from replication.census import LogCondition, VoterReport, successor
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
@@ -110,11 +111,6 @@ def may_delete(node: str, log: Log, catalog: Catalog, is_dismissed: bool, is_mar
 
 
 @cache
-def next_step(leader: str, log: Log, catalog: Catalog, caught_up: tuple[str, ...]) -> moves.Step | None:
-    return moves.next_step(log.membership, _real_catalog(catalog).partitions[0], leader, caught_up.__contains__)
-
-
-@cache
 def is_settled(log: Log, catalog: Catalog) -> bool:
     return moves.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
 
@@ -124,20 +120,30 @@ def _split_record(entry: Log) -> log_pb2.Split:
 
 
 @cache
-def waits_for_child(parent: Replica, child: Replica, catalog: Catalog) -> bool:
+def next_step(
+    node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...]
+) -> moves.Step | None:
+    """What the daemon of the parent's leader does for a move. The followers in `ready` are nearly caught up."""
     assert parent.log is not None
-    entry = parent.log.split_entry
-    record = SimpleNamespace(children=[_split_record(entry)] if entry and parent.has_split else [])
-    proposal = SimpleNamespace(is_proposed=not parent.has_split, wanted=entry and _split_record(entry))
-    replica = SimpleNamespace(
-        leadership=SimpleNamespace(split=proposal),
-        state=SimpleNamespace(lineage=SimpleNamespace(record=record)),
-        group=parent.log,
+    entry, real = parent.log.split_entry, _real_catalog(catalog)
+    split = entry and _split_record(entry)
+    group: Any = Stub(group_id=_PARENT_ID, membership=parent.log.membership)
+    group.is_nearly_caught_up, group.is_rebuilding = ready.__contains__, lambda _: False
+    replica = Stub(
+        group=group,
+        leadership=Stub(split=Stub(is_proposed=not parent.has_split, wanted=split)),
+        state=Stub(lineage=Stub(record=Stub(children=[split] if parent.has_split else []))),
     )
-    groups = {_CHILD_ID: SimpleNamespace(commit_index=child.commit.index if child.commit else 0)} if child.log else {}
+    groups = {_CHILD_ID: Stub(commit_index=child.commit.index if child.commit else 0)} if child.log else {}
     replicas = type("Replicas", (dict,), {"groups": groups})({_PARENT_ID: replica})
-    host: Any = SimpleNamespace(replicas=replicas, catalog=_real_catalog(catalog))
-    return bool(unconfirmed_child(host, _PARENT_ID))
+    taken: list[moves.Step] = []
+    daemon: Any = Stub(
+        _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node)),
+        _change=lambda _group, change: taken.append(change),
+        _transfer=lambda _move, _group, transfer, _now: taken.append(transfer),
+    )
+    ReplicaDaemon._step(daemon, MoveProgress(), group, real.partitions[0], 0.0)
+    return taken[0] if taken else None
 
 
 @cache
@@ -146,9 +152,9 @@ def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, sn
     assert parent.log is not None
     disk, split = Disk([(PARENT, parent), (CHILD, child)], Membership()), _split_record(entry)
     journal = disk.logs[_PARENT_ID]
-    group = SimpleNamespace(journal=journal, term=parent.term, applied_index=min(journal.last_index, entry.index - 1))
-    parts: Any = SimpleNamespace(store=disk.store, settings=SimpleNamespace(node_id=node))
-    replicas: Any = SimpleNamespace(groups={_PARENT_ID: group})
+    group = Stub(journal=journal, term=parent.term, applied_index=min(journal.last_index, entry.index - 1))
+    parts: Any = Stub(store=disk.store, settings=Stub(node_id=node))
+    replicas: Any = Stub(groups={_PARENT_ID: group})
     births = ChildBirths(parts, replicas, parts)
 
     def apply_through(index: int, _term: int) -> None:
@@ -190,7 +196,7 @@ class Rules:
     successor: Callable[[dict[str, VoterReport], tuple[str, ...], int], str | None] = successor
     may_open: Callable[[str, int, Kind, Catalog, Replica, bool], bool] = may_open
     may_delete: Callable[[str, Log, Catalog, bool, bool, int], bool] = may_delete
-    waits_for_child: Callable[[Replica, Replica, Catalog], bool] = waits_for_child
+    next_step: Callable[[str, Replica, Replica, Catalog, tuple[str, ...]], moves.Step | None] = next_step
     child_after_split: Callable[[str, Replica, Replica, Log, Log | None], Replica] = child_after_split
     has_lease: Callable[[str, Membership, list[str]], bool] = has_lease
     confirms_rebuild: Callable[[Replica, int], bool] = confirms_rebuild

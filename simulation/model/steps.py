@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 
 from node.background.moves import TransferLeadership
-from replication.membership import ChangeKind, Membership, MembershipChange
+from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind
 from replication.reviving import INDEXES_SKIPPED, TERMS_SKIPPED
-from simulation.model.rules import Candidacy, Rules, census_report, is_settled, known_membership, next_step
+from simulation.model.rules import Candidacy, Rules, census_report, is_settled, known_membership
 from simulation.model.state import CHILD, CUT, EMPTY, GROUP_NAMES, PARENT, WHOLE, Log, Replica, State, Step, append
 
 
@@ -200,7 +200,7 @@ class GroupSteps:
         return self._apply(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
 
     def _apply(self, state: State, node: str, log: Log) -> State:
-        """Of all entries, only the split has an effect. It starts the child, which a leader that is intact then leads."""
+        """Of all entries, only the split has an effect. The parent's leader becomes the child's, if it is intact."""
         parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
         if entry is None or parent.has_split:
             return state
@@ -220,18 +220,15 @@ class GroupSteps:
         following = tuple(
             peer for peer, one in self.replicas.items() if one.log and one.term == leader.term and one.mark is WHOLE
         )
-        step = next_step(node, log, catalog, following)
+        step = self.rules.next_step(node, leader, state.replica(CHILD, node), catalog, following)
         if isinstance(step, TransferLeadership):
             yield from self._hand_over(node, log, step.targets[:1])
         if not isinstance(step, MembershipChange):
             return
         changed = log.membership.after(step)
-        if not isinstance(changed, Membership) or self.rules.waits_for_child(
-            leader, state.replica(CHILD, node), catalog
-        ):
-            return
-        if step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(
-            self.replicas[step.node_id].log or EMPTY, log
+        learner = self.replicas[step.node_id].log or EMPTY
+        if isinstance(changed, Refusal) or (
+            step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(learner, log)
         ):
             return
         if step.kind is ChangeKind.ADD_LEARNER or len({*following} & {*changed.voters}) >= changed.majority:
