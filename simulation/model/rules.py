@@ -1,6 +1,6 @@
-"""The rules that the model's steps follow. Most of them ask the product's code, and remember its answers.
+"""The rules that the model's steps follow. They ask the product's code, and remember its answers.
 
-Tests replace single rules with broken ones.
+Where that code expects a running node, it gets a stub with only the attributes that it reads.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ from node.splitting.births import ChildBirths
 from replication.census import LogCondition, VoterReport, successor
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
+from replication.raft import RaftReplica
 from replication.read_barrier import lease_end
 from replication.retirement import stored_groups
 from simulation.model.disk import GROUP_IDS, Disk
-from simulation.model.state import CHILD, FOUNDERS, PARENT, WHOLE, Catalog, Log, Replica, first_log
+from simulation.model.state import CHILD, FOUNDERS, PARENT, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
 
 _PARENT_ID, _CHILD_ID = GROUP_IDS
@@ -115,6 +116,13 @@ def is_settled(log: Log, catalog: Catalog) -> bool:
     return moves.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
 
 
+@cache
+def may_promote(learner: Log, leader: Log) -> bool:
+    progress = {"learner": Stub(acknowledged_index=learner.index if leader.contains(learner) else 0)}
+    real: Any = Stub(_progress=progress, membership=leader.membership, is_nearly_caught_up=lambda _: True)
+    return RaftReplica._may_vote(real, "learner")
+
+
 def _split_record(entry: Log) -> log_pb2.Split:
     return log_pb2.Split(child=_CHILD_ID, index=entry.index, term=entry.term, voters=entry.membership.voters)
 
@@ -179,25 +187,12 @@ def has_lease(leader: str, membership: Membership, promised: list[str]) -> bool:
     return lease_end(echoes, membership.majority - 1, promised_s=1.0) > 0
 
 
-def confirms_rebuild(voter: Replica, term: int) -> bool:
-    """Restates FollowingReplica._on_rebuild_check."""
-    return voter.log is not None and voter.term == term and voter.mark is WHOLE
-
-
-def may_promote(learner: Log, leader: Log) -> bool:
-    """Restates LeadingReplica._may_vote."""
-    return leader.contains(learner) and learner.index >= leader.membership.index
-
-
 @dataclass(frozen=True, slots=True)
 class Rules:
+    """The rules that tests replace with broken ones."""
+
     candidacy: Callable[[str, Replica, Membership, bool], Candidacy] = candidacy
     votes_for: Callable[[str, Replica, Log, Kind], bool] = votes_for
     successor: Callable[[dict[str, VoterReport], tuple[str, ...], int], str | None] = successor
-    may_open: Callable[[str, int, Kind, Catalog, Replica, bool], bool] = may_open
-    may_delete: Callable[[str, Log, Catalog, bool, bool, int], bool] = may_delete
-    next_step: Callable[[str, Replica, Replica, Catalog, tuple[str, ...]], moves.Step | None] = next_step
     child_after_split: Callable[[str, Replica, Replica, Log, Log | None], Replica] = child_after_split
     has_lease: Callable[[str, Membership, list[str]], bool] = has_lease
-    confirms_rebuild: Callable[[Replica, int], bool] = confirms_rebuild
-    may_promote: Callable[[Log, Log], bool] = may_promote

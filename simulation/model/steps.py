@@ -12,7 +12,17 @@ from node.background.moves import TransferLeadership
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind
 from replication.reviving import INDEXES_SKIPPED, TERMS_SKIPPED
-from simulation.model.rules import Candidacy, Rules, census_report, is_settled, known_membership
+from simulation.model.rules import (
+    Candidacy,
+    Rules,
+    census_report,
+    is_settled,
+    known_membership,
+    may_delete,
+    may_open,
+    may_promote,
+    next_step,
+)
 from simulation.model.state import CHILD, CUT, EMPTY, GROUP_NAMES, PARENT, WHOLE, Log, Replica, State, Step, append
 
 
@@ -58,8 +68,8 @@ class GroupSteps:
         if replica.log is not None:
             return replica
         parent, is_marked = state.replica(PARENT, node), replica.mark is not WHOLE
-        may_open = self.rules.may_open(node, self.group, kind, state.catalog, parent, is_marked)
-        return replica._replace(log=EMPTY) if may_open else None
+        opens = may_open(node, self.group, kind, state.catalog, parent, is_marked)
+        return replica._replace(log=EMPTY) if opens else None
 
     # ------------------------------------------------------------------ elections
     def _elections(self) -> Iterator[Step]:
@@ -94,7 +104,7 @@ class GroupSteps:
             for voter in quorum:
                 after = after.with_replica(self.group, voter, _follower(voters[voter], term))
             after = _take_office(after, self.group, node, append(log, term))
-            yield Step(f"{self.name}: {node} {how} in term {term} by {', '.join(quorum)}", after)
+            yield Step(f"{self.name}: {node} {how} in term {term}, with the vote of {', '.join(quorum)}", after)
 
     def _recover(self, node: str, log: Log, candidacy: Candidacy) -> Iterator[Step]:
         """The census, the election by all voters, and the start of the winner's new log."""
@@ -168,7 +178,12 @@ class GroupSteps:
         if leader.commit is None:
             return False
         voters = {*log.membership.voters, *leader.commit.membership.voters} - {node, peer}
-        return all(self.rules.confirms_rebuild(self.replicas[voter], leader.term) for voter in voters)
+        return set(self._following(leader)) >= voters
+
+    def _following(self, leader: Replica) -> tuple[str, ...]:
+        """The intact replicas in the leader's term, including the leader."""
+        replicas = self.replicas.items()
+        return tuple(node for node, one in replicas if one.log and one.term == leader.term and one.mark is WHOLE)
 
     def _copy(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
         """The follower gets the leader's whole log. Only for a split does it matter whether by a snapshot."""
@@ -189,7 +204,9 @@ class GroupSteps:
         """Let the leader commit the last entry of its term that a majority has acknowledged."""
         replicas = state.groups[self.group].by_node()
         leader, voters = replicas[node], (replicas[voter] for voter in log.membership.voters)
-        copies = [one.log for one in voters if one.log and one.log.term == leader.term == one.term and not one.mark]
+        copies = [
+            one.log for one in voters if one.log and one.log.term == leader.term == one.term and one.mark is WHOLE
+        ]
         if len(copies) < log.membership.majority:
             return state
         commit = sorted(copies, key=lambda copy: -copy.index)[log.membership.majority - 1]
@@ -217,19 +234,15 @@ class GroupSteps:
         if is_settled(log, catalog):
             settled = catalog._replace(replicas=log.membership.voters, generation=log.membership.index)
             yield Step(f"catalog: the replicas are {', '.join(settled.replicas)}", state._replace(catalog=settled))
-        following = tuple(
-            peer for peer, one in self.replicas.items() if one.log and one.term == leader.term and one.mark is WHOLE
-        )
-        step = self.rules.next_step(node, leader, state.replica(CHILD, node), catalog, following)
+        following = self._following(leader)
+        step = next_step(node, leader, state.replica(CHILD, node), catalog, following)
         if isinstance(step, TransferLeadership):
             yield from self._hand_over(node, log, step.targets[:1])
         if not isinstance(step, MembershipChange):
             return
         changed = log.membership.after(step)
         learner = self.replicas[step.node_id].log or EMPTY
-        if isinstance(changed, Refusal) or (
-            step.kind is ChangeKind.PROMOTE and not self.rules.may_promote(learner, log)
-        ):
+        if isinstance(changed, Refusal) or (step.kind is ChangeKind.PROMOTE and not may_promote(learner, log)):
             return
         if step.kind is ChangeKind.ADD_LEARNER or len({*following} & {*changed.voters}) >= changed.majority:
             longer = append(log, leader.term, changed)
@@ -256,7 +269,7 @@ class GroupSteps:
         )
         committed = self.state.groups[PARENT].committed or EMPTY
         applied = next((one.index for one in log.prefixes() if committed.contains(one)), 1)
-        if self.rules.may_delete(node, log, self.state.catalog, is_dismissed, replica.mark is not WHOLE, applied):
+        if may_delete(node, log, self.state.catalog, is_dismissed, replica.mark is not WHOLE, applied):
             former = max(log, replica.former or log, key=lambda one: one.position)
             deleted = Replica(None, replica.term, replica.mark, former)
             yield Step(f"parent: {node} deletes its replica", self.state.with_replica(PARENT, node, deleted))

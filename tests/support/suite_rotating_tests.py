@@ -13,6 +13,8 @@ from fnmatch import fnmatch
 
 import pytest
 
+# The model shares little with the rest of the simulation, so only its own row applies to it.
+_MODEL = "simulation/test_simulation_model.py*"
 # A pattern of test ids, relative to tests/, and what those tests cover. Every matching row applies.
 COVERED = {
     # CI also simulates new seeds for every commit.
@@ -20,6 +22,11 @@ COVERED = {
     "simulation/test_simulation_backups.py*": ("services/backups",),
     "simulation/test_simulation_encryption.py*": ("node/encryption",),
     "simulation/test_simulation_regions.py*": ("services/global_tables",),
+    _MODEL: (
+        *("simulation/model", "simulation/disks/recoverable.py", "simulation/lone.py", "replication"),
+        *("node/background/moves.py", "node/background/replicas.py", "node/placement.py", "node/splitting"),
+        *("node/leader/leadership.py", "node/storage/memory.py", "topology/moves.py"),
+    ),
     "bench/*": ("tests/bench",),
     "chaos/*": ("chaos", "cli/chaos", "histories"),
     "load/*": ("load", "cli/load"),
@@ -71,7 +78,7 @@ COVERED = {
     "services/test_services_triggers.py*": ("services/triggers", "services/jobs"),
 }
 # These tests are long and share no fixture, so they are dealt out one by one. All others rotate as whole files.
-SEPARATE = ("simulation/*defect*", "bench/*", "chaos/*", "console/*", "docs/*")
+SEPARATE = ("simulation/*defect*", _MODEL, "bench/*", "chaos/*", "console/*", "docs/*")
 
 
 def _modules_of_defects(item: pytest.Item) -> Iterator[str]:
@@ -85,7 +92,8 @@ def _modules_of_defects(item: pytest.Item) -> Iterator[str]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_itemcollected(item: pytest.Item) -> None:
     name = item.nodeid.removeprefix("tests/")
-    if paths := [path for pattern, covered in COVERED.items() if fnmatch(name, pattern) for path in covered]:
+    patterns = [_MODEL] if fnmatch(name, _MODEL) else [pattern for pattern in COVERED if fnmatch(name, pattern)]
+    if paths := [path for pattern in patterns for path in COVERED[pattern]]:
         pages = re.findall(r"docs/guides/\w+\.md", item.name)
         together = not any(fnmatch(name, pattern) for pattern in SEPARATE)
         item.add_marker(pytest.mark.rotating(*paths, *pages, *_modules_of_defects(item), together=together))

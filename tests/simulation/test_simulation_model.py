@@ -1,0 +1,123 @@
+"""The model of replication: its properties hold for every pair of events, and each of them can fail."""
+
+import ast
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from syntax_trees import parse_source
+
+from replication.reviving import TERMS_SKIPPED
+from simulation.model import rules
+from simulation.model.__main__ import main
+from simulation.model.properties import violation_in
+from simulation.model.rules import Rules
+from simulation.model.search import PAIRS, search
+from simulation.model.state import CHILD, PARENT, WHOLE, Bounds, first_state
+
+# The model passes stubs to the product's code, which compiled code would refuse.
+pytestmark = [pytest.mark.simulation, pytest.mark.interpreted]
+
+ROOT = Path(__file__).parents[2]
+STUCK = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
+
+
+@pytest.mark.parametrize("pair", PAIRS)
+def test_all_properties_hold(pair):
+    # In a process of its own, which frees the states and the cached answers.
+    command = [sys.executable, "-m", "simulation.model", pair]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.stdout.split()[0] == pair
+
+
+def votes_although_marked(node, replica, log, request):
+    return rules.votes_for(node, replica._replace(mark=WHOLE), log, request)
+
+
+def recovers_only_once(node, replica, known, knows_of_cut):
+    candidacy = rules.candidacy(node, replica, known, knows_of_cut)
+    return candidacy._replace(census=()) if replica.term > TERMS_SKIPPED else candidacy
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize(
+    ("bounds", "broken", "violation"),
+    [
+        pytest.param(
+            Bounds(losses=1, upsets=1),
+            Rules(votes_for=votes_although_marked),
+            "the parent has had two leaders in term 2",
+            id="a lost disk votes",
+        ),
+        pytest.param(
+            Bounds(upsets=2),
+            Rules(votes_for=lambda *_: True),
+            "the parent has lost a committed entry",
+            id="voters do not compare logs",
+        ),
+        pytest.param(
+            Bounds(splits=1),
+            Rules(child_after_split=lambda _node, _parent, child, *_: child),
+            "the child's rows are only on",
+            id="a split starts no child",
+        ),
+        pytest.param(Bounds(cuts=1), Rules(successor=lambda *_: None), STUCK, id="a census never has a winner"),
+    ],
+)
+def test_a_broken_rule_is_found(bounds, broken, violation):
+    assert search(bounds, broken).failure.startswith(violation)
+
+
+def test_a_recovery_that_is_never_repeated_is_found():
+    failure = search(Bounds(cuts=1, upsets=1), Rules(candidacy=recovers_only_once)).failure
+    assert failure.startswith(STUCK)
+    assert "by all voters" in failure
+
+
+@pytest.mark.fast
+def test_a_lease_that_never_ends_is_reported_with_the_shortest_trace():
+    failure = search(Bounds(leases=1, upsets=1), Rules(has_lease=lambda *_: True)).failure
+    assert [line.strip() for line in failure.splitlines()[:5]] == [
+        "a holds a lease but lacks a commit",
+        "0. a leads the parent in term 1, and b and c follow",
+        "1. parent: b takes over from a in term 2, with the vote of c",
+        "2. parent: b copies its log to c",
+        "a's parent is whole and in term 1; its log ends at 2 (term 1) with the voters a, b, c",
+    ]
+
+
+@pytest.mark.fast
+def test_a_child_must_not_serve_while_its_parent_serves_the_whole_range():
+    state = first_state(Bounds())
+    both = state.with_group(CHILD, state.groups[PARENT])
+    assert violation_in(both, Rules()) == "the parent and the child serve the same keys"
+
+
+@pytest.mark.fast
+def test_a_search_that_reaches_its_limit_fails(capsys):
+    assert main(["lost+lease", "--states-max", "10"]) == 1
+    assert "FAILED: the search is incomplete: it stopped at the limit of 10 states" in capsys.readouterr().out
+
+
+@pytest.mark.fast
+def test_an_unknown_pair_is_named(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["move+cut", "move+typo"])
+    assert "unknown pair 'move+typo'; choose from move+lost, " in capsys.readouterr().err
+
+
+@pytest.mark.fast
+def test_the_searches_run_in_ci_when_a_module_that_the_model_imports_changes(request):
+    covered = {ROOT / path for path in request.node.get_closest_marker("rotating").args}
+    assert ROOT / "simulation" not in covered
+    imported = set()
+    for source in (ROOT / "simulation/model").glob("*.py"):
+        for node in ast.walk(parse_source(source.read_text())):
+            # The clock, the logger and the generated messages contain no rules.
+            if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] not in ("runtime", "wire"):
+                base = ROOT / node.module.replace(".", "/")
+                imported |= {base.with_suffix(".py"), *(base / f"{alias.name}.py" for alias in node.names)}
+    assert ROOT / "node/placement.py" in imported
+    assert [path for path in sorted(imported) if path.exists() and covered.isdisjoint((path, *path.parents))] == []
