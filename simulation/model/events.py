@@ -24,6 +24,7 @@ from simulation.model.steps import GroupSteps
 
 
 def steps_from(state: State, rules: Rules) -> Iterator[Step]:
+    """The steps that are possible in `state`, always in the same order."""
     if state.undecided:
         yield from _power_returns(state)
         return

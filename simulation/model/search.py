@@ -34,6 +34,7 @@ class Result:
 
 
 def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result:
+    """Check all properties. Stops at the first violation, or after `states_max` states."""
     states = [first_state(bounds)]
     numbers = {states[0]: 0}
     # For each state, the state from which it was found, and all from which it follows without a fault.
