@@ -452,8 +452,7 @@ class LeadingReplica(FollowingReplica):
         # Whom all voters elected, in this term and since the asker forgot, they have confirmed.
         is_elector = self._elected_by.get(node.id) == message.sequence
         if not is_elector and message.term == self.term:
-            # Its disk has failed again since it voted, so its responses must not keep this leader in office.
-            self._elected_by.pop(node.id, None)
+            self._elected_by.pop(node.id, None)  # its disk has failed again, so it must not keep this leader in office
         if message.term != self.term or not (self.is_ready_leader or (self.is_leader and is_elector)):
             return
         self._distrust(node, self._progress[node.id])

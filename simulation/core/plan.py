@@ -22,6 +22,7 @@ _OTHER_FAULTS = (
 
 
 def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
+    """`splits` is False to forbid splits. Otherwise every seed has some."""
     machines, partitions = draw.choice(_SHAPES)
     may_lose = draw.random() < _MAY_LOSE_PROBABILITY
     faults = (
