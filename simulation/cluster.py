@@ -14,6 +14,7 @@ from simulation.checks import Checks
 from simulation.client import Clients
 from simulation.knobs import ROUTERS, ZONES, Encryption, Knobs
 from simulation.life import Life
+from simulation.liveness.watcher import ProgressWatcher
 from simulation.network import Network
 from simulation.objects import Objects
 from simulation.pipes import Pipes
@@ -100,6 +101,7 @@ class Cluster:
         self.clock_offset_ms = 0
         # Whether partitions that split by themselves still look at their size.
         self.is_growing = True
+        self.progress = ProgressWatcher(self)
 
     def add_machine(self, node: catalog_pb2.Node, clock_speed: float = 1.0) -> Machine:
         """A machine with an empty disk, not yet started."""
@@ -137,6 +139,7 @@ class Cluster:
         for start in [*starts, *(router.start for router in self.routers.values())]:
             self.world.at(self.world.randomness.uniform(0.0, 0.1), start)
         self.checks.transactions.watch(self.machines, self.network, self.knobs.pace)
+        self.progress.begin()
 
     def _serve(self, process: Process) -> None:
         process.begin(lambda: self._attach(process))

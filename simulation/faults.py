@@ -138,6 +138,7 @@ class Faults:
     def _inject(self, fault: Fault) -> None:
         self._world.tell(f"fault {fault.value}")
         self.counts[fault.value] = self.counts.get(fault.value, 0) + 1
+        self._cluster.progress.note_fault()
         self._actions[fault]()
 
     def _strike(self, victim: Machine) -> None:
@@ -355,7 +356,7 @@ class Faults:
         free_bytes = self._randomness.choice(LOW_SPACE_BYTES)
         victims = self._randomness.choice(([self._victim()], list(self._machines.values())))
         for machine in victims:
-            machine.free_bytes = free_bytes
+            machine.free_bytes, machine.space_taken_at = free_bytes, self._world.now
 
         def space_is_back() -> None:
             for machine in victims:

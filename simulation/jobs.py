@@ -90,7 +90,7 @@ class Workers:
     ) -> None:
         """`kinds` are the kinds of fault. `jobs` are the kinds of job, if not those of backups or of global tables."""
         has_backups = bool(cluster.knobs.jobs_bound_s) and not cluster.knobs.regions.own
-        self._jobs = jobs or possible_job_kinds(cluster.knobs, has_backups=has_backups)
+        self.job_kinds = jobs or possible_job_kinds(cluster.knobs, has_backups=has_backups)
         self.faults: dict[str, int] = {}
         self._cluster = cluster
         self._world = cluster.world
@@ -103,10 +103,20 @@ class Workers:
         if Fault.CLOCK_JUMP in cluster.knobs.faults:
             self._kinds.append("router_clock_jump")
 
+    @property
+    def are_healthy(self) -> bool:
+        """Whether no fault affects a worker or the archive."""
+        objects = self._cluster.objects
+        is_paused = any(worker.is_paused for worker in self._running.values())
+        return not (self._is_dismissed or is_paused) and self._world.now >= max(
+            objects.away_until_s, objects.lossy_until_s
+        )
+
     def begin(self) -> None:
         """Keep them running, and break things until `heal`."""
         for router_id, router in self._cluster.routers.items():
             router.on_crash = partial(self._kill, router_id)
+        self._cluster.progress.workers = self
         self._supervise()
         self._break_soon()
 
@@ -137,7 +147,7 @@ class Workers:
             if signs and (worker is None or worker.idle_at not in (None, signs)):
                 self._kill(router_id)
                 self._lives += 1
-                self._running[router_id] = WorkerProcess(router, f"worker {self._lives}", self._jobs)
+                self._running[router_id] = WorkerProcess(router, f"worker {self._lives}", self.job_kinds)
         self._world.at(RESTART_PAUSE_S_MIN, self._supervise)
 
     def _kill(self, router_id: str) -> None:
@@ -156,6 +166,7 @@ class Workers:
         seconds = draw.uniform(*FAULT_S) * cluster.knobs.pace
         self._world.tell(f"fault {fault}")
         self.faults[fault] = self.faults.get(fault, 0) + 1
+        cluster.progress.note_fault()
         match fault:
             case "archive_away":
                 cluster.objects.away_until_s = self._world.now + seconds

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from types import ModuleType
 
 from archive import chain, runs
 from node import base_pages, identity
+from node.encryption import store, upkeep
 from node.indexing import backfill, feeder, leader
 from node.machine import requests, transactions
 from router import limits
@@ -23,7 +25,7 @@ from topology.ring import PARTITIONS_MAX
 def limited(knobs: Knobs) -> Iterator[None]:
     """Run with small steps of indexes, archive and global tables, a short memory of requests and transactions, and a
     router's timer as slow as the seed's cluster."""
-    wanted = {
+    wanted: dict[tuple[ModuleType, str], object] = {
         # Marking a thousand groups that no seed has would take a fifth of a core run's time.
         (identity, "_ALL_GROUPS"): (*range(32), PARTITIONS_MAX),
         (requests, "WINDOW_MS"): knobs.request_memory_ms,
@@ -45,6 +47,9 @@ def limited(knobs: Knobs) -> Iterator[None]:
             (receipts, "ENTRIES_MAX"): 4,
             (chain, "MERGED_RUNS"): 3,
         }
+    if not knobs.has_routers:
+        # Rewriting the few rows of a core run then takes seconds, in which faults can happen.
+        wanted |= {(store, "STEP_ROWS_MAX"): 7, (upkeep, "STEP_PAUSE_S"): 0.1}
     with ExitStack() as undo:
         for (module, name), value in wanted.items():
             undo.callback(setattr, module, name, getattr(module, name))

@@ -123,6 +123,11 @@ class Network:
         """Whether nothing gets from `source` to `target`."""
         return self._cuts.get((source, target), 0) > 0
 
+    def is_disturbed(self, source: str, target: str) -> bool:
+        """Whether the link from `source` to `target` is cut, slow or lossy."""
+        ends = (faults.get((source, target), (0.0, 0.0))[0] for faults in (self._slow, self._lossy))
+        return self.is_cut(source, target) or self._world.now < max(ends)
+
     def is_connected(self, source: str, target: str) -> bool:
         """Whether the stream from `source` to `target` is up."""
         stream = self._streams.get((source, target))

@@ -261,6 +261,7 @@ class Machine:
         self.knobs = knobs
         self.store = SimulatedStore(world)
         self.disk_bytes = self.free_bytes = knobs.disk_bytes
+        self.space_taken_at = 0.0
         self.keys_file = MemorySecretFile(name=f"{node_id}/keys")
         # A cluster that encrypts replaces it with the one that its routers have.
         self.root_key_file = MemorySecretFile(name="root.key")

@@ -84,6 +84,7 @@ class Run:
             bound_s = progress_bound_s(self.knobs) + 2 * self.knobs.client_timeout_s
             probing = self._probe.get_through()
             workloads.complete({self._probe: probing}, bound_s, "write and read with a majority healed")
+            self.cluster.progress.wait_for_progress()
         self.faults.stop()
         self.workers.heal()
         for workload in workloads:

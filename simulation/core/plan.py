@@ -6,11 +6,13 @@ import random
 from dataclasses import replace
 
 from replication.group import ReplicationSettings
-from simulation.knobs import AIMS, Fault, Knobs
+from simulation.knobs import AIMS, Encryption, Fault, Knobs
 from topology.settings import MembershipSettings
 
 FAULTS_S = 5.0
-_MAY_LOSE_PROBABILITY = 0.25
+_MAY_LOSE_PROBABILITY = 0.2
+_PARTIAL_LOSS_PROBABILITY = 0.1
+_ENCRYPTION_PROBABILITY = 0.1
 # Machines and partitions. Three machines cost least, but have nowhere to move a replica to.
 _SHAPES = ((3, 1), (4, 1), (4, 1), (4, 1), (4, 2), (5, 1), (5, 3))
 _DISK_FAULTS = (Fault.FORGETFUL_DISKS, Fault.FORGETFUL_DISKS, Fault.LOST_DISK, Fault.LOST_MACHINE)
@@ -53,9 +55,25 @@ def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
         membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000))),
         split_report_delay_s=draw.choice((0.0, 0.0, 1.0)),
     )
+    if (lot := draw.random()) < _PARTIAL_LOSS_PROBABILITY:
+        knobs = _with_partial_loss(knobs)
+    elif lot < _PARTIAL_LOSS_PROBABILITY + _ENCRYPTION_PROBABILITY:
+        knobs = _with_encryption(knobs)
     if splits is False:
         return knobs
     return replace(knobs, splits=draw.randint(1, 2), automatic_split_bytes=draw.choice((0, 0, 0, 1000)))
+
+
+def _with_partial_loss(knobs: Knobs) -> Knobs:
+    """One machine and at most one disk are lost in a large cluster, so some groups stop while the others must heal."""
+    faults = (*(fault for fault in knobs.faults if fault not in _DISK_FAULTS), *[Fault.LOST_MACHINE] * 3)
+    return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults)
+
+
+def _with_encryption(knobs: Knobs) -> Knobs:
+    """The table is encrypted while space is short. With a lost machine, that ends only if an operator removes it."""
+    faults = (*(fault for fault in knobs.faults if fault is not Fault.LOST_MACHINE), *[Fault.LOW_SPACE] * 2)
+    return replace(knobs, encryption=Encryption.ALL_LATER, faults=faults)
 
 
 def _draw_replication(draw: random.Random) -> ReplicationSettings:

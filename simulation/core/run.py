@@ -14,7 +14,9 @@ from simulation.core.clients import KEYS, CoreClients
 from simulation.core.plan import draw_core_knobs
 from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import groups_on, may_stop
+from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
+from simulation.knobs import Encryption
 from simulation.liveness.majority import progress_bound_s
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
@@ -67,12 +69,15 @@ class CoreRun:
         self._wait_until(_SETUP_BOUND_S, lambda: "" if cluster.newest_catalog() else "there is no catalog")
         end_s = world.now + self.knobs.faults_end_s
         self._plan_operator()
+        if self.knobs.encryption is not Encryption.NONE:
+            world.at(self._draw.uniform(0.0, 0.3 * self.knobs.faults_end_s), partial(encrypt_all, cluster, end_s))
         self.clients.work_until(end_s)
         self.faults.break_things()
         world.run_until(end_s)
         if self.faults.heal_majority():
             self._get_through(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
             self._get_through(progress_bound_s(self.knobs), Action.READ, "with a majority healed")
+            cluster.progress.wait_for_progress()
         self.faults.stop()
         if self.knobs.may_lose:
             disks = {name: DiskContents(one, one.store.crash()) for name, one in cluster.machines.items()}

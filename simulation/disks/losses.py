@@ -59,7 +59,7 @@ class LostDisks:
         # A cluster that loses a second machine at once takes that for an outage, and replaces neither.
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._are_whole:
             machine.retire()
-            if self._may_lose and self._randomness.random() < 0.5:
+            if self._may_lose and self._randomness.random() < 0.8:
                 self._randomness.choice(list(self._machines.values())).lose_disk()
 
     @property

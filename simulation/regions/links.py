@@ -58,6 +58,7 @@ class Links:
         self._until_s: defaultdict[tuple[str, str, str], float] = defaultdict(lambda: -math.inf)
         self._routers: dict[str, RouterMachine] = {}
         for region in regions.values():
+            region.cluster.progress.are_regions_healthy = self._are_regions_healthy
             for router in region.cluster.routers.values():
                 self._routers[router.settings.router(router.router_id).grpc_address] = router
                 router.call_router = self._call
@@ -112,6 +113,11 @@ class Links:
         if self._has("region_slow", source, target):
             delay_s += self._draw.uniform(0.0, _SLOW_S_MAX)
         receiver.later(delay_s + max(0.0, self._until_s["region_cut", source, target] - self._world.now), arrive)
+
+    def _are_regions_healthy(self) -> bool:
+        views = [region.cluster.progress.view for region in self._regions.values()]
+        is_faulty = self.severed or self.cut or self.narrow or self._world.now < max(self._until_s.values(), default=0)
+        return not is_faulty and all(view is not None and view.can_run_workers for view in views)
 
     def _has(self, fault: str, source: str, target: str) -> bool:
         return self._world.now < self._until_s[fault, source, target]

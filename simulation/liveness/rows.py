@@ -1,0 +1,284 @@
+"""The table of background jobs. Each row yields the jobs that are due, with their measures, and has a bound.
+
+tests/simulation/test_simulation_job_progress.py fails if a task or a kind of job has neither a row nor a reason.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Hashable, Iterator
+from typing import NamedTuple
+
+import orjson
+
+from dynamo.streams.names import sequence_number
+from node.background.expiry import expiring_tables, sweep_slice
+from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
+from node.machine.stream import StreamRecords
+from node.membership.planner import SIZES_PATIENCE_S
+from node.membership.stalls import patience_s
+from node.storage import keyspace
+from services.auto_scaling.tracking import can_scale_out
+from services.jobs.table import LEASE_S, Job
+from services.jobs.worker import FAILURE_PAUSE_S
+from services.triggers.lineage import ENDED
+from simulation.knobs import Knobs
+from simulation.liveness.stalls import Sample
+from simulation.liveness.view import View
+from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
+from topology import job_kinds as kinds
+from topology.balance import MOVES_MAX
+from topology.members import REPLICATION
+from topology.moves import wanted_replicas
+from topology.nodes import is_outage, is_serving
+from topology.placement import CATALOG_PARTITION
+from topology.settings import ClusterSettings
+from wire import catalog_pb2 as pb
+
+Samples = Iterator[Sample]
+_ONE_OFF = (kinds.TAKE_BACKUP, *kinds.TRANSFERS, kinds.ENCRYPT_ARCHIVE)
+_CONSUMERS = ("mapping", "kinesis")
+_ENDLESS = (kinds.RECOVERY, REPLICATION, *_CONSUMERS)
+_TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
+
+
+# ------------------------------------------------------------------ replicas
+def _copy(view: View, group_id: int) -> Hashable:
+    """How far the members of a group have been changed and brought up to date."""
+    if group_id not in view.leaders:
+        return None
+    group = view.group(group_id)
+    behind = tuple(pair for pair in group.status().match_index.items() if not group.is_nearly_caught_up(pair[0]))
+    return group.membership.index, tuple(group.snapshot_progress().items()), behind
+
+
+def _snapshot(view: View, group_id: int, nodes: tuple[str, ...]) -> Hashable:
+    """Identifies the snapshot that is being sent to one of these nodes."""
+    senders = view.group(group_id)._senders._senders
+    return next(((node_id, senders[node_id].index) for node_id in nodes if node_id in senders), None)
+
+
+def _can_move(view: View, group_id: int, target: tuple[str, ...]) -> bool:
+    """A replica that is being rebuilt needs a confirmation from every member."""
+    members = view.group(group_id).membership.members if any(view.marked(group_id)) else ()
+    return view.is_healthy(view.relatives(group_id), (*target, *members)) and view.have_space(target)
+
+
+def _moves(view: View) -> Samples:
+    for one in (one for one in view.partitions if one.target_replicas):
+        target = tuple(one.target_replicas)
+        snapshot = _snapshot(view, one.id, view.group(one.id).membership.learners)
+        yield Sample(f"partition {one.id} to {target}", _copy(view, one.id), _can_move(view, one.id, target), snapshot)
+
+
+def _splits(view: View) -> Samples:
+    for one in (one for one in view.partitions if one.split.child):
+        membership, state = view.group(one.id).membership, view.states[one.id]
+        is_settled = not one.target_replicas and set(membership.voters) == set(membership.members) == set(one.replicas)
+        is_healthy = _can_move(view, one.id, () if is_settled else wanted_replicas(one))
+        is_healthy = is_healthy and (not state.transactions.unfinished or view.can_serve)
+        measure = len(state.lineage.record.children), None if is_settled else _copy(view, one.id)
+        yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy)
+
+
+def _rebuilds(view: View) -> Samples:
+    for group_id in view.leaders:
+        for node_id in (process.node_id for process in view.marked(group_id)):
+            if node_id in (members := view.group(group_id).membership.members):
+                is_healthy = view.is_healthy(view.relatives(group_id), members) and view.have_space([node_id])
+                snapshot = _snapshot(view, group_id, (node_id,))
+                yield Sample(f"group {group_id} on {node_id}", _copy(view, group_id), is_healthy, snapshot)
+
+
+def _losses(view: View) -> Samples:
+    present = [node for node in view.catalog.nodes if not node.lost]
+    gone = [node for node in present if any(node.id == one.node_id for one in view.cluster.retired)]
+    for node in gone if not is_outage(gone, len(present)) else ():
+        # Each new leader of the catalog starts to count anew.
+        is_healthy = view.is_healthy(nodes=view.cluster.machines)
+        yield Sample(node.id, view.group(CATALOG_PARTITION).term if is_healthy else None, is_healthy)
+
+
+def _heals(view: View) -> Samples:
+    """A replica on a lost or draining node waits for a move, perhaps behind the moves of other partitions."""
+    nodes = {node.id: node for node in view.catalog.nodes}
+    for old in (node.id for node in nodes.values() if not is_serving(node)):
+        for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
+            zones = {nodes[node_id].az for node_id in one.replicas if node_id != old}
+            successors = [node.id for node in nodes.values() if is_serving(node) and node.az not in zones]
+            is_healthy = any(view.is_healthy([one.id], [new]) and view.have_space([new]) for new in successors)
+            moving = [other for other in view.catalog.partitions if other.target_replicas]
+            measure = tuple((*other.target_replicas, other.is_move_stalled, _copy(view, other.id)) for other in moving)
+            yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
+
+
+# ------------------------------------------------------------------ tables
+def _feeds(view: View) -> Samples:
+    for group_id, state in view.states.items():
+        # A new partition waits until its parent has delivered the older changes.
+        first = view.states.get(state.lineage.parent, state) if state.lineage.waits_for_parent else None
+        for target in (target for target, waiting in state.outbox.items() if waiting):
+            heads = first.outbox.values() if first is not None else [state.outbox[target]]
+            measure = tuple(waiting[0].sequence for waiting in heads if waiting)
+            yield Sample(f"partition {group_id} to {target}", measure, view.can_serve)
+
+
+def _backfills(view: View) -> Samples:
+    for group_id, state in view.states.items():
+        for index_id in state.unfinished_backfills:
+            # It waits while the outbox is full, and while another index is being built.
+            measure = tuple(one.cursor for one in state.backfills.values()), tuple(one.measure for one in _feeds(view))
+            is_healthy = view.can_serve and view.have_space(view.running)
+            yield Sample(f"index {index_id} in partition {group_id}", measure, is_healthy)
+
+
+def _rewrites(view: View) -> Samples:
+    for node_id, process in view.running.items():
+        if process.store.to_rewrite or len(process.store.keys.keys) > 1:
+            measure = tuple(pair for pair in process.store.to_rewrite.items() if pair[1])
+            is_healthy = view.is_healthy(nodes=[node_id]) and view.have_space([node_id])
+            yield Sample(node_id, measure, is_healthy, lacks_space=view.lacks_space(process))
+
+
+def _table_work(view: View) -> Hashable:
+    work = tuple(one.measure for row in (_backfills, _feeds, _rewrites) for one in row(view))
+    return tuple(table.revision for table in unsettled_tables(view.catalog)), work
+
+
+def _table_changes(view: View) -> Samples:
+    """Creating, deleting or encrypting a table or an index, unless that waits for a worker."""
+    for table in unsettled_tables(view.catalog):
+        if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
+            nodes = [node.id for node in view.catalog.nodes]
+            is_healthy = view.has_routers and view.is_healthy(nodes=nodes) and view.have_space(nodes)
+            yield Sample(f"table {table.table_id}", _table_work(view), is_healthy)
+
+
+def _transactions(view: View) -> Samples:
+    for transaction_id, one in view.cluster.checks.transactions.open.items():
+        yield Sample(transaction_id.hex(), (len(one.votes), len(one.ends)), view.is_healthy(one.partitions))
+
+
+def _expiries(view: View) -> Samples:
+    for table in expiring_tables(view.catalog):
+        for group_id, state in view.states.items():
+            start, now_s = (
+                keyspace.table_range(table.table_id)[0],
+                view.leaders[group_id].machine.clock.wall_ms() // 1000,
+            )
+            if expired := sweep_slice(state, table, start, now_s, lambda: 0.0, math.inf).expired:
+                is_healthy = view.can_serve and view.has_steady_clocks and not state.history.is_full
+                measure = tuple(expired), view.group(group_id).term
+                yield Sample(f"table {table.table_id} in partition {group_id}", measure, is_healthy)
+
+
+# ------------------------------------------------------------------ streams
+def _records(view: View, age_ms: float = -math.inf) -> Iterator[tuple[str, int, pb.Stream, StreamRecords]]:
+    """Each stream in each partition in which it has records of at least this age."""
+    for stream in view.catalog.streams:
+        for group_id, state in view.states.items():
+            records, clock = state.history.streams.get(stream.stream_id), view.leaders[group_id].machine.clock
+            if records is not None and records.oldest and clock.wall_ms() - (records.oldest >> 16) >= age_ms:
+                yield f"stream {stream.stream_id} in partition {group_id}", group_id, stream, records
+
+
+def _trims(view: View) -> Samples:
+    for subject, group_id, stream, records in _records(view, view.cluster.knobs.streams.retention_ms):
+        if not stream.consumer:
+            yield Sample(subject, records.oldest, view.has_steady_clocks and view.is_healthy([group_id]))
+
+
+def _shipments(view: View) -> Samples:
+    for subject, _, stream, records in _records(view, view.cluster.knobs.archive.ship_interval_ms):
+        if stream.job_json and stream.state == pb.STREAM_ENABLED:
+            job = Job.from_catalog(stream.job_json)
+            if job.kind == kinds.RECOVERY:
+                yield Sample(subject, records.oldest, view.has_steady_clocks and view.can_run_workers)
+
+
+def _region_outboxes(view: View) -> Samples:
+    for subject, _, stream, records in _records(view):
+        if stream.view.member_id and not stream.view.is_strong:
+            groups = [table.global_table for table in view.catalog.tables if table.table_id == stream.table_id]
+            states = [member.state for group in groups for member in group.members if member.state != pb.MEMBER_GONE]
+            if len(states) > 1 and set(states) == {pb.MEMBER_ACTIVE}:
+                yield Sample(subject, records.oldest, view.cluster.progress.are_regions_healthy())
+
+
+def _triggers(view: View) -> Samples:
+    """No run has more than one stream for consumers while it has a trigger."""
+    for job in (job for job in view.jobs if job.kind in _CONSUMERS):
+        checkpoints = job.progress.get("checkpoints", {})
+        reached = max((int(at) for at in checkpoints.values() if at != ENDED), default=0)
+        if any(not stream.consumer and sequence_number(one.newest) > reached for *_, stream, one in _records(view)):
+            yield Sample(f"{job.kind} {job.id}", tuple(checkpoints.items()), view.can_run_workers)
+
+
+# ------------------------------------------------------------------ workers and routers
+def _one_off_jobs(view: View) -> Samples:
+    """They wait for each other's turn, and for the indexes and the encryption of their tables."""
+    if jobs := [job for job in view.jobs if job.kind in _ONE_OFF]:
+        saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
+        for job in jobs:
+            # This kind saves no progress.
+            written = next(reversed(view.cluster.objects.stored), "") if job.kind == kinds.ENCRYPT_ARCHIVE else ""
+            yield Sample(f"{job.kind} {job.id}", (saved, written), view.can_run_workers, job.lease_counter)
+
+
+def _leases(view: View) -> Samples:
+    """A job without an end must be held by a worker, which saves its progress with every renewal."""
+    for job in (job for job in view.jobs if job.kind in (*_ENDLESS, *_TIMED)):
+        yield Sample(f"{job.kind} {job.id}/{job.revision}", job.renewals, view.can_run_workers, job.lease_counter)
+
+
+def _scalers(view: View) -> Samples:
+    for router_id, router in view.cluster.routers.items():
+        scaler = router.process.core.scaler if router.process is not None else None
+        if scaler and any(used_ms > scaler._evaluated_until_ms for used_ms in scaler._last_used_ms.values()):
+            targets = (scaler._targets[key] for key in scaler._last_used_ms)
+            if all(map(can_scale_out, targets)):
+                yield Sample(router_id, scaler._evaluated_until_ms, view.has_steady_clocks and view.has_routers)
+
+
+class Row(NamedTuple):
+    job: str
+    due: Callable[[View], Samples]
+    bound_s: float
+    # The tasks and the kinds of job that do this work.
+    done_by: tuple[str, ...]
+
+
+def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
+    replication = knobs.replication
+    # To notice and replace a broken stream, to find the catalog's leader, and for elections and transfers.
+    step_s = NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 2 * REPORT_TIMEOUT_S + 4 * replication.election_timeout_max_s
+    # The speed limit puts a pause after each chunk of a snapshot.
+    chunk_bytes = 2 * max(replication.snapshot_chunk_bytes, knobs.padding_bytes)
+    copy_s = step_s + MOVES_MAX * chunk_bytes / replication.learner_bytes_per_s
+    worker_s = step_s + LEASE_S + FAILURE_PAUSE_S + 2 * knobs.operation_ms / 1000
+    capacity = settings.capacity
+    return [
+        Row("move", _moves, copy_s, ("replicas",)),
+        Row("split", _splits, copy_s + knobs.split_report_delay_s, ("tables",)),
+        Row("rebuild", _rebuilds, copy_s, ()),
+        Row("detection of the loss", _losses, step_s + knobs.membership.replace_after_ms / 1000, ("tables",)),
+        Row("heal", _heals, copy_s + SIZES_PATIENCE_S + patience_s(replication), ("tables",)),
+        Row("index feed", _feeds, step_s, ()),
+        Row("backfill", _backfills, step_s, ()),
+        Row("rewrite", _rewrites, step_s, ("encryption",)),
+        Row("change", _table_changes, step_s + knobs.split_report_delay_s, ("tables",)),
+        Row("transaction recovery", _transactions, step_s, ()),
+        Row("expiry", _expiries, step_s + knobs.ttl_sweep_interval_ms / 1000, ("expiry",)),
+        Row("trim", _trims, step_s + knobs.streams.retention_ms / 1000, ("tables",)),
+        Row("shipping", _shipments, worker_s + knobs.archive.ship_interval_ms / 1000, (kinds.RECOVERY,)),
+        Row("region outbox", _region_outboxes, worker_s, (REPLICATION,)),
+        Row("trigger", _triggers, worker_s, _CONSUMERS),
+        Row("job", _one_off_jobs, worker_s, _ONE_OFF),
+        Row("lease", _leases, worker_s, ("job:", "worker", *_TIMED)),
+        Row(
+            "auto scaling",
+            _scalers,
+            worker_s + capacity.scaling_period_s + capacity.save_interval_ms / 1000,
+            ("auto-scaling",),
+        ),
+    ]

@@ -1,0 +1,76 @@
+"""Decides from samples of one kind of background job whether it is stuck, or ignores a full disk. Pure.
+
+Invariant: only an unbroken series of healthy samples counts against a job's bound.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+RESTARTS_MAX = 5
+# A step may be in flight when the disk fills up, and a deletion may change a measure too.
+STEPS_WITHOUT_SPACE_MAX = 2
+
+
+class Sample(NamedTuple):
+    """One job that is due."""
+
+    subject: str
+    # Only a value that it has not had before is progress, so going round in circles is not.
+    measure: Hashable
+    # Whether everything that the job needs is available.
+    is_healthy: bool
+    # Changes when the job starts over. None: it is between two attempts.
+    attempt: Hashable = None
+    # Whether the job must wait, because its disk has been short of space since the previous sample.
+    lacks_space: bool = False
+
+
+@dataclass(slots=True)
+class _Series:
+    moved_at: float
+    measures: set[Hashable]
+    attempts: set[Hashable] = field(default_factory=set)
+
+
+class Stalls:
+    def __init__(self, job: str, bound_s: float) -> None:
+        self._job = job
+        self._bound_s = bound_s
+        # By subject.
+        self._healthy: dict[str, _Series] = {}
+        self._without_space: dict[str, set[Hashable]] = {}
+
+    def have_moved(self) -> bool:
+        """Whether every job that is due and healthy has been seen to make progress."""
+        return all(len(series.measures) > 1 for series in self._healthy.values())
+
+    def take(self, samples: Iterable[Sample], now: float) -> str:
+        """Take the samples of all jobs that are due. Returns what is wrong, or an empty string."""
+        healthy, self._healthy = self._healthy, {}
+        without_space, self._without_space = self._without_space, {}
+        for sample in samples:
+            subject, measure = sample.subject, sample.measure
+            if sample.lacks_space:
+                measures = self._without_space[subject] = without_space.get(subject, set()) | {measure}
+                if len(measures) - 1 > STEPS_WITHOUT_SPACE_MAX:
+                    return f"the {self._job} of {subject} continues although its disk is short of space"
+            if sample.is_healthy:
+                series = self._healthy[subject] = healthy.get(subject) or _Series(now, {measure})
+                if problem := self._extend(series, sample, now):
+                    return f"the {self._job} of {subject} {problem}, although everything that it needs is healthy"
+        return ""
+
+    def _extend(self, series: _Series, sample: Sample, now: float) -> str:
+        if sample.measure not in series.measures:
+            series.measures.add(sample.measure)
+            series.moved_at = now
+        if sample.attempt is not None:
+            series.attempts.add(sample.attempt)
+        if len(series.attempts) - 1 > RESTARTS_MAX:
+            return f"has restarted {len(series.attempts) - 1} times"
+        if now - series.moved_at > self._bound_s:
+            return f"has made no progress for {now - series.moved_at:.0f} s (at {str(sample.measure)[:300]})"
+        return ""

@@ -1,0 +1,130 @@
+"""A cluster at the moment of one sample: who leads, which jobs are stored, and what is healthy. It only reads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from itertools import permutations
+from typing import TYPE_CHECKING
+
+import orjson
+
+from dynamo.records import record_json
+from node.machine.state import PartitionState
+from replication.raft import RaftReplica
+from services.jobs.table import Job, _job
+from simulation.knobs import Fault
+from simulation.process import Machine, Process
+from simulation.transactions import leaders_of
+from topology.placement import CATALOG_PARTITION
+from topology.tables import JOBS_TABLE, SYSTEM_REGION
+from wire import catalog_pb2 as pb
+
+if TYPE_CHECKING:
+    from simulation.cluster import Cluster
+
+
+class View:
+    def __init__(self, cluster: Cluster, previous: View | None) -> None:
+        self.cluster = cluster
+        self.now = cluster.world.now
+        self.catalog = cluster.newest_catalog() or pb.Catalog()
+        self.leaders = leaders_of(cluster.machines)
+        self.running = {name: one.process for name, one in cluster.machines.items() if one.process is not None}
+        self.has_steady_clocks = Fault.CLOCK_JUMP not in cluster.knobs.faults
+        self._since_s: float = previous.now if previous else 0.0
+        self._ran: dict[str, Process] = previous.running if previous else {}
+
+    def group(self, group_id: int) -> RaftReplica:
+        """The leader's replica."""
+        return self.leaders[group_id].host.group(group_id)
+
+    @cached_property
+    def states(self) -> dict[int, PartitionState]:
+        """Of the leaders of data partitions."""
+        led = self.leaders.items()
+        return {one: leader.host.replicas[one].state for one, leader in led if one != CATALOG_PARTITION}
+
+    @cached_property
+    def partitions(self) -> list[pb.Partition]:
+        """Those that have a leader."""
+        return [partition for partition in self.catalog.partitions if partition.id in self.leaders]
+
+    @cached_property
+    def jobs(self) -> list[Job]:
+        """The active jobs in the table of jobs, if the run's workers know their kind."""
+        if (workers := self.cluster.progress.workers) is None:
+            return []
+        ids = [one.table_id for one in self.catalog.tables if (one.region, one.name) == (SYSTEM_REGION, JOBS_TABLE)]
+        rows = [row for one in ids for state in self.states.values() for _, row in state.rows_after(one, b"")]
+        jobs = (_job(orjson.loads(record_json(row))) for row in rows)
+        return [job for job in jobs if job.is_active and job.kind in workers.job_kinds]
+
+    def relatives(self, group_id: int) -> list[int]:
+        """A partition and all that have the same founder. Each may wait for the others after a split."""
+        parents = self.cluster.checks.ranges.children
+
+        def founder(one: int) -> int:
+            return founder(parents[one]) if one in parents else one
+
+        return [one for one in (*self.cluster.placement, *parents) if founder(one) == founder(group_id)]
+
+    # ------------------------------------------------------------------ health
+    def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
+        """Whether these groups and the catalog can commit, and their leaders and these nodes can work together."""
+        groups = (CATALOG_PARTITION, *groups)
+        if not all(one in self.leaders and self._has_majority(one) for one in groups):
+            return False
+        return self._can_cooperate({*nodes, *(self.leaders[one].node_id for one in groups)})
+
+    def have_space(self, nodes: Iterable[str]) -> bool:
+        machines = self.cluster.machines
+        return all(machines[one].free_bytes == machines[one].disk_bytes for one in nodes if one in machines)
+
+    def lacks_space(self, process: Process) -> bool:
+        """Whether a process has been running since the previous sample, with less space than any job needs."""
+        is_short = process.machine.space_taken_at < self._since_s and bool(process.host.space.shortage())
+        return is_short and self._ran.get(process.node_id) is process
+
+    @cached_property
+    def can_serve(self) -> bool:
+        """Whether every partition is healthy."""
+        return self.is_healthy(partition.id for partition in self.catalog.partitions)
+
+    @cached_property
+    def can_run_workers(self) -> bool:
+        """Whether every partition, router and worker is healthy, the archive too, and every disk has space."""
+        workers = self.cluster.progress.workers
+        return workers is not None and workers.are_healthy and self.has_routers and self.have_space(self.running)
+
+    @cached_property
+    def has_routers(self) -> bool:
+        """Whether every router is running and can use every partition."""
+        routers, leaders = self.cluster.routers, {leader.node_id for leader in self.leaders.values()}
+        pairs = [pair for router in routers for node in leaders for pair in ((router, node), (node, router))]
+        are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
+        return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
+
+    def marked(self, group_id: int) -> Iterator[Process]:
+        """The nodes whose replica is being rebuilt."""
+        for process in self.running.values():
+            if group_id in process.host.replicas and process.host.group(group_id).rebuild is not None:
+                yield process
+
+    def _has_majority(self, group_id: int) -> bool:
+        leader, voters = self.leaders[group_id].node_id, self.group(group_id).membership.voters
+        intact = set(voters) - {process.node_id for process in self.marked(group_id)}
+        return 2 * sum(self._can_cooperate({leader, voter}) for voter in intact) > len(voters)
+
+    def _can_cooperate(self, nodes: set[str]) -> bool:
+        is_disturbed = self.cluster.network.is_disturbed
+        return nodes <= self._sound and not any(is_disturbed(*pair) for pair in permutations(nodes, 2))
+
+    @cached_property
+    def _sound(self) -> set[str]:
+        """The nodes that have run without a pause since the previous sample, and whose disks work."""
+        ran = {name: one for name, one in self.running.items() if self._ran.get(name) is one and not one.is_paused}
+        return {name for name, process in ran.items() if self._has_sound_disk(process.machine)}
+
+    def _has_sound_disk(self, machine: Machine) -> bool:
+        return not machine.store.is_full and machine.slow_syncs_until < self._since_s

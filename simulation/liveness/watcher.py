@@ -1,0 +1,59 @@
+"""Samples the background jobs of one cluster, and fails the run if one is stuck (simulation.liveness.rows).
+
+Invariant: it changes nothing in the cluster, and draws no random numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from simulation.liveness.rows import rows
+from simulation.liveness.stalls import Stalls
+from simulation.liveness.view import View
+from simulation.situations import JOB_WAITS_FOR_SPACE
+
+if TYPE_CHECKING:
+    from simulation.cluster import Cluster
+    from simulation.jobs import Workers
+
+# At pace 1.
+_SAMPLE_S = 0.5
+
+
+class ProgressWatcher:
+    def __init__(self, cluster: Cluster) -> None:
+        self.workers: Workers | None = None
+        self.are_regions_healthy: Callable[[], bool] = lambda: False
+        # The latest sample.
+        self.view: View | None = None
+        self._cluster = cluster
+        self._interval_s = _SAMPLE_S * cluster.knobs.pace
+        self._rows = [(row.due, Stalls(row.job, row.bound_s)) for row in rows(cluster.knobs, cluster.settings)]
+        self._is_disturbed = False
+
+    def begin(self) -> None:
+        self._cluster.world.at(self._interval_s, self._sample)
+
+    def note_fault(self) -> None:
+        """A fault may be over before the next sample, so nothing counts as healthy in that one."""
+        self._is_disturbed = True
+
+    def wait_for_progress(self) -> None:
+        """Run the world until each job that is due and healthy has moved, so that no restart can hide a stall."""
+        world = self._cluster.world
+        world.run_until(world.now + self._interval_s)
+        while self._is_disturbed or not all(stalls.have_moved() for _, stalls in self._rows):
+            world.run_until(world.now + self._interval_s)
+
+    def _sample(self) -> None:
+        cluster = self._cluster
+        view = self.view = View(cluster, self.view)
+        for due, stalls in self._rows:
+            samples = (one._replace(is_healthy=False) for one in due(view)) if self._is_disturbed else due(view)
+            if problem := stalls.take(samples, view.now):
+                raise cluster.world.violation(problem)
+        self._is_disturbed = False
+        if any(process.host.space.waiting_jobs() for process in view.running.values()):
+            cluster.checks.situations.add(JOB_WAITS_FOR_SPACE)
+        self.begin()
