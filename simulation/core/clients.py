@@ -6,6 +6,7 @@ Invariant: the history of every key is linearizable, except for the writes that 
 from __future__ import annotations
 
 import math
+import sys
 from functools import partial
 
 from dynamo.records import encode_record
@@ -33,6 +34,8 @@ class _Session:
         self._clients = clients
         self._watch = ReadWatch(process)
         self._session = SimulatedSession(process, number, self._take)
+        # These clients use no catalog, so no change of a table waits for them.
+        self._session.catalog_version = sys.maxsize
         process.post(lambda: process.host.session_opened(self._session))
 
     def send(self, operation: data_pb2.Operation) -> None:

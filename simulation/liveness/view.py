@@ -57,8 +57,8 @@ class View:
             return []
         ids = [one.table_id for one in self.catalog.tables if (one.region, one.name) == (SYSTEM_REGION, JOBS_TABLE)]
         rows = [row for one in ids for state in self.states.values() for _, row in state.rows_after(one, b"")]
-        jobs = (_job(orjson.loads(record_json(row))) for row in rows)
-        return [job for job in jobs if job.is_active and job.kind in workers.job_kinds]
+        items = (orjson.loads(record_json(row)) for row in rows)
+        return [job for item in items if item["kind"]["S"] in workers.job_kinds and (job := _job(item)).is_active]
 
     def relatives(self, group_id: int) -> list[int]:
         """A partition and all that have the same founder. Each may wait for the others after a split."""
