@@ -13,7 +13,9 @@ import orjson
 
 from dynamo.streams.names import sequence_number
 from node.background.expiry import expiring_tables, sweep_slice
+from node.background.leaders import RETRY_S, SETTLED_S
 from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
+from node.background.moves import preferred_leader
 from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_PATIENCE_S
 from node.membership.stalls import patience_s
@@ -88,6 +90,14 @@ def _rebuilds(view: View) -> Samples:
                 is_healthy = view.is_healthy(view.relatives(group_id), members) and view.have_space([node_id])
                 snapshot = _snapshot(view, group_id, (node_id,))
                 yield Sample(f"group {group_id} on {node_id}", _copy(view, group_id), is_healthy, snapshot)
+
+
+def _hand_overs(view: View) -> Samples:
+    for one in view.partitions:
+        preferred = preferred_leader(one, view.group(one.id).membership)
+        if preferred not in ("", view.leaders[one.id].node_id):
+            is_healthy = _can_move(view, one.id, (preferred,))
+            yield Sample(f"partition {one.id} to {preferred}", _copy(view, one.id), is_healthy)
 
 
 def _losses(view: View) -> Samples:
@@ -246,6 +256,8 @@ class Row(NamedTuple):
     bound_s: float
     # The tasks and the kinds of job that do this work.
     done_by: tuple[str, ...]
+    # Whether the phase in which only a majority is healed lasts until the job has moved.
+    is_awaited: bool = True
 
 
 def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
@@ -261,6 +273,7 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
         Row("move", _moves, copy_s, ("replicas",)),
         Row("split", _splits, copy_s + knobs.split_report_delay_s, ("tables",)),
         Row("rebuild", _rebuilds, copy_s, ()),
+        Row("hand-over", _hand_overs, copy_s + SETTLED_S + RETRY_S, ("leaders",), is_awaited=False),
         Row("detection of the loss", _losses, step_s + knobs.membership.replace_after_ms / 1000, ("tables",)),
         Row("heal", _heals, copy_s + SIZES_PATIENCE_S + patience_s(replication), ("tables",)),
         Row("index feed", _feeds, step_s, ()),
@@ -274,7 +287,7 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
         Row("region outbox", _region_outboxes, worker_s, (REPLICATION,)),
         Row("trigger", _triggers, worker_s, _CONSUMERS),
         Row("job", _one_off_jobs, worker_s, _ONE_OFF),
-        Row("lease", _leases, worker_s, ("job:", "worker", *_TIMED)),
+        Row("lease", _leases, worker_s, ("job:{}", "worker", *_TIMED)),
         Row(
             "auto scaling",
             _scalers,

@@ -29,7 +29,7 @@ class ProgressWatcher:
         self.view: View | None = None
         self._cluster = cluster
         self._interval_s = _SAMPLE_S * cluster.knobs.pace
-        self._rows = [(row.due, Stalls(row.job, row.bound_s)) for row in rows(cluster.knobs, cluster.settings)]
+        self._rows = [(row, Stalls(row.job, row.bound_s)) for row in rows(cluster.knobs, cluster.settings)]
         self._is_disturbed = False
 
     def begin(self) -> None:
@@ -43,14 +43,14 @@ class ProgressWatcher:
         """Run the world until each job that is due and healthy has moved, so that no restart can hide a stall."""
         world = self._cluster.world
         world.run_until(world.now + self._interval_s)
-        while self._is_disturbed or not all(stalls.have_moved() for _, stalls in self._rows):
+        while self._is_disturbed or not all(stalls.have_moved() for row, stalls in self._rows if row.is_awaited):
             world.run_until(world.now + self._interval_s)
 
     def _sample(self) -> None:
         cluster = self._cluster
         view = self.view = View(cluster, self.view)
-        for due, stalls in self._rows:
-            samples = (one._replace(is_healthy=False) for one in due(view)) if self._is_disturbed else due(view)
+        for row, stalls in self._rows:
+            samples = (one._replace(is_healthy=False) if self._is_disturbed else one for one in row.due(view))
             if problem := stalls.take(samples, view.now):
                 raise cluster.world.violation(problem)
         self._is_disturbed = False
