@@ -27,7 +27,8 @@ _LOG: Final = Family.LOG
 _META: Final = Family.META
 _HEAD: Final[int] = keyspace.ITEM_HEAD_BYTES
 # One step of rewriting takes two or three milliseconds of the event loop.
-STEP_ROWS_MAX: Final = 256
+# Not Final, which would compile the value in: the simulation lowers it.
+STEP_ROWS_MAX = 256
 STEP_BYTES_MAX: Final = 1024 * 1024
 
 
