@@ -356,7 +356,9 @@ class Faults:
         free_bytes = self._randomness.choice(LOW_SPACE_BYTES)
         victims = self._randomness.choice(([self._victim()], list(self._machines.values())))
         for machine in victims:
-            machine.free_bytes, machine.space_taken_at = free_bytes, self._world.now
+            if free_bytes < machine.free_bytes:
+                machine.space_taken_at = self._world.now
+            machine.free_bytes = free_bytes
 
         def space_is_back() -> None:
             for machine in victims:

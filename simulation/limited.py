@@ -49,7 +49,7 @@ def limited(knobs: Knobs) -> Iterator[None]:
         }
     if not knobs.has_routers:
         # Rewriting the few rows of a core run then takes seconds, in which faults can happen.
-        wanted |= {(store, "STEP_ROWS_MAX"): 7, (upkeep, "STEP_PAUSE_S"): 0.1}
+        wanted |= {(store, "STEP_ROWS_MAX"): 7, (upkeep, "STEP_PAUSE_S"): 0.15}
     with ExitStack() as undo:
         for (module, name), value in wanted.items():
             undo.callback(setattr, module, name, getattr(module, name))

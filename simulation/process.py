@@ -76,6 +76,8 @@ class Process(Life):
         self.accepted_epochs: dict[str, int] = {}
         # The peers to which it has a link, connected or not.
         self.dialled: set[str] = set()
+        # Counted by simulation.services.
+        self.rewrite_steps = 0
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
         raw: Any = machine.store
         if machine.knobs.encryption is not Encryption.NONE:

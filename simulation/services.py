@@ -48,6 +48,20 @@ class _MemoryFiles:
         return []
 
 
+class _CountedUpkeep(EncryptionUpkeep):
+    """Counts the steps that continue a rewrite. The first one needs no space, because it also cuts the logs."""
+
+    def __init__(self, process: Process, tasks: TaskOwner) -> None:
+        super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _at_once, tasks)
+        self._process = process
+        self._is_unfinished = False
+
+    async def _step(self) -> None:
+        self._process.rewrite_steps += self._is_unfinished and bool(self._store.to_rewrite)
+        await super()._step()
+        self._is_unfinished = bool(self._store.to_rewrite)
+
+
 class NodeServices:
     """Daemons and service of one node process; made on its loop."""
 
@@ -69,7 +83,7 @@ class NodeServices:
             founding,
             lambda peer: machine.network.is_connected(process.node_id, peer),
         )
-        upkeep = EncryptionUpkeep(host, process.store, _MemoryFiles(machine.store), _at_once, tasks)
+        upkeep = _CountedUpkeep(process, tasks)
 
         def sizes(shares: Mapping[int, Share]) -> dict[int, Size]:
             """Large enough for the rows of each partition to be counted."""

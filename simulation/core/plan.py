@@ -67,7 +67,7 @@ def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
 def _with_partial_loss(knobs: Knobs) -> Knobs:
     """One machine and at most one disk are lost in a large cluster, so some groups stop while the others must heal."""
     faults = (*(fault for fault in knobs.faults if fault not in _DISK_FAULTS), *[Fault.LOST_MACHINE] * 3)
-    return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults)
+    return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults, fault_interval_s=0.8)
 
 
 def _with_encryption(knobs: Knobs) -> Knobs:

@@ -60,7 +60,10 @@ class LostDisks:
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._are_whole:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
-                self._randomness.choice(list(self._machines.values())).lose_disk()
+                # In another zone, or no group has both. Less often its only machine, which stops every such group.
+                zones = [one.az for one in self._machines.values()]
+                others = [one for one in self._machines.values() if one.az != machine.az]
+                self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()
 
     @property
     def _are_whole(self) -> bool:

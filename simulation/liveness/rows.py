@@ -147,7 +147,8 @@ def _rewrites(view: View) -> Samples:
         if process.store.to_rewrite or len(process.store.keys.keys) > 1:
             measure = tuple(pair for pair in process.store.to_rewrite.items() if pair[1])
             is_healthy = view.is_healthy(nodes=[node_id]) and view.have_space([node_id])
-            yield Sample(node_id, measure, is_healthy, lacks_space=view.lacks_space(process))
+            steps = process.rewrite_steps if view.lacks_space(process) else None
+            yield Sample(node_id, measure, is_healthy, frozen_steps=steps)
 
 
 def _table_work(view: View) -> Hashable:

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 RESTARTS_MAX = 5
-# A step may be in flight when the disk fills up, and a deletion may change a measure too.
-STEPS_WITHOUT_SPACE_MAX = 2
+# The first step after the rest of an earlier rewrite was deleted counts as one that continues it.
+STEPS_WITHOUT_SPACE_MAX = 1
 
 
 class Sample(NamedTuple):
@@ -24,8 +24,8 @@ class Sample(NamedTuple):
     is_healthy: bool
     # Changes when the job starts over. None: it is between two attempts.
     attempt: Hashable = None
-    # Whether the job must wait, because its disk has been short of space since the previous sample.
-    lacks_space: bool = False
+    # Set if its disk has been short of space since the previous sample: the count of its steps, which must not grow.
+    frozen_steps: int | None = None
 
 
 @dataclass(slots=True)
@@ -41,7 +41,7 @@ class Stalls:
         self._bound_s = bound_s
         # By subject.
         self._healthy: dict[str, _Series] = {}
-        self._without_space: dict[str, set[Hashable]] = {}
+        self._without_space: dict[str, int] = {}
 
     def have_moved(self) -> bool:
         """Whether every job that is due and healthy has been seen to make progress."""
@@ -53,9 +53,9 @@ class Stalls:
         without_space, self._without_space = self._without_space, {}
         for sample in samples:
             subject, measure = sample.subject, sample.measure
-            if sample.lacks_space:
-                measures = self._without_space[subject] = without_space.get(subject, set()) | {measure}
-                if len(measures) - 1 > STEPS_WITHOUT_SPACE_MAX:
+            if (steps := sample.frozen_steps) is not None:
+                first = self._without_space[subject] = without_space.get(subject, steps)
+                if steps - first > STEPS_WITHOUT_SPACE_MAX:
                     return f"the {self._job} of {subject} continues although its disk is short of space"
             if sample.is_healthy:
                 series = self._healthy[subject] = healthy.get(subject) or _Series(now, {measure})

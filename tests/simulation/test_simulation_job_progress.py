@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from syntax_trees import parse_source
 
 from server.features import job_kinds
 from simulation.cluster import cluster_settings
 from simulation.knobs import draw_knobs
 from simulation.liveness.rows import rows
 from simulation.liveness.stalls import Sample, Stalls
-from tests.support.syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -60,8 +60,8 @@ def healthy(measure: int, attempt: int | None = None) -> Sample:
     return Sample("partition 1", measure, is_healthy=True, attempt=attempt)
 
 
-def without_space(measure: int) -> Sample:
-    return Sample("partition 1", measure, is_healthy=False, lacks_space=True)
+def without_space(steps: int) -> Sample:
+    return Sample("partition 1", steps, is_healthy=False, frozen_steps=steps)
 
 
 UNHEALTHY = Sample("partition 1", 0, is_healthy=False)
@@ -76,7 +76,7 @@ SERIES: dict[str, tuple[list[Sample | None], str]] = {
     "restarts five times": ([healthy(number, attempt=number) for number in range(6)], ""),
     "restarts six times": ([healthy(number, attempt=number) for number in range(7)], "has restarted 6 times"),
     "waits for space": ([without_space(0), *[without_space(1)] * 20], ""),
-    "fills the disk": ([without_space(second) for second in range(4)], "its disk is short of space"),
+    "fills the disk": ([without_space(0), without_space(2)], "its disk is short of space"),
     "has space now and then": ([without_space(0), without_space(1), UNHEALTHY, *map(without_space, (2, 3))], ""),
 }
 
