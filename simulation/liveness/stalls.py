@@ -43,9 +43,9 @@ class Stalls:
         self._healthy: dict[str, _Series] = {}
         self._without_space: dict[str, int] = {}
 
-    def have_moved(self) -> bool:
-        """Whether every job that is due and healthy has been seen to make progress."""
-        return all(len(series.measures) > 1 for series in self._healthy.values())
+    def have_moved(self, since_s: float) -> bool:
+        """Whether every job that has been due and healthy since then has made progress."""
+        return all(series.moved_at > since_s for series in self._healthy.values())
 
     def take(self, samples: Iterable[Sample], now: float) -> str:
         """Take the samples of all jobs that are due. Returns what is wrong, or an empty string."""

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 # At pace 1.
 _SAMPLE_S = 0.5
+# With a low speed limit for copies, a move may rest for minutes. Waiting for that would cost too much.
+_AWAITED_BOUND_S_MAX = 75.0
 
 
 class ProgressWatcher:
@@ -42,8 +44,10 @@ class ProgressWatcher:
     def wait_for_progress(self) -> None:
         """Run the world until each job that is due and healthy has moved, so that no restart can hide a stall."""
         world = self._cluster.world
-        world.run_until(world.now + self._interval_s)
-        while self._is_disturbed or not all(stalls.have_moved() for row, stalls in self._rows if row.is_awaited):
+        awaited = [stalls for row, stalls in self._rows if row.is_awaited and row.bound_s <= _AWAITED_BOUND_S_MAX]
+        world.run_until(world.now + (2 if self._is_disturbed else 1) * self._interval_s)
+        since_s = world.now
+        while not all(stalls.have_moved(since_s) for stalls in awaited):
             world.run_until(world.now + self._interval_s)
 
     def _sample(self) -> None:

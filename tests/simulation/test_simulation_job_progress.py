@@ -93,4 +93,4 @@ def test_one_moving_job_does_not_hide_another() -> None:
     stalls = Stalls("move", bound_s=3.0)
     problems = [stalls.take([healthy(now), Sample("partition 2", 0, is_healthy=True)], now) for now in range(5)]
     assert problems[-1].startswith("the move of partition 2 has made no progress")
-    assert not stalls.have_moved()
+    assert not stalls.have_moved(since_s=1.0)
