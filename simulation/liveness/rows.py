@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import orjson
 
-from dynamo.streams.names import sequence_number
+from dynamo.streams.names import sequence_number, stream_arn, stream_label
 from node.background.expiry import expiring_tables, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S
 from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
@@ -216,12 +216,16 @@ def _region_outboxes(view: View) -> Samples:
                 yield Sample(subject, records.oldest, view.cluster.progress.are_regions_healthy())
 
 
+def _arn(stream: pb.Stream) -> str:
+    return stream_arn(stream.region, stream.table_name, stream_label(stream.created_at_ms))
+
+
 def _triggers(view: View) -> Samples:
-    """No run has more than one stream for consumers while it has a trigger."""
     for job in (job for job in view.jobs if job.kind in _CONSUMERS):
         checkpoints = job.progress.get("checkpoints", {})
         reached = max((int(at) for at in checkpoints.values() if at != ENDED), default=0)
-        if any(not stream.consumer and sequence_number(one.newest) > reached for *_, stream, one in _records(view)):
+        newest = (one.newest for *_, stream, one in _records(view) if _arn(stream) == job.spec["EventSourceArn"])
+        if sequence_number(max(newest, default=0)) > reached:
             yield Sample(f"{job.kind} {job.id}", tuple(checkpoints.items()), view.can_run_workers)
 
 

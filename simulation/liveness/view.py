@@ -78,8 +78,8 @@ class View:
         return self._can_cooperate({*nodes, *(self.leaders[one].node_id for one in groups)})
 
     def have_space(self, nodes: Iterable[str]) -> bool:
-        machines = self.cluster.machines
-        return all(machines[one].free_bytes == machines[one].disk_bytes for one in nodes if one in machines)
+        processes = (self.running[one] for one in nodes if one in self.running)
+        return all(one.host.space.gauge.free_bytes() >= one.machine.disk_bytes for one in processes)
 
     def lacks_space(self, process: Process) -> bool:
         """Whether a process has been running since the previous sample, with less space than any job needs."""
