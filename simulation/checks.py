@@ -23,6 +23,8 @@ from replication.membership import Membership
 from replication.messages import Kind, Message, PeerMessage
 from replication.ports import Family
 from replication.raft import RaftReplica
+from replication.reviving import TERMS_SKIPPED
+from replication.syncobj import FOLLOWER
 from simulation.clock import DriftingClock
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.replay import LogReplay
@@ -199,6 +201,10 @@ class Checks:
     def _check_applied(self, group: RaftReplica, index: int, payload: bytes) -> None:
         """State Machine Safety: no two replicas apply different entries at one index."""
         node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
+        # After a recovery, a cut follower applies its old log, committed or not, to make a last-resort copy of a child
+        # (decision 0042). It discards its own state in the same turn, and a copy that has the split is preferred.
+        if group.journal.is_cut and group.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
+            return
         agreed = self._applied.get((group_id, index))
         # A recovery may apply a stale entry in the place of one that its voters have forgotten.
         if agreed is None or (self.may_have_lost and agreed[0] != checksum[0]):
