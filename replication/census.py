@@ -32,10 +32,12 @@ class VoterReport:
     memory: LogCondition
 
 
-def successor(said: dict[str, VoterReport], voters: Collection[str], voters_since: int = 0) -> str | None:
+def successor(
+    said: dict[str, VoterReport], voters: Collection[str], voters_since: tuple[int, int] = (0, 0)
+) -> str | None:
     """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without.
 
-    `voters_since` is the index of the entry that lists `voters`.
+    `voters_since` is the term and the index of the entry that lists `voters`.
     """
     if not voters or not said.keys() >= set(voters):
         return None
@@ -43,7 +45,7 @@ def successor(said: dict[str, VoterReport], voters: Collection[str], voters_sinc
     with_log = [voter for voter in voters if said[voter].memory is not LogCondition.LOST]
     whole = [voter for voter in with_log if said[voter].memory is LogCondition.WHOLE]
     # Intact voters that all lack that entry count by the previous membership, in which they may be no majority.
-    can_elect = len(whole) >= majority and any(said[voter].position[1] >= voters_since for voter in whole)
+    can_elect = len(whole) >= majority and any(said[voter].position >= voters_since for voter in whole)
     if can_elect or len(with_log) < majority:
         return None
     # A voter that lost its disk may have copied the most recent log since. It would reject every other candidate.

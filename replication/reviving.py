@@ -24,6 +24,9 @@ from runtime.logs import get_logger
 # Responses to a census count from this pre-vote on. By then, an ordinary election has succeeded if it can, and the
 # requests of all running candidates have been seen.
 PRE_VOTES_BEFORE_CENSUS: Final = 8
+# An intact majority may be unable to elect a leader. That is believed only after every voter has responded to this many
+# censuses in a row, because a needless recovery would report that writes may be missing.
+_FRUITLESS_CENSUSES: Final = 3
 # Routers, and the positions of indexes in other partitions, remember terms and log indexes that this group forgot. More
 # than a group can have used between two moments at which its files reached the disk.
 TERMS_SKIPPED: Final = 1 << 10
@@ -40,6 +43,7 @@ class RevivingReplica(ElectingReplica):
         # Whether some replica of the group forgot the end of its log.
         self._knows_of_cut = parts.journal.is_cut
         self._said: dict[str, VoterReport] = {}
+        self._complete_censuses = 0
         self._asks_all = False
         # Voter -> the life in which it voted (0: it is whole) for this candidate, which asked all; then those that are
         # not whole yet.
@@ -52,6 +56,7 @@ class RevivingReplica(ElectingReplica):
 
     # ------------------------------------------------------------------ the census
     def _start_pre_vote(self, now: float) -> None:
+        self._complete_censuses = self._complete_censuses + 1 if self._is_census_complete() else 0
         self._recall_members()
         super()._start_pre_vote(now)
         known = self.known_membership
@@ -69,17 +74,29 @@ class RevivingReplica(ElectingReplica):
     def _recall_members(self) -> None:
         """If this log ends before a move, a recovery asks the voters from after it. Only they may have the newest data.
 
-        An intact replica does so too, because the cut logs may end even earlier. It cannot win an ordinary election in
-        that way: a majority of those voters had the entry that it lacks.
+        An intact replica does so too, because the cut logs may end even earlier. It never counts those voters in an
+        ordinary election: the catalog may remember a move that the group has forgotten.
         """
         journal, known = self.journal, self.known_membership
         is_behind = self._knows_of_cut and FIRST_POSITION[0] < journal.last_index < known.index
         if is_behind and self.self_id in known.voters and self.membership != known:
             self._switch_members(known)
+            # Votes that are still on their way must not count among these voters.
+            self.candidacy = self._random.getrandbits(63)
 
     def _census_nodes(self) -> list[ReplicaNode]:
         """The other voters. Two voters also ask their learner: one of them is enough to have promoted it."""
         return list(self._nodes.values()) if len(self._voters) == 1 else self._voters
+
+    def _is_census_complete(self) -> bool:
+        return bool(self._said) and all(other.id in self._said for other in self._census_nodes())
+
+    def _voters_since(self) -> tuple[int, int]:
+        """The position of the entry with the present voters, once it may be that no intact voter knows of it."""
+        journal, index = self.journal, self.membership.index
+        if self._complete_censuses >= _FRUITLESS_CENSUSES and journal.first_index < index <= journal.last_index:
+            return journal.term_at(index), index
+        return 0, 0
 
     def _note_candidate(self, message: Message) -> None:
         """Wait for the voter that sent `message`, if its log is the most recent one."""
@@ -128,15 +145,20 @@ class RevivingReplica(ElectingReplica):
         self._said[node.id] = VoterReport(
             message.term, (message.log_term, message.index), LogCondition(message.sequence)
         )
-        is_complete = all(other.id in self._said for other in self._census_nodes())
-        membership = self.membership
-        is_successor = is_complete and successor(self._said, membership.voters, membership.index) == self.self_id
+        if not self._is_census_complete():
+            return
+        is_successor = successor(self._said, self.membership.voters, self._voters_since()) == self.self_id
         if is_successor and self.journal.has_all_it_had and not self._is_outdone(self.journal.newest_position):
             self.adopt_term(max(standing.term for standing in self._said.values()) + TERMS_SKIPPED)
             self._campaign(forced=False, asks_all=True)
 
     # ------------------------------------------------------------------ the election
     def _campaign(self, *, forced: bool, asks_all: bool = False) -> None:
+        if not asks_all:
+            # Only a recovery may count the catalog's voters.
+            self.adopt_membership()
+            if not self.is_voter:
+                return
         self._asks_all = asks_all
         self._said = {}
         self._elected_by = {}
@@ -183,7 +205,8 @@ class RevivingReplica(ElectingReplica):
         # Any of it may have been committed.
         self.commit_index = last_index
         self.apply_committed()
-        index = last_index + INDEXES_SKIPPED
+        # The catalog's index is higher by far if an earlier recovery has been forgotten.
+        index = max(last_index, self.known_membership.index) + INDEXES_SKIPPED
         # Nothing at all may be left; 0 says that nothing is missing.
         since_ms = max(1, self.machine.revive())
         # With the new index, this membership supersedes any forgotten one that the catalog still has.

@@ -193,6 +193,6 @@ class Rules:
 
     candidacy: Callable[[str, Replica, Membership, bool], Candidacy] = candidacy
     votes_for: Callable[[str, Replica, Log, Kind], bool] = votes_for
-    successor: Callable[[dict[str, VoterReport], tuple[str, ...], int], str | None] = successor
+    successor: Callable[[dict[str, VoterReport], tuple[str, ...], tuple[int, int]], str | None] = successor
     child_after_split: Callable[[str, Replica, Replica, Log, Log | None], Replica] = child_after_split
     has_lease: Callable[[str, Membership, list[str]], bool] = has_lease

@@ -116,7 +116,8 @@ class GroupSteps:
                 return
             reports[asked] = report
         others = [voter for voter in candidacy.membership.voters if voter != node]
-        if self.rules.successor(reports, candidacy.membership.voters, candidacy.membership.index) != node:
+        since = next((one.position for one in log.prefixes()[:-1] if one.index == candidacy.membership.index), (0, 0))
+        if self.rules.successor(reports, candidacy.membership.voters, since) != node:
             return
         voters = self._voters_for(log, others, Kind.VOTE_OF_ALL_REQUEST)
         if len(voters) < len(others):

@@ -19,6 +19,7 @@ from node.identity import claim
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.splitting.duties import start_splits
 from node.storage.memory import MemoryStore
+from replication.membership import first_membership
 from replication.reviving import INDEXES_SKIPPED
 from topology.catalog import CatalogState
 from wire import catalog_pb2, data_pb2, log_pb2
@@ -150,13 +151,9 @@ def test_a_replica_that_is_being_rebuilt_supplies_the_log_if_it_has_the_most_rec
 def test_a_group_recovers_if_only_a_cut_log_has_the_removal_of_its_fourth_voter(cluster):
     """n2 and n4 are a majority of the three voters in n1's log, but not of the four in their own."""
     cluster.move(*MOVED)
-    leader = cluster.host("n1").group(GROUP)
-    cluster.until(lambda: leader.membership.voters == MOVED, "n1 has proposed the removal of n3")
-    cluster.isolate("n1")
-    cluster.until(lambda: leader.journal.durable_index >= leader.membership.index, "n1 has stored that")
+    propose_and_isolate(cluster, lambda membership: membership.voters == MOVED)
     assert len(cluster.host("n2").group(GROUP).membership.voters) == 4
-    disks = {node_id: marked(node_id, cluster.machines[node_id].store.crash()) for node_id in ("n1", "n3")}
-    restart_with(cluster, {node_id: marked(node_id, store, cut_nonce=77) for node_id, store in disks.items()})
+    restart_with(cluster, cut_now(cluster, "n1", "n3"))
     cluster.heal("n1")
     assert cluster.read(LOW) == "low"
 
@@ -187,6 +184,93 @@ def test_a_group_continues_if_a_new_leader_loses_its_disk_after_it_has_reached_o
     cluster.heal("n1")
     cluster.heal(follower)
     assert cluster.read(LOW) == "low"
+
+
+def cut_now(cluster, *node_ids):
+    """Marked as cut, although they lack nothing."""
+    copies = {node_id: marked(node_id, cluster.machines[node_id].store.crash()) for node_id in node_ids}
+    return {node_id: marked(node_id, store, cut_nonce=77) for node_id, store in copies.items()}
+
+
+def propose_and_isolate(cluster, is_proposed):
+    """Leave the leader n1 as the only node with a membership entry."""
+    leader = cluster.host("n1").group(GROUP)
+    cluster.until(lambda: is_proposed(leader.membership), "n1 has proposed the change")
+    cluster.isolate("n1")
+    cluster.until(lambda: leader.journal.durable_index >= leader.membership.index, "n1 has stored the change")
+
+
+@pytest.mark.parametrize("seed", (2, 3))
+def test_one_damaged_log_with_an_uncommitted_membership_causes_no_recovery(seed):
+    cluster = MovingCluster(seed)
+    cluster.hand_to("n1")
+    assert cluster.write(LOW, "low")
+    cluster.move(*MOVED)
+    propose_and_isolate(cluster, lambda membership: membership.learners)
+    cluster.crash("n2", power_loss=False)
+    restart_with(cluster, cut_now(cluster, "n1"))
+    cluster.heal("n1")
+    cluster.run(8.0)
+    cluster.start("n2")
+    assert cluster.read(LOW) == "low"
+    assert not cluster.leader().group(GROUP).journal.missing_since_ms
+
+
+def test_the_long_stale_log_of_an_intact_voter_does_not_prevent_a_recovery(cluster):
+    cluster.hand_to("n2")
+    cluster.move(*MOVED)
+    cluster.until(lambda: len(cluster.host("n2").group(GROUP).membership.voters) == 4, "n4 is promoted")
+    for machine in cluster.machines.values():
+        machine.daemon.drive = lambda: None
+    cluster.run(0.3)
+    cluster.isolate("n2")
+    asker = Asker(cluster.host("n2"))
+    for _ in range(8):
+        asker.ask(data_pb2.PUT, HIGH, "never committed")
+        cluster.step()
+    cluster.until(lambda: cluster.leader() not in (None, cluster.host("n2")), "another voter leads")
+    cluster.hand_to("n1")
+    del cluster.machines["n1"].daemon.drive
+    propose_and_isolate(cluster, lambda membership: membership.voters == MOVED)
+    restart_with(cluster, cut_now(cluster, "n1", "n3"))
+    cluster.heal("n1")
+    cluster.heal("n2")
+    assert cluster.read(LOW) == "low"
+
+
+def test_a_recovery_supersedes_a_move_that_followed_a_forgotten_recovery(cluster):
+    first, second = cut_disks(cluster, *FIRST_NODES), cut_disks(cluster, *FIRST_NODES, "n4")
+    restart_with(cluster, first)
+    assert cluster.read(LOW) == "low"
+    move(cluster)
+    forgotten = cluster.record().generation
+    restart_with(cluster, second)
+    assert cluster.read(LOW) == "low"
+    assert cluster.leader().group(GROUP).membership.index > forgotten > INDEXES_SKIPPED
+
+
+def test_the_voters_of_a_forgotten_move_do_not_count_in_an_ordinary_election(cluster):
+    """n2 and the removed n4 are a majority of the catalog's voters, and both lack a committed write."""
+    move(cluster)
+    cluster.hand_to("n1")
+    cluster.move(*FIRST_NODES)
+    cluster.until(lambda: cluster.host("n2").group(GROUP).membership.voters == FIRST_NODES, "n4 is removed")
+    cluster._report = lambda host: None  # the catalog does not hear of it
+    cluster.isolate("n2")
+    cluster.isolate("n4")
+    assert cluster.write(LOW, "acknowledged")
+    cluster.isolate("n1")
+    cluster.isolate("n3")
+    group = cluster.host("n2").group(GROUP)
+    group.known_membership, group._knows_of_cut = first_membership(MOVED).at(INDEXES_SKIPPED), True
+    cluster.cut -= {"n2", "n4"}
+    # n2 campaigns only while it believes that it reaches a member.
+    for node_id, peer in (("n2", "n4"), ("n4", "n2"), ("n2", "n3")):
+        cluster.host(node_id).peer_connected(peer)
+    term = group.term
+    cluster.run(4.0)
+    assert group.term > term
+    assert not group.is_leader
 
 
 def test_two_lost_disks_still_stop_a_moved_partition(cluster):
