@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import random
+from collections.abc import Iterator
 
 from replication.census import LogCondition
 from simulation.cluster import Cluster
@@ -32,19 +33,26 @@ def choose_outcasts(cluster: Cluster, draw: random.Random) -> list[Machine] | No
     zones = list(dict.fromkeys(machine.az for machine in machines))
     by_zone = [[machine for machine in machines if machine.az == az] for az in draw.sample(zones, len(zones))]
     for outcasts in (*by_zone, *([machine] for machine in draw.sample(machines, len(machines))), []):
-        if _has_majorities(disks, disks.keys() - {machine.node_id for machine in outcasts}):
+        healed = disks.keys() - {machine.node_id for machine in outcasts}
+        if all(_has_majority(disks, healed, group_id, voters) for group_id, voters in _voters(cluster, disks)):
             return outcasts
     return None
 
 
-def _has_majorities(disks: Disks, healed: set[str]) -> bool:
-    """Also if a learner is promoted, because its leader has heard from it a moment ago."""
-    return all(
-        2 * sum(one in healed and disks[one].condition(group_id) is LogCondition.WHOLE for one in voters) > len(voters)
-        for group_id in groups_on(disks)
-        for membership in memberships_on(disks, group_id)
-        for voters in (membership.voters, membership.members)
-    )
+def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ...]]]:
+    """Every set of voters that a group may count by, even if no disk remembers the group."""
+    for group_id, commit in cluster.checks.majorities.newest.items():
+        yield group_id, commit.voters
+    for group_id in groups_on(disks):
+        for membership in memberships_on(disks, group_id):
+            yield group_id, membership.voters
+            # A learner may yet be promoted, because its leader has heard from it a moment ago.
+            yield group_id, membership.members
+
+
+def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: tuple[str, ...]) -> bool:
+    intact = [one for one in voters if one in healed and disks[one].condition(group_id) is LogCondition.WHOLE]
+    return 2 * len(intact) > len(voters)
 
 
 def cast_out(cluster: Cluster, machine: Machine, draw: random.Random) -> None:
