@@ -133,6 +133,8 @@ class Checks:
             self._vote(group_id, message.term, source, source)
         elif message.kind is Kind.SNAPSHOT_CHUNK and message.flag:
             self.snapshots += 1
+        elif message.kind is Kind.READ_ROUNDS_CONFIRMED and message.sent_at:
+            self.leases.promised(source, target, message.sent_at)
         # A message that has waited for a sync may outlive its replica.
         if isinstance(message, Message) and message.kind in _RARE_MESSAGES and group_id in process.host.replicas:
             self.event(process, message.kind.name.lower(), {"partition": group_id, "target": target})

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from node.host import NodeHost
 from replication.raft import RaftReplica
+from replication.read_barrier import SHORT_LEASE_S, lease_end
 from simulation.clock import DriftingClock
 from simulation.world import World
 
@@ -37,6 +38,16 @@ class Leases:
                 if self._is_valid(lease):
                     self._leases[group_id] = lease
                     self._check(lease)
+
+    def promised(self, follower: str, leader: str, asked_at: float) -> None:
+        """A short lease must not outlast the promise that it rests on, in true time. Raises Violation."""
+        clock = self._clocks[follower]
+        promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
+        lease_s = self._clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))
+        if lease_s > promise_s:
+            raise self._world.violation(
+                f"the lease of {leader} lasts {lease_s:.4f} s, but the promise of {follower} only {promise_s:.4f} s"
+            )
 
     def holds_lease(self, group: RaftReplica) -> bool:
         lease = self._leases.get(group.group_id)
@@ -73,5 +84,7 @@ class Leases:
         # A quiescent node tells its groups of heartbeats only when something else arrives.
         if host.quiescence.is_on:
             return math.inf
-        loyal_until = group._leader_contact + host.settings.replication.election_timeout_min_s
+        settings = host.settings.replication
+        # Without long leases, a follower's loyalty ends as soon as its leader's stream breaks.
+        loyal_until = group._leader_contact + settings.election_timeout_min_s if settings.read_lease else -math.inf
         return self._true_time(voter, max(loyal_until, group._promised_until))

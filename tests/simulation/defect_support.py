@@ -101,6 +101,7 @@ def must_be_caught(patch: Patch, case: Defect) -> None:
     with patch.context() as broken:
         case.defect(broken)
         seed, violation = _first_caught(case)
+    print(f"first_seed={seed}")
     assert re.search(case.found_as, violation), f"seed {seed} finds something else: {violation}"
     shape = repr((seed, replace(case, defect=nothing, found_as="", first_seed=1)))
     if shape in _good_runs:

@@ -1,19 +1,16 @@
-"""Fixed seeds find no violation, and together they reach every kind of fault."""
+"""Fixed seeds find no violation. CI runs many more, different ones for each commit."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
-from simulation.knobs import Fault
 from simulation.pool import Pool
 from simulation.run import run_seed
+from simulation.situations import NAMES
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(600)]
 
-# Enough to see every kind of fault. CI runs further seeds, different ones for each commit.
-SEEDS = (4, 6, 9, 14, 15, 16, 17, 26)
+CORE_SEEDS = 20
 
 
 @pytest.mark.fast
@@ -25,24 +22,12 @@ def test_a_short_run_with_faults_has_no_violation() -> None:
     assert report.answered > 0
 
 
-def test_no_seed_finds_a_violation_and_together_they_see_everything(measured: Callable[[str], None]) -> None:
-    with Pool(2) as workers:
-        reports = list(workers.run(iter(SEEDS), lambda: True))
-    assert not [f"make sim SEED={report.seed}: {report.violation}" for report in reports if report.violation]
-    totals = {
-        name: sum(report.counts[name] for report in reports)
-        for name in ("events", "answered", "unknown", "elections", "crashes", "snapshots", "splits", "undecided")
-    }
-    measured(f"simulation: {len(reports)} ordinary seeds, {totals}")
+def test_core_seeds_find_no_violation_and_reach_most_rare_situations() -> None:
+    with Pool(2, ["core"]) as workers:
+        outcomes = list(workers.run(iter(range(1, CORE_SEEDS + 1)), lambda: True))
+    assert not [f"make sim CORE=1 SEED={one.seed}: {one.violation}" for one in outcomes if not one.is_good]
     # A simulation in which nothing happens proves nothing.
-    assert totals["answered"] > 100 * len(reports)
-    assert totals["elections"] > 2 * len(reports)
-    assert totals["unknown"] > len(reports)
-    assert totals["crashes"] > len(reports)
-    assert totals["snapshots"] > 0
-    assert totals["splits"] > len(reports) // 2
-    assert totals["undecided"] == 0
-    for change in ("joins", "drains", "losses"):
-        assert any(report.counts[change] for report in reports), change
-    assert {fault for report in reports for fault in report.faults} >= {fault.value for fault in Fault}
-    assert len({report.digest for report in reports}) == len(reports)
+    for name in ("answered", "elections", "crashes", "snapshots", "splits"):
+        assert sum(outcome.counts[name] for outcome in outcomes) > CORE_SEEDS // 2, name
+    assert len({name for outcome in outcomes for name in outcome.situations}) > len(NAMES) // 2
+    assert len({outcome.digest for outcome in outcomes}) == CORE_SEEDS

@@ -14,7 +14,6 @@ from node.leader.pending import PendingValues
 from node.leader.proposals import Proposals
 from node.machine.indexes import IndexRecords
 from node.machine.state import PartitionState
-from replication import rebuild
 from replication.raft import RaftReplica
 from replication.rebuild import RebuildRequests
 from simulation.knobs import Fault, IndexLimits, Load
@@ -49,16 +48,6 @@ def forget_to_tell(patch: Patch) -> None:
     patch.setattr(RaftReplica, "leadership_lost", lambda self: self.on_leadership_lost())
     # It would notice.
     patch.setattr(Leadership, "close", lambda self: None)
-
-
-def truncate_unapplied_log(patch: Patch) -> None:
-    """The log is cut behind its end instead of behind what is applied."""
-
-    def truncate(self: Any) -> None:
-        if len(self.journal) > 4:
-            self.journal.deleteEntriesTo(len(self.journal) - 2)
-
-    patch.setattr(RaftReplica, "truncate_log", truncate)
 
 
 def feed_out_of_order(patch: Patch) -> None:
@@ -108,11 +97,6 @@ def backfilled_while_rows_wait(patch: Patch) -> None:
     patch.setattr(IndexRecords, "is_backfilled", is_backfilled)
 
 
-def start_empty_without_the_mark(patch: Patch) -> None:
-    """A replica that lost its disk takes part as if it had never been there before."""
-    patch.setattr(rebuild, "mark_rebuilding", lambda store, groups, nonce: None)
-
-
 def grant_without_confirming_all_others(patch: Patch) -> None:
     """Whoever believes to lead ends a rebuild at once."""
     patch.setattr(RebuildRequests, "missing", lambda self, peer, members: [])
@@ -129,7 +113,6 @@ DEFECTS = [
         faults=_LEADERS,
         found_as="in flight when there are none|waits for|not linearizable|has not answered",
     ),
-    Defect(defect=truncate_unapplied_log, found_as="first .* applied"),
     Defect(defect=feed_out_of_order, loads=_INDEXES, found_as="differs from the items"),
     Defect(
         defect=backfill_without_the_overlay,
@@ -140,11 +123,6 @@ DEFECTS = [
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(defect=backfilled_while_rows_wait, loads=_INDEXES, found_as="is filled and differs from the items"),
-    Defect(
-        defect=start_empty_without_the_mark,
-        faults=(Fault.LOST_DISK, Fault.TRANSFER),
-        found_as="voted for|without committed entry|was committed|not linearizable",
-    ),
     Defect(
         defect=grant_without_confirming_all_others,
         faults=(Fault.LOST_DISK, Fault.TRANSFER),

@@ -140,7 +140,7 @@ DEFECTS = [
         defect=confirm_catalogs_unread,
         loads=(Load.TABLES,),
         found_as="ACTIVE and was answered|is not there|serves catalog",
-        first_seed=2,
+        first_seed=3,
     ),
 ]
 

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from node import identity
 from node.background import replicas
 from node.machine.state import PartitionState
 from replication import raft
@@ -14,6 +15,7 @@ from replication.journal import GroupJournal
 from replication.members import MemberReplica
 from replication.raft import RaftReplica
 from simulation.run import run_seed
+from topology.ring import PARTITIONS_MAX
 
 pytestmark = pytest.mark.simulation
 
@@ -49,6 +51,22 @@ def keep_deferred_rows_after_a_recovery(patch):
         self._release = release
 
     patch.setattr(GroupJournal, "reset", reset)
+
+
+def apply_entries_before_their_commit(patch):
+    original = RaftReplica.apply_committed
+
+    def apply_committed(self):
+        committed, self.commit_index = self.commit_index, self.journal.last_index
+        original(self)
+        self.commit_index = committed
+
+    patch.setattr(RaftReplica, "apply_committed", apply_committed)
+
+
+def start_an_empty_disk_without_marks(patch):
+    mark = identity.mark_rebuilding
+    patch.setattr(identity, "mark_rebuilding", lambda store, groups, nonce: mark(store, [PARTITIONS_MAX], nonce))
 
 
 def vote_twice(patch):
@@ -99,6 +117,8 @@ DEFECTS = {
     trust_leases_too_long: "may vote before that",
     forget_applied_index: "another state than elsewhere",
     keep_deferred_rows_after_a_recovery: "a restart would change the rows",
+    apply_entries_before_their_commit: "first .* applied .* commit",
+    start_an_empty_disk_without_marks: "voted for|without committed entry|without a rebuild",
     vote_twice: "voted for",
     change_two_members_at_once: "was committed right after",
     install_snapshots_without_members: "counts by",

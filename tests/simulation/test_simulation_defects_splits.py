@@ -278,7 +278,7 @@ def test_the_simulation_finds_a_defect_of_splits(monkeypatch: pytest.MonkeyPatch
 
 def test_half_of_the_seeds_split_unless_that_is_forced_or_forbidden() -> None:
     drawn = draw_knobs(random.Random(1))
-    assert 170 < sum(bool(with_splits(drawn, seed).splits) for seed in range(400)) < 230
+    assert 170 < sum(bool(with_splits(drawn, seed).children) for seed in range(400)) < 230
     assert all(with_splits(drawn, seed, True).splits for seed in range(20))
     assert all(with_splits(drawn, seed, False) == drawn for seed in range(20))
 
