@@ -146,6 +146,16 @@ def test_who_granted_a_pre_vote_lets_the_other_try_first(lone: Lone) -> None:
     assert len(lone.take_sent(Kind.PRE_VOTE_REQUEST)) == 2, "but not longer than that"
 
 
+def test_a_pre_vote_that_arrives_after_a_vote_for_another_candidate_starts_no_election(lone: Lone) -> None:
+    lone.append(3, 1, 0, [3])
+    lone.tick(SETTINGS.election_timeout_max_s * 1.01)
+    assert lone.take_sent(Kind.PRE_VOTE_REQUEST)
+    lone.receive(Kind.VOTE_REQUEST, 4, "n3", index=2, log_term=3)
+    lone.receive(Kind.PRE_VOTE_GRANTED, 4)
+    assert lone.replica.term == 4
+    assert not lone.take_sent(Kind.VOTE_REQUEST)
+
+
 @pytest.mark.parametrize("seed", range(1, examples(6) + 1))
 def test_a_leader_is_found_where_votes_take_longer_than_an_election_time_out(seed: int) -> None:
     cluster = QuietCluster(seed=seed)
