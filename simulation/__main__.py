@@ -17,7 +17,7 @@ from local.processes import usable_cores
 from runtime import compiled, logs
 from runtime.clock import SystemClock
 from runtime.plurals import counted
-from simulation.kinds import ALL, CORE, MIXED, ORDINARY, ROTATION, SHARES_OF_ALL, SPECIAL, kind_of
+from simulation.kinds import ALL, CORE, MIXED, ORDINARY, ROTATION, SHARES_OF_ALL, SHARES_OF_SOAK, SPECIAL, kind_of
 from simulation.outcome import Totals, describe, outcome_of
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines, Shown
@@ -67,7 +67,7 @@ def run_many(options: argparse.Namespace) -> int:
     if options.only != ALL:
         return _run_batch(options, options.only, options.seconds, situations)
     statuses = []
-    for only, share in SHARES_OF_ALL.items():
+    for only, share in (SHARES_OF_SOAK if options.soak else SHARES_OF_ALL).items():
         write(f"--- {only} runs")
         statuses.append(_run_batch(options, only, options.seconds and share * options.seconds, situations))
     write(f"--- seeds in which a rare situation occurred\n{describe_counts(situations)}")

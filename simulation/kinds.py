@@ -11,8 +11,9 @@ MIXED = "mixed"
 # Core runs cost a tenth of the others, so they get a share of the time instead of a place in the rotation.
 CORE = "core"
 ALL = "all"
-# What a batch of all kinds consists of, with each part's share of the time.
-SHARES_OF_ALL = {CORE: 0.6, MIXED: 0.4}
+# What a batch of all kinds consists of, with each part's share of the time. Some rare situations need mixed runs.
+SHARES_OF_ALL = {CORE: 0.7, MIXED: 0.3}
+SHARES_OF_SOAK = {CORE: 0.5, MIXED: 0.5}
 # The other kinds by name, which is also that of their command-line option.
 SPECIAL = {
     "transactions": "simulate only transactions, in shorter runs",

@@ -27,8 +27,9 @@ class ProgressWatcher:
     def __init__(self, cluster: Cluster) -> None:
         self.workers: Workers | None = None
         self.are_regions_healthy: Callable[[], bool] = lambda: False
-        # The latest sample.
-        self.view: View | None = None
+        # As of the latest sample, for the other regions. A view is valid only at its own moment.
+        self.can_run_workers = False
+        self._view: View | None = None
         self._cluster = cluster
         self._interval_s = _SAMPLE_S * cluster.knobs.pace
         self._rows = [(row, Stalls(row.job, row.bound_s)) for row in rows(cluster.knobs, cluster.settings)]
@@ -52,7 +53,8 @@ class ProgressWatcher:
 
     def _sample(self) -> None:
         cluster = self._cluster
-        view = self.view = View(cluster, self.view)
+        view = self._view = View(cluster, self._view)
+        self.can_run_workers = view.can_run_workers
         for row, stalls in self._rows:
             samples = (one._replace(is_healthy=False) if self._is_disturbed else one for one in row.due(view))
             if problem := stalls.take(samples, view.now):

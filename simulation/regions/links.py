@@ -115,9 +115,8 @@ class Links:
         receiver.later(delay_s + max(0.0, self._until_s["region_cut", source, target] - self._world.now), arrive)
 
     def _are_regions_healthy(self) -> bool:
-        views = [region.cluster.progress.view for region in self._regions.values()]
         is_faulty = self.severed or self.cut or self.narrow or self._world.now < max(self._until_s.values(), default=0)
-        return not is_faulty and all(view is not None and view.can_run_workers for view in views)
+        return not is_faulty and all(region.cluster.progress.can_run_workers for region in self._regions.values())
 
     def _has(self, fault: str, source: str, target: str) -> bool:
         return self._world.now < self._until_s[fault, source, target]
