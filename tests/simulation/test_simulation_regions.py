@@ -38,10 +38,10 @@ def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
 
 def test_a_region_that_is_given_up_on_old_verdicts_is_found_to_lose_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The defect: it is enough that each replica has missed the removed one at some time."""
-    control = run_seed(6, only="regions", splits=False)
+    control = run_seed(10, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
-    assert "superseded by" in run_seed(6, only="regions", splits=False).violation
+    assert "superseded by" in run_seed(10, only="regions", splits=False).violation
 
 
 def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
