@@ -97,6 +97,15 @@ def settled(
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)
 
 
+def forgotten(
+    known: Membership, partition: catalog_pb2.Partition, catalog: catalog_pb2.Catalog
+) -> data_pb2.SettledReplicas | None:
+    """The members that an earlier catalog recorded, if this one has lost that in a recovery (docs/decisions/0012)."""
+    if known.index <= partition.generation or not set(known.voters) <= {node.id for node in catalog.nodes}:
+        return None
+    return data_pb2.SettledReplicas(partition=partition.id, replicas=known.voters, generation=known.index)
+
+
 def replica_commands(
     catalog: catalog_pb2.Catalog, said: dict[int, data_pb2.SettledReplicas]
 ) -> list[catalog_pb2.CatalogCommand]:

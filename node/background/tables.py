@@ -31,7 +31,7 @@ from node.background.lifecycle import (
     unsettled_tables,
     without_tables,
 )
-from node.background.moves import movable, replica_commands, settled
+from node.background.moves import forgotten, movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
 from node.background.streams import StreamUpkeep
 from node.background.upgrades import UpgradeWatch, processes_behind
@@ -249,12 +249,20 @@ class TableDaemon:
         if (disk := self._disk_report()).node_id:
             report.disk.CopyFrom(disk)
         for partition in movable(host.catalog):
-            group = host.replicas.groups.get(partition.id)
-            if group is not None and group.is_ready_leader and partition.id not in silent:
-                replicas = settled(group.membership, partition, is_committed=group.is_membership_committed)
-                if replicas is not None:
-                    report.settled.append(replicas)
+            if partition.id not in silent and (replicas := self._replicas_to_report(partition)) is not None:
+                report.settled.append(replicas)
         return report
+
+    def _replicas_to_report(self, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
+        group, catalog = self._host.replicas.groups.get(partition.id), self._host.catalog
+        if group is None or catalog is None:
+            return None
+        if group.is_ready_leader:
+            return settled(group.membership, partition, is_committed=group.is_membership_committed)
+        # The other voters may be waiting for a node that has left. They can learn that only from the catalog.
+        if group.leader_id is None and (group.rebuild is not None or group.membership is group.known_membership):
+            return forgotten(group.known_membership, partition, catalog)
+        return None
 
     def _disk_report(self) -> data_pb2.DiskReport:
         host = self._host

@@ -15,6 +15,7 @@ from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 
 from dynamo.keys import KeyAttribute, KeySchema
 from replication.group import ReplicationSettings
+from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
@@ -250,6 +251,28 @@ def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_c
     operator.finish(cluster.world)
     assert (operator.losses, operator.drains) == (0, 1)
     assert list(cluster.newest_catalog().former_nodes) == [gone[0].id]
+
+
+def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_of_a_move(start_cluster):
+    """The most recent logs still count n4, which has left. The catalog has forgotten that too."""
+    cluster = start_cluster(machines=4, partitions=2)
+    machines, began_s = cluster.machines, cluster.world.now
+    partition = next(one.id for one in cluster.newest_catalog().partitions if "n4" in one.replicas)
+    Faults(cluster).operator.move(partition)
+    cluster.run_until(lambda: len(machines["n2"].process.host.group(partition).membership.voters) == 4)
+    cluster.run_for(0.02)
+    stores = {node_id: machines[node_id].cut_store(cluster.world.now) for node_id in ("n1", "n2")}
+    stores["n3"] = machines["n3"].cut_store(began_s)
+    cluster.settle()
+    known = machines["n3"].process.host.group(partition).known_membership
+    assert known.voters == ("n1", "n2", "n3")
+    put_known_membership(stores["n3"], partition, known)
+    stores["n3"].write_batch()
+    cluster.checks.forget_since(began_s)
+    machines["n4"].crash(power_loss=False)
+    for node_id, store in stores.items():
+        machines[node_id].continue_with(store, 0.1, is_replaced=False)
+    cluster.poll_until(lambda: partition in cluster.leaders())
 
 
 def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:
