@@ -266,6 +266,7 @@ class Row(NamedTuple):
 
 
 def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
+    """The bounds follow from the timers of this cluster."""
     replication = knobs.replication
     # To notice and replace a broken stream, to find the catalog's leader, and for elections and transfers.
     step_s = NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 2 * REPORT_TIMEOUT_S + 4 * replication.election_timeout_max_s

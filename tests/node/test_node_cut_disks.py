@@ -200,7 +200,7 @@ def propose_and_isolate(cluster, is_proposed):
     cluster.until(lambda: leader.journal.durable_index >= leader.membership.index, "n1 has stored the change")
 
 
-@pytest.mark.parametrize("seed", (2, 3))
+@pytest.mark.parametrize("seed", [2, 3])
 def test_one_damaged_log_with_an_uncommitted_membership_causes_no_recovery(seed):
     cluster = MovingCluster(seed)
     cluster.hand_to("n1")
