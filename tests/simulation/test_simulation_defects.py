@@ -119,7 +119,7 @@ DEFECTS = [
         loads=_INDEXES,
         more=_ONE_STEP,
         found_as="differs from the items",
-        first_seed=4,
+        first_seed=6,
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(defect=backfilled_while_rows_wait, loads=_INDEXES, found_as="is filled and differs from the items"),
@@ -127,7 +127,7 @@ DEFECTS = [
         defect=grant_without_confirming_all_others,
         faults=(Fault.LOST_DISK, Fault.TRANSFER),
         found_as="voted for|without committed entry|was committed|not linearizable|contradicts|would truncate",
-        first_seed=7,
+        first_seed=20,
     ),
 ]
 

@@ -111,7 +111,7 @@ def confirm_catalogs_unread(patch: Patch) -> None:
 
     def replace(self: Any, catalog: Any) -> bool:
         tables, changed = self.tables, original(self, catalog)
-        if changed and catalog.version % 3 == 0:
+        if changed and catalog.version % 3 == 0 and catalog.version > 12:  # after the set-up
             self.tables = tables
         return changed
 
@@ -140,7 +140,6 @@ DEFECTS = [
         defect=confirm_catalogs_unread,
         loads=(Load.TABLES,),
         found_as="ACTIVE and was answered|is not there|serves catalog",
-        first_seed=3,
     ),
 ]
 

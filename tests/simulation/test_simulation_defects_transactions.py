@@ -37,7 +37,7 @@ DEFECTS = [
         first_seed=2,
     ),
     Defect(defect=broken.write_what_is_locked, loads=_BOTH, more=_SLOW, found_as=f"{_NO_ORDER}|{_HALF}"),
-    Defect(defect=broken.guess_that_nobody_committed, loads=_BOTH, faults=_TORN, found_as=_HALF, first_seed=4),
+    Defect(defect=broken.guess_that_nobody_committed, loads=_BOTH, faults=_TORN, found_as=_HALF, first_seed=8),
 ]
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
-from itertools import count, islice
+from collections.abc import Callable
+from itertools import count
 
 import pytest
 
@@ -31,14 +31,14 @@ KIND = "transactions"
 RECORD = to_item("g0r0", "v1")
 
 
-def seeds_of(way: Encryption) -> Iterator[int]:
+def first_seed(way: Encryption) -> int:
     knobs = draw_knobs(random.Random(0))
-    return (seed for seed in count(1) if with_encryption(knobs, seed).encryption is way)
+    return next(seed for seed in count(1) if with_encryption(knobs, seed).encryption is way)
 
 
 @pytest.mark.parametrize("way", [way for way in Encryption if way is not Encryption.NONE], ids=lambda way: way.value)
 def test_no_plaintext_is_left(way: Encryption) -> None:
-    report = run_seed(next(seeds_of(way)), only=KIND)
+    report = run_seed(first_seed(way), only=KIND)
     assert not report.violation
     assert report.ciphertexts > 100
 
@@ -54,6 +54,8 @@ def old_logs_are_not_rewritten(patch: Patch) -> None:
         return rewrite(self, cipher, name, *more) if len(name) == keyspace.ITEM_HEAD_BYTES else (END, 1)
 
     patch.setattr(store.EncryptedStore, "_rewrite_rows", skip_logs)
+    # That check would notice it first, as a log that cannot be read.
+    patch.setattr("simulation.checks.check_reopened", lambda _process: None)
 
 
 def nonces_start_at_zero(patch: Patch) -> None:
@@ -78,7 +80,7 @@ def purging_never_ends(patch: Patch) -> None:
 )
 def test_a_defect_is_found(monkeypatch: Patch, defect: Callable[[Patch], None], way: Encryption, found_as: str) -> None:
     defect(monkeypatch)
-    assert any(found_as in run_seed(seed, only=KIND, splits=False).violation for seed in islice(seeds_of(way), 4))
+    assert found_as in run_seed(first_seed(way), only=KIND, splits=False).violation
 
 
 def checks_of(*states: pb.EncryptionState) -> PlaintextChecks:

@@ -88,7 +88,7 @@ DEFECTS = [
         more=_changing(NodeChange.REPLACE_FOUNDERS),
         replication={"read_lease": False, "short_lease": True},
         found_as="but the promise of",
-        first_seed=2,
+        first_seed=4,
     ),
     Defect(
         defect=keep_the_nodes_only_in_memory,
@@ -106,7 +106,7 @@ DEFECTS = [
         defect=never_declare_a_node_lost,
         faults=(Fault.RESET,),
         more=_changing(NodeChange.LOSE),
-        found_as="have not settled.* is (active|still leaving)",
+        found_as="the detection of the loss .* has made no progress",
     ),
 ]
 
