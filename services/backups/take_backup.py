@@ -115,9 +115,11 @@ async def publish(recording: Recording) -> None:
     if "manifest" in progress:
         manifest = Manifest.from_json(progress["manifest"])
         await recording.lease.save()
-        found = await names_below(cluster, backup_root(manifest.backup_id))
-        await delete_objects(cluster, sorted(set(found).difference(manifest.object_names())))
-        recording.lease.check()
-        await cluster.offload(write_manifest, backup_store(cluster, manifest), manifest)
+        # Once an earlier attempt has added the record, the objects belong to upkeep, which may have encrypted them.
+        if await cluster.jobs.get(BACKUP, manifest.backup_id) is None:
+            found = await names_below(cluster, backup_root(manifest.backup_id))
+            await delete_objects(cluster, sorted(set(found).difference(manifest.object_names())))
+            recording.lease.check()
+            await cluster.offload(write_manifest, backup_store(cluster, manifest), manifest)
         await add_records(cluster, [manifest], cluster.clock.wall_ms())
     await recording.end_stream()

@@ -10,10 +10,12 @@ from collections.abc import Callable, Iterator
 from itertools import combinations, count, permutations
 from typing import Any
 
+import orjson
 import pytest
 from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 
 from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.records import record_json
 from replication.group import ReplicationSettings
 from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
@@ -26,9 +28,10 @@ from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
 from topology import nodes
-from topology.job_kinds import TAKE_BACKUP
+from topology.job_kinds import BACKUP, TAKE_BACKUP
 from topology.ring import HASH_BYTES
 from topology.settings import MembershipSettings
+from topology.tables import JOBS_TABLE
 from wire import catalog_pb2 as pb
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
@@ -119,6 +122,32 @@ def test_a_backup_is_found_while_only_the_catalog_has_its_job(start_cluster: Sta
     assert status() == "CREATING"
     cluster.start_workers()
     cluster.poll_until(lambda: status() == "AVAILABLE")
+
+
+def test_a_backup_job_that_is_repeated_does_not_overwrite_its_manifest(start_cluster: StartCluster) -> None:
+    """The manifest may have been encrypted since, and the job knows only the version in plaintext."""
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    create_table(cluster)
+    written = []
+    cluster.objects.on_put = lambda name, _data: written.append(name)
+    cluster.request("CreateBackup", TableName=TABLE, BackupName="nightly")
+    cluster.start_workers()
+    cluster.run_until(lambda: any(name.startswith("manifests/") for name in written))
+    cluster.run_until(lambda: BACKUP in kinds_of_stored_jobs(cluster))
+    for router_id in cluster.routers:
+        cluster.workers._kill(router_id)
+    cluster.run_for(0.01)
+    assert any(table.recordings for table in cluster.newest_catalog().tables)
+
+    cluster.poll_until(lambda: not any(table.recordings for table in cluster.newest_catalog().tables))
+    assert len([name for name in written if name.startswith("manifests/")]) == 1
+
+
+def kinds_of_stored_jobs(cluster: ScriptedCluster) -> Iterator[str]:
+    (table,) = (table for table in cluster.newest_catalog().tables if table.name == JOBS_TABLE)
+    states = [state for process in cluster.scene.processes() for state in process.data_states().values()]
+    items = (orjson.loads(record_json(row)) for state in states for _, row in state.rows_after(table.table_id, b""))
+    return (item["kind"]["S"] for item in items)
 
 
 # ------------------------------------------------------------------ encryption
