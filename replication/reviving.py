@@ -158,6 +158,7 @@ class RevivingReplica(ElectingReplica):
             # Only a recovery may count the catalog's voters.
             self.adopt_membership()
             if not self.is_voter:
+                self.step_down(self.term)
                 return
         self._asks_all = asks_all
         self._said = {}

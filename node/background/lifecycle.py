@@ -204,6 +204,12 @@ class ReportBook:
                 self.settled[replicas.partition] = replicas
         return False
 
+    def drop_unknown_replicas(self, catalog: catalog_pb2.Catalog) -> None:
+        """The catalog would refuse them again and again, and they would hide reports with a lower generation."""
+        if self.settled:
+            nodes = {node.id for node in catalog.nodes}
+            self.settled = {one: said for one, said in self.settled.items() if nodes.issuperset(said.replicas)}
+
     def alive(self, now: float) -> list[data_pb2.NodeReport]:
         """What the nodes said last that reported a moment ago."""
         return [report.said for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]

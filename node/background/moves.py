@@ -97,11 +97,10 @@ def settled(
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)
 
 
-def forgotten(
-    known: Membership, partition: catalog_pb2.Partition, catalog: catalog_pb2.Catalog
-) -> data_pb2.SettledReplicas | None:
+def forgotten(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
     """The members that an earlier catalog recorded, if this one has lost that in a recovery (docs/decisions/0012)."""
-    if known.index <= partition.generation or not set(known.voters) <= {node.id for node in catalog.nodes}:
+    # A catalog that forgets a split gives the child's id to another partition, to which `known` would not apply.
+    if partition.parent or known.index <= partition.generation:
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=known.voters, generation=known.index)
 

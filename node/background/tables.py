@@ -254,14 +254,14 @@ class TableDaemon:
         return report
 
     def _replicas_to_report(self, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
-        group, catalog = self._host.replicas.groups.get(partition.id), self._host.catalog
-        if group is None or catalog is None:
+        group = self._host.replicas.groups.get(partition.id)
+        if group is None:
             return None
         if group.is_ready_leader:
             return settled(group.membership, partition, is_committed=group.is_membership_committed)
         # The other voters may be waiting for a node that has left. They can learn that only from the catalog.
         if group.leader_id is None and (group.rebuild is not None or group.membership is group.known_membership):
-            return forgotten(group.known_membership, partition, catalog)
+            return forgotten(group.known_membership, partition)
         return None
 
     def _disk_report(self) -> data_pb2.DiskReport:
@@ -338,6 +338,7 @@ class TableDaemon:
             commands = list(split_commands(catalog, self._book.alive(now)))
             commands += granted_splits(catalog, self._book.alive(now))
             commands += commands_for(catalog, self._unsettled, self._book, now)
+            self._book.drop_unknown_replicas(catalog)
             commands += replica_commands(catalog, self._book.settled)
             commands += self._streams.commands(self._book.alive(now))
             if self._upgrade.is_due(catalog, self._book.alive(now), now):

@@ -13,7 +13,7 @@ from simulation.cluster import Cluster
 from simulation.core.clients import KEYS, CoreClients
 from simulation.core.plan import draw_core_knobs
 from simulation.disks.contents import DiskContents
-from simulation.disks.recoverable import groups_on, may_stop
+from simulation.disks.recoverable import groups_on, may_stop, misses_a_move
 from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
 from simulation.knobs import Encryption
@@ -83,6 +83,7 @@ class CoreRun:
             disks = {name: DiskContents(one, one.store.crash()) for name, one in cluster.machines.items()}
             groups = {*groups_on(disks), *cluster.placement, *cluster.checks.ranges.children}
             self._stopped = {group_id for group_id in groups if may_stop(disks, group_id)}
+            self._stopped.update(child for child in cluster.checks.ranges.children if misses_a_move(disks, child))
         if self._stopped:
             world.tell(f"groups that may stop: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)

@@ -37,6 +37,15 @@ def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
             yield from (membership for membership in candidates if membership.voters)
 
 
+def misses_a_move(disks: Disks, group_id: int) -> bool:
+    """Whether a most recent log ends before a move that only other disks know of. A child may then wait."""
+    ends = {name: (log.last_term, log.last_index) for name, one in disks.items() if (log := one.logs.get(group_id))}
+    known = {name: read_known_membership(disk.store, group_id).index for name, disk in disks.items()}
+    return any(
+        max(end[1], known[name]) < max(known.values()) for name, end in ends.items() if end == max(ends.values())
+    )
+
+
 def may_stop(disks: Disks, group_id: int) -> bool:
     """Whether the group is allowed to stay without a leader."""
     logs = {node_id: disk.logs[group_id] for node_id, disk in disks.items() if group_id in disk.logs}

@@ -11,6 +11,7 @@ from node.background.moves import (
     Step,
     TransferLeadership,
     Wait,
+    forgotten,
     next_step,
     partition_of,
     preferred_leader,
@@ -184,6 +185,25 @@ def test_the_catalogs_leader_proposes_the_newest_it_heard_until_the_catalog_has_
     assert (said.partition, tuple(said.replicas), said.generation) == (1, nodes("145"), 60)
     catalog.partitions[1].CopyFrom(placed("145", generation=60))
     assert replica_commands(catalog, book.settled) == []
+
+
+def test_a_forgotten_move_is_reported_again_unless_the_partitions_id_may_have_been_reused() -> None:
+    known, child = members("124", index=40), placed(number=5)
+    child.parent = 1
+    assert forgotten(known, placed()) == data_pb2.SettledReplicas(partition=1, replicas=nodes("124"), generation=40)
+    assert forgotten(known, placed("124", generation=40)) is None
+    assert forgotten(known, child) is None
+
+
+def test_replicas_on_a_node_that_the_catalog_lacks_do_not_hide_a_later_report() -> None:
+    book = ReportBook()
+    catalog = catalog_pb2.Catalog(partitions=[placed()], nodes=[catalog_pb2.Node(id=one) for one in nodes("1234")])
+    for generation, replicas in ((60, "125"), (40, "124")):
+        report = data_pb2.NodeReport(node_id="n1")
+        report.settled.add(partition=1, replicas=nodes(replicas), generation=generation)
+        book.take(report, 0.0)
+        book.drop_unknown_replicas(catalog)
+    assert [command.set_replicas.generation for command in replica_commands(catalog, book.settled)] == [40]
 
 
 def test_a_preferred_leader_that_is_to_go_or_does_not_vote_yet_is_not_preferred() -> None:

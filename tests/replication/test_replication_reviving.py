@@ -11,11 +11,13 @@ from property_tests import examples
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.census import LogCondition, VoterReport, successor
+from replication.membership import first_membership
 from replication.rebuild import mark_cut
 from replication.retirement import stored_groups
 from replication.reviving import TERMS_SKIPPED
 from replication.syncobj import CANDIDATE, LEADER
 from simulation.disks.store import SimulatedStore
+from simulation.lone import Lone
 from simulation.process import Machine
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS, NODES
@@ -274,6 +276,18 @@ def test_the_winner_steps_down_if_its_electors_forget_again_before_they_are_rebu
         start_with(cluster, node_id, forget(cluster.machines[node_id].store.crash(), nonce=79))
     cluster.run(WHILE_S)
     assert_recovered(cluster)
+
+
+def test_a_candidate_that_is_no_voter_by_its_own_log_gives_up_a_recovery_when_it_drops_the_catalogs_voters():
+    lone = Lone()
+    replica = lone.make_replica(group_id=2, self_id="n4")
+    replica.peer_connected("n1")
+    replica._switch_members(first_membership(("n1", "n2", "n4")).at(40))
+    replica.enter()
+    replica._campaign(forced=False, asks_all=True)
+    assert replica.role == CANDIDATE
+    replica._campaign(forced=False)
+    assert replica.role not in (CANDIDATE, LEADER)
 
 
 def disturb(cluster, randomness):
