@@ -14,7 +14,6 @@ from node.encryption.areas import END
 from node.encryption.rows import RowCipher
 from node.storage import keyspace
 from replication.ports import Family
-from simulation.encryption import changes
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.knobs import Encryption, draw_knobs, with_encryption
 from simulation.run import run_seed
@@ -65,8 +64,6 @@ def nonces_start_at_zero(patch: Patch) -> None:
 
 def purging_never_ends(patch: Patch) -> None:
     patch.setattr(encryption, "can_finish", lambda _table: False)
-    patch.setattr(changes, "_FINISH_BOUND_S", 0.0)
-    patch.setattr(changes, "_TIMERS_S", 20.0)
 
 
 @pytest.mark.parametrize(
@@ -75,7 +72,7 @@ def purging_never_ends(patch: Patch) -> None:
         (partition_keys_stay_in_place, Encryption.KEY, "writes a partition key"),
         (old_logs_are_not_rewritten, Encryption.KEY_LATER, "still has plaintext"),
         (nonces_start_at_zero, Encryption.ALL, "is used twice"),
-        (purging_never_ends, Encryption.ALL_LATER, "is ENCRYPTION_PURGING"),
+        (purging_never_ends, Encryption.ALL_LATER, "the change of table 1 has made no progress"),
     ],
 )
 def test_a_defect_is_found(monkeypatch: Patch, defect: Callable[[Patch], None], way: Encryption, found_as: str) -> None:
