@@ -173,6 +173,8 @@ class Cluster:
             replicas = [host.group(group_id) for host in holders]
             if any(replica.rebuild is not None for replica in replicas):
                 return f"a replica of group {group_id} is being rebuilt"
+            if any(replica._receiver.is_active for replica in replicas):
+                return f"a replica of group {group_id} has a partial snapshot"
             if sum(replica.is_ready_leader for replica in replicas) != 1:
                 return f"group {group_id} has not one leader"
             marks = {

@@ -17,6 +17,7 @@ from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
 from replication.group import ReplicationSettings
+from replication.messages import Kind, Message
 from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
 from simulation.faults import Faults
@@ -302,6 +303,15 @@ def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_
     for node_id, store in stores.items():
         machines[node_id].continue_with(store, 0.1, is_replaced=False)
     cluster.poll_until(lambda: partition in cluster.leaders())
+
+
+def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_cluster: StartCluster) -> None:
+    """Delayed appends can catch the follower up before its leader has given up the snapshot."""
+    cluster = start_cluster()
+    follower = next(one for one in cluster.machines.values() if one.node_id != cluster.leaders()[1]).process
+    group = follower.host.group(1)
+    group._receiver.take(group.leader_id, Message(Kind.SNAPSHOT_CHUNK, group.term, index=group.commit_index + 1))
+    assert "has a partial snapshot" in cluster.unrest()
 
 
 def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:
