@@ -66,6 +66,8 @@ class _Known(NamedTuple):
 
 class Transactions(Workload):
     name = "transactions"
+    # The highest applied index of each group when no index change was waiting any more.
+    _fed_at: dict[int, int] | None = None
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -309,13 +311,17 @@ class Transactions(Workload):
     # ------------------------------------------------------------------ the end
     def unrest(self) -> str:
         """Whether changes of indexes are still under way, or a replica has not come to them yet."""
-        applied: dict[int, int] = {}
-        for process in self.scene.processes():
-            for group_id, replica in process.host.replicas.items():
-                if replica.index_backlog:
-                    return f"group {group_id} on {process.node_id} has {replica.index_backlog} changes to feed"
-                if applied.setdefault(group_id, replica.state.applied_index) != replica.state.applied_index:
-                    return f"the replicas of group {group_id} have not applied the same"
+        replicas = [pair for process in self.scene.processes() for pair in process.host.replicas.items()]
+        for group_id, replica in replicas:
+            if replica.index_backlog:
+                self._fed_at = None
+                return f"group {group_id} has {replica.index_backlog} changes to feed"
+        # Workers may go on writing, so the replicas need not ever be at the same index.
+        if self._fed_at is None:
+            self._fed_at = dict(sorted((group_id, replica.state.applied_index) for group_id, replica in replicas))
+        for group_id, replica in replicas:
+            if replica.state.applied_index < self._fed_at.get(group_id, 0):
+                return f"a replica of group {group_id} has not applied the last changes"
         return ""
 
     async def finish(self) -> None:
