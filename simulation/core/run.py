@@ -117,7 +117,7 @@ class CoreRun:
 
     def _get_through(self, bound_s: float, action: Action, when: str) -> None:
         """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
-        excused = {self._founder_of(group_id) for group_id in self._stopped}
+        excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
         self._wait_until(bound_s, partial(self._call_again, keys, action, self.world.now, when))
 
@@ -127,18 +127,17 @@ class CoreRun:
             self.clients.call(key, action)
         return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
 
-    def _founder_of(self, group_id: int) -> int:
-        parents = self.cluster.checks.ranges.children
-        return self._founder_of(parents[group_id]) if group_id in parents else group_id
+    def _excused_founders(self) -> set[int]:
+        """A stopped partition keeps its parent's members from changing, and its children from being born."""
+        return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 
     def _unrest(self) -> str:
         if not self._stopped:
             return self.cluster.unrest()
         catalog, leaders = self.cluster.newest_catalog() or pb.Catalog(), leaders_of(self.cluster.machines)
-        # A stopped partition keeps its parent's members from changing, and its children from being born.
-        excused = {self._founder_of(group_id) for group_id in self._stopped}
+        excused = self._excused_founders()
         for partition in catalog.partitions:
-            if self._founder_of(partition.id) in excused:
+            if self.cluster.checks.ranges.founder_of(partition.id) in excused:
                 continue
             if partition.id not in leaders:
                 return f"group {partition.id} has no leader"

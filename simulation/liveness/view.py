@@ -62,12 +62,9 @@ class View:
 
     def relatives(self, group_id: int) -> list[int]:
         """A partition and all that have the same founder. Each may wait for the others after a split."""
-        parents = self.cluster.checks.ranges.children
-
-        def founder(one: int) -> int:
-            return founder(parents[one]) if one in parents else one
-
-        return [one for one in (*self.cluster.placement, *parents) if founder(one) == founder(group_id)]
+        ranges = self.cluster.checks.ranges
+        founder = ranges.founder_of(group_id)
+        return [one for one in (*self.cluster.placement, *ranges.children) if ranges.founder_of(one) == founder]
 
     # ------------------------------------------------------------------ health
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:

@@ -40,6 +40,10 @@ class RangeChecks:
         self._held: defaultdict[str, set[int]] = defaultdict(set)
         self._lost: defaultdict[str, set[int]] = defaultdict(set)
 
+    def founder_of(self, group_id: int) -> int:
+        """The founding partition from which a group descends, or the group itself."""
+        return self.founder_of(self.children[group_id]) if group_id in self.children else group_id
+
     def applied(self, group_id: int, entry: log_pb2.LogEntry) -> None:
         """Take an entry when the first replica applies it."""
         for feed in entry.feeds:
