@@ -219,7 +219,7 @@ def test_indexes_are_checked_only_when_every_replica_has_the_last_transaction(st
     replicas = [replica for process in cluster.scene.processes() for replica in process.host.replicas.values()]
     assert not any(replica.index_backlog for replica in replicas)
     assert not finish.done()
-    assert "have not applied the same" in workload.unrest()
+    assert "has not applied the last changes" in workload.unrest()
 
     follower.end_pause()
     cluster.run_until(finish.done)
