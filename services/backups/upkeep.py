@@ -23,7 +23,7 @@ from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import wait_for_event
-from topology.job_kinds import BACKUP
+from topology.job_kinds import BACKUP, RECOVERY
 from wire.catalog_pb2 import NOT_ENCRYPTED
 
 log = get_logger()
@@ -65,11 +65,18 @@ async def _rest(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bo
 async def _purge(cluster: Cluster, backup: Backup) -> None:
     job = backup.job
     if "purged_ms" in job.progress:
-        if cluster.clock.wall_ms() - job.progress["purged_ms"] >= TOMBSTONE_MS:
+        is_due = cluster.clock.wall_ms() - job.progress["purged_ms"] >= TOMBSTONE_MS
+        if is_due and not await _may_be_published_again(cluster, job.id):
             await cluster.jobs.discard(job)
     elif not await readers_of(cluster, job.id):
         await delete_objects(cluster, [manifest_name(job.id), *await names_below(cluster, backup_root(job.id))])
         await cluster.jobs.update(job, {"progress": {"purged_ms": cluster.clock.wall_ms()}}, same=("id",))
+
+
+async def _may_be_published_again(cluster: Cluster, backup_id: str) -> bool:
+    """Whether the job that made a deleted table's last backup is unfinished. It would add a missing record again."""
+    jobs = await cluster.jobs.all_of(RECOVERY, unfinished=True)
+    return any(job.progress.get("backup_id") == backup_id for job in jobs)
 
 
 def is_to_be_encrypted(cluster: Cluster, backup: Backup) -> bool:

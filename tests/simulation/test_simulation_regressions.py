@@ -20,6 +20,7 @@ from replication.group import ReplicationSettings
 from replication.messages import Kind, Message
 from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
+from services.backups.upkeep import TOMBSTONE_MS
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
 from simulation.loop import run_on
@@ -29,7 +30,7 @@ from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
 from topology import nodes
-from topology.job_kinds import BACKUP, TAKE_BACKUP
+from topology.job_kinds import BACKUP, TAKE_BACKUP, UPKEEP
 from topology.ring import HASH_BYTES
 from topology.settings import MembershipSettings
 from topology.tables import JOBS_TABLE
@@ -142,6 +143,43 @@ def test_a_backup_job_that_is_repeated_does_not_overwrite_its_manifest(start_clu
 
     cluster.poll_until(lambda: not any(table.recordings for table in cluster.newest_catalog().tables))
     assert len([name for name in written if name.startswith("manifests/")]) == 1
+
+
+def test_the_last_backup_of_a_table_stays_deleted_if_its_job_is_repeated_much_later(
+    start_cluster: StartCluster,
+) -> None:
+    """The job must not write the manifest again, because the backup's other objects are gone."""
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    create_table(cluster)
+    cluster.request("PutItem", TableName=TABLE, Item=ITEM)
+    recovery = {"PointInTimeRecoveryEnabled": True}
+    cluster.request("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=recovery)
+    cluster.request("DeleteTable", TableName=TABLE)
+    cluster.start_workers()
+    cluster.run_until(lambda: BACKUP in kinds_of_stored_jobs(cluster))
+
+    def restart_workers(kinds: dict[str, Any]) -> None:
+        cluster.workers.job_kinds = kinds
+        for router_id in cluster.routers:
+            cluster.workers._kill(router_id)
+
+    def is_recording() -> bool:
+        return any(table.recordings for table in cluster.newest_catalog().tables)
+
+    kinds = cluster.workers.job_kinds
+    restart_workers({UPKEEP: kinds[UPKEEP]})
+    (summary,) = cluster.request("ListBackups", BackupType="ALL")["BackupSummaries"]
+    cluster.request("DeleteBackup", BackupArn=summary["BackupArn"])
+    cluster.run_for(3.0)
+    set_wall_clocks(cluster, cluster.routers["r2"].clock.wall_ms() + 2 * TOMBSTONE_MS)
+    restart_workers({UPKEEP: kinds[UPKEEP]})
+    cluster.run_for(3.0)
+    assert is_recording()
+
+    restart_workers(kinds)
+    cluster.poll_until(lambda: not is_recording())
+    assert cluster.request("ListBackups", BackupType="ALL")["BackupSummaries"] == []
+    cluster.poll_until(lambda: BACKUP not in kinds_of_stored_jobs(cluster))
 
 
 def kinds_of_stored_jobs(cluster: ScriptedCluster) -> Iterator[str]:
