@@ -18,6 +18,7 @@ from router import limits
 from services.backups import copying, shipping
 from services.global_tables.strong import receipts, trimming
 from simulation.knobs import Knobs
+from topology import splits
 from topology.ring import PARTITIONS_MAX
 
 
@@ -27,7 +28,8 @@ def limited(knobs: Knobs) -> Iterator[None]:
     router's timer as slow as the seed's cluster."""
     wanted: dict[tuple[ModuleType, str], object] = {
         # Marking a thousand groups that no seed has would take a fifth of a core run's time.
-        (identity, "_ALL_GROUPS"): (*range(32), PARTITIONS_MAX),
+        (identity, "_ALL_GROUPS"): (*range(48), PARTITIONS_MAX),
+        (splits, "FORGOTTEN_SPLITS_MAX"): 4,
         (requests, "WINDOW_MS"): knobs.request_memory_ms,
         (requests, "REQUESTS_MAX"): knobs.requests_max,
         (transactions, "WINDOW_MS"): knobs.request_memory_ms,

@@ -157,6 +157,7 @@ class CatalogState:
         if self.version != 0:
             self._frame.version += FORGOTTEN_MAX
         self._frame.next_table_id += FORGOTTEN_MAX
+        splits.skip_forgotten_ids(self._frame)
         self._whole = None
 
     def _load(self, catalog: pb.Catalog) -> None:

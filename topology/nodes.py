@@ -36,6 +36,7 @@ def layout_of(catalog: pb.Catalog) -> pb.Catalog:
         nodes=catalog.nodes,
         former_nodes=catalog.former_nodes,
         partitions=catalog.partitions,
+        last_partition_id=catalog.last_partition_id,
         replica_delay_ms=HELD_MS if catalog.replica_delay_ms == HELD_MS else None,
     )
 

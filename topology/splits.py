@@ -1,8 +1,8 @@
 """The ring of a catalog, and the two commands that split a partition. Pure.
 
 A split is first planned (SplitPartition), then carried out by the partition's leader, and finally recorded (SetSplit).
-Invariants: the parent keeps the lower part of its range. Partitions never disappear, and a plan is never withdrawn, so
-no id is used twice. A partition has one plan at a time.
+Invariants: the parent keeps the lower part of its range. A partition has one plan at a time. No id is used twice:
+partitions never disappear, and a recovery skips the ids of the plans that the catalog may have forgotten.
 """
 
 from __future__ import annotations
@@ -14,6 +14,11 @@ from topology.nodes import layout_of
 from topology.placement import CATALOG_PARTITION
 from topology.ring import HASH_BYTES, PARTITIONS_MAX, RING_SIZE, PartitionRing
 from wire import catalog_pb2 as pb
+from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
+
+# The most splits that are assumed to be planned in the time that disks can forget. Partition ids are too scarce to skip
+# as many as table ids.
+FORGOTTEN_SPLITS_MAX = 32
 
 
 class Refused(Exception):
@@ -76,6 +81,16 @@ def has_plans(catalog: pb.Catalog) -> bool:
     return any(partition.split.child for partition in catalog.partitions)
 
 
+def skip_forgotten_ids(catalog: pb.Catalog) -> None:
+    """Skip the ids of splits that only their partitions remember. A second child with one would lose its rows."""
+    if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
+        catalog.last_partition_id = _last_id(catalog) + FORGOTTEN_SPLITS_MAX
+
+
+def _last_id(catalog: pb.Catalog) -> int:
+    return max([catalog.last_partition_id, *(max(one.id, one.split.child) for one in catalog.partitions)])
+
+
 def apply(catalog: pb.Catalog, command: pb.CatalogCommand) -> bool:
     """Apply a SplitPartition or a SetSplit, and return whether the catalog has changed. Raises Refused."""
     if command.HasField("split_partition"):
@@ -100,11 +115,15 @@ def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
         raise Refused(f"partition {parent.id} is already being split")
     if command.HasField("if_children") and command.if_children != len(children_of(catalog, parent.id)):
         raise Refused(f"partition {parent.id} has been split in the meantime")
-    ids = [number for one in data_partitions(catalog) for number in (one.id, one.split.child) if number]
-    count_max = min(command.count_max, PARTITIONS_MAX)
-    if max(ids) >= count_max:
-        raise Refused(f"the cluster already has {len(ids)} partitions, and partitions.count_max is {count_max}")
-    parent.split.CopyFrom(pb.SplitPlan(child=max(ids) + 1, first_hash=command.first_hash, reason=command.reason))
+    count, count_max, child = planned_count(catalog), min(command.count_max, PARTITIONS_MAX), _last_id(catalog) + 1
+    # Until ids have been skipped, the result must be that of older programs, which compare the id with the limit.
+    if count >= count_max or (child > count_max and not catalog.last_partition_id):
+        raise Refused(f"the cluster already has {count} partitions, and partitions.count_max is {count_max}")
+    if child > PARTITIONS_MAX:
+        raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")
+    if catalog.last_partition_id:
+        catalog.last_partition_id = child  # recording a forgotten split of this parent would withdraw the plan
+    parent.split.CopyFrom(pb.SplitPlan(child=child, first_hash=command.first_hash, reason=command.reason))
     return True
 
 

@@ -67,6 +67,8 @@ REPORT_STREAMS_LEVEL = 10
 EMPTYING_LEVEL = 10
 # Routers read from the leaders while the replica delay is topology.tunables.HELD_MS.
 HELD_FOLLOWERS_LEVEL = 10
+# A recovery of the catalog skips partition ids.
+SKIPPED_PARTITION_IDS_LEVEL = 10
 
 # Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
 # `set_level` is written when every process reads the level it sets.

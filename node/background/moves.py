@@ -99,7 +99,7 @@ def settled(
 
 def forgotten(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
     """The members that an earlier catalog recorded, if this one has lost that in a recovery (docs/decisions/0012)."""
-    # A catalog that forgets a split gives the child's id to another partition, to which `known` would not apply.
+    # A catalog that forgets more splits than it skips ids reuses a child's id, and `known` would then not apply.
     if partition.parent or known.index <= partition.generation:
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=known.voters, generation=known.index)

@@ -22,6 +22,7 @@ from node.storage.memory import MemoryStore
 from replication.membership import first_membership
 from replication.reviving import INDEXES_SKIPPED
 from topology.catalog import CatalogState
+from topology.splits import child_at, middle_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit
@@ -388,6 +389,33 @@ def test_a_child_that_is_split_off_again_on_other_nodes_returns_to_those_in_the_
     start_splits(cluster.wait_leader(), cluster.catalog.catalog, cluster.clock.monotonic())
     assert read_child(cluster) == b"high"
     cluster.until(lambda: child_leader(cluster).group(CHILD).membership.members == FIRST_NODES, "the child has moved")
+
+
+def test_a_split_that_the_catalog_has_forgotten_does_not_share_its_child_with_a_later_one(cluster):
+    other_group, key = 2, "é"
+
+    def leader_of(group_id):
+        def leaders():
+            hosts = map(cluster.host, FIRST_NODES)
+            return [host for host in hosts if group_id in host.replicas and host.group(group_id).is_ready_leader]
+
+        cluster.until(leaders, f"partition {group_id} has a leader")
+        return leaders()[0]
+
+    assert ask(cluster, leader_of(other_group), other_group, data_pb2.PUT, key, "other").status == data_pb2.OK
+    catalog = copy_of_catalog(cluster)
+    start_split(cluster)
+    assert read_child(cluster) == b"high"
+    catalog.skip_forgotten()
+    cluster.catalog = catalog
+
+    middle = middle_of(catalog.catalog, other_group)
+    plan = catalog_pb2.SplitPartition(partition=other_group, first_hash=middle, count_max=64)
+    catalog.apply(catalog_pb2.CatalogCommand(split_partition=plan))
+    start_splits(leader_of(other_group), catalog.catalog, cluster.clock.monotonic())
+    other_child = child_at(catalog.catalog, other_group, middle)
+    assert ask(cluster, leader_of(other_child), other_child, data_pb2.GET_STRONG, key).item == b"other"
+    assert read_child(cluster) == b"high"
 
 
 def test_the_winner_of_a_recovery_keeps_its_recorded_changes_across_a_restart(cluster):

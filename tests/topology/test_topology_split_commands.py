@@ -7,8 +7,10 @@ import pytest
 from router.routing.catalog_copy import CatalogCopy
 from topology import splits
 from topology.catalog import CatalogState
+from topology.ring import PARTITIONS_MAX
 from wire import catalog_pb2 as pb
 from wire import data_pb2
+from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -70,6 +72,38 @@ def test_an_impossible_split_is_refused_with_its_reason(state, partition, first_
     result = plan(state, partition, first_hash, count_max)
     assert (result.outcome, state.version) == (pb.CATALOG_SPLIT_REFUSED, version)
     assert reason in result.reason
+
+
+def recover(state, level=SKIPPED_PARTITION_IDS_LEVEL):
+    state.apply(pb.CatalogCommand(set_level=pb.SetLevel(level=level)))
+    state.skip_forgotten()
+
+
+def test_a_recovery_skips_partition_ids_which_do_not_count_toward_the_limit(state):
+    recover(state)
+    assert plan(state, 1, at(32), count_max=3).outcome == pb.CATALOG_OK
+    first = splits.child_at(state.catalog, 1, at(32))
+    assert first == 3 + splits.FORGOTTEN_SPLITS_MAX
+    assert "already has 3 partitions" in plan(state, 2, at(192), count_max=3).reason
+    # The forgotten split replaces the plan, which the leader may still carry out.
+    record(state, 1, 3, at(64))
+    plan(state, 2, at(192))
+    record(state, 1, first, at(32))
+    record(state, 2, splits.child_at(state.catalog, 2, at(192)), at(192))
+    assert splits.ring_of(state.catalog).ids == (1, first, 3, 2, first + 1)
+
+
+def test_a_recovery_during_an_upgrade_skips_no_partition_ids(state):
+    recover(state, SKIPPED_PARTITION_IDS_LEVEL - 1)
+    plan(state, 1, at(64))
+    assert splits.child_at(state.catalog, 1, at(64)) == 3
+
+
+def test_a_split_is_refused_once_recoveries_have_skipped_all_ids(state):
+    for _ in range(PARTITIONS_MAX // splits.FORGOTTEN_SPLITS_MAX):
+        recover(state)
+    command = pb.CatalogCommand(split_partition=pb.SplitPartition(partition=1, first_hash=at(64), count_max=64))
+    assert "no partition id is left" in splits.refusal(state.catalog, command)
 
 
 def test_a_router_keeps_the_children_that_it_has_heard_of_until_the_catalog_has_them(state):
