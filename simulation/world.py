@@ -76,6 +76,14 @@ class World:
                 raise self.violation(f"more than {EVENTS_MAX} events: the cluster is busy with itself")
         self.now = end
 
+    def wait_until_no(self, problem: Callable[[], str], bound_s: float, poll_s: float) -> None:
+        """Run until `problem` returns nothing. Raises Violation if that takes longer than `bound_s`."""
+        end_s = self.now + bound_s
+        while reason := problem():
+            if self.now > end_s:
+                raise self.violation(f"after {bound_s:.0f} s: {reason}")
+            self.run_until(self.now + poll_s)
+
     def tell(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
         """Add a line to the story, of a group or of a key of it if it is about one.
 

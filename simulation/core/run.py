@@ -5,7 +5,6 @@ Invariant: when the faults are over, every group serves again unless decision 00
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
 from histories.records import Action
@@ -13,7 +12,7 @@ from simulation.cluster import Cluster
 from simulation.core.clients import KEYS, CoreClients
 from simulation.core.plan import draw_core_knobs
 from simulation.disks.contents import DiskContents
-from simulation.disks.recoverable import groups_on, may_stop, misses_a_move
+from simulation.disks.recoverable import groups_on, has_voter_before_split, may_stop, misses_a_move
 from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
 from simulation.knobs import Encryption
@@ -66,7 +65,7 @@ class CoreRun:
         """Run to the end. Raises Violation."""
         world, cluster = self.world, self.cluster
         cluster.start()
-        self._wait_until(_SETUP_BOUND_S, lambda: "" if cluster.newest_catalog() else "there is no catalog")
+        world.wait_until_no(lambda: "" if cluster.newest_catalog() else "there is no catalog", _SETUP_BOUND_S, _LOOK_S)
         end_s = world.now + self.knobs.faults_end_s
         self._plan_operator()
         if self.knobs.encryption is not Encryption.NONE:
@@ -80,14 +79,11 @@ class CoreRun:
             cluster.progress.wait_for_progress()
         self.faults.stop()
         if self.knobs.may_lose:
-            disks = {name: DiskContents(one, one.store.crash()) for name, one in cluster.machines.items()}
-            groups = {*groups_on(disks), *cluster.placement, *cluster.checks.ranges.children}
-            self._stopped = {group_id for group_id in groups if may_stop(disks, group_id)}
-            self._stopped.update(child for child in cluster.checks.ranges.children if misses_a_move(disks, child))
+            self._stopped = self._groups_that_may_stop()
         if self._stopped:
             world.tell(f"groups that may stop: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
-        self._wait_until(_HEALING_BOUND_S, self._unrest)
+        world.wait_until_no(self._unrest, _HEALING_BOUND_S, _LOOK_S)
         self._get_through(_HEALING_BOUND_S, Action.READ, "in the end")
         if not self._stopped and (left := cluster.left_behind()):
             raise world.violation(left)
@@ -108,18 +104,20 @@ class CoreRun:
             if self._draw.random() < _MOVE_AFTER_SPLIT_PROBABILITY:
                 self.world.at(self._draw.uniform(0.0, 0.15), partial(self.faults.operator.move, parent))
 
-    def _wait_until(self, bound_s: float, obstacle: Callable[[], str]) -> None:
-        end_s = self.world.now + bound_s
-        while reason := obstacle():
-            if self.world.now > end_s:
-                raise self.world.violation(f"after {bound_s:.0f} s: {reason}")
-            self.world.run_until(self.world.now + _LOOK_S)
+    def _groups_that_may_stop(self) -> set[int]:
+        cluster, parents = self.cluster, self.cluster.checks.ranges.children
+        disks = {name: DiskContents(one, one.store.crash()) for name, one in cluster.machines.items()}
+        stopped = {group for group in (*groups_on(disks), *cluster.placement, *parents) if may_stop(disks, group)}
+        stopped.update(child for child in parents if misses_a_move(disks, child))
+        if CATALOG_PARTITION in stopped:
+            stopped.update(child for child in parents if has_voter_before_split(disks, child, parents))
+        return stopped
 
     def _get_through(self, bound_s: float, action: Action, when: str) -> None:
         """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
-        self._wait_until(bound_s, partial(self._call_again, keys, action, self.world.now, when))
+        self.world.wait_until_no(partial(self._call_again, keys, action, self.world.now, when), bound_s, _LOOK_S)
 
     def _call_again(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
         failing = [key for key in keys if not self.clients.has_succeeded(key, action, since_s)]

@@ -46,6 +46,20 @@ def misses_a_move(disks: Disks, group_id: int) -> bool:
     )
 
 
+def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
+    """Whether a voter of a child has no replica of it, but one of an ancestor, from which it expects to get the rows.
+
+    If the voter has been removed from that ancestor, only the catalog can tell it so. A child that needs this voter
+    may therefore wait for as long as the catalog has stopped.
+    """
+    ancestors = [parents[child]]
+    while ancestors[-1] in parents:
+        ancestors.append(parents[ancestors[-1]])
+    voters = {voter for membership in memberships_on(disks, child) for voter in membership.voters}
+    logs_of_voters = (disk.logs for node_id, disk in disks.items() if node_id in voters)
+    return any(child not in logs and not logs.keys().isdisjoint(ancestors) for logs in logs_of_voters)
+
+
 def may_stop(disks: Disks, group_id: int) -> bool:
     """Whether the group is allowed to stay without a leader."""
     logs = {node_id: disk.logs[group_id] for node_id, disk in disks.items() if group_id in disk.logs}

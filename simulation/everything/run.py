@@ -183,11 +183,7 @@ class EverythingRun:
             raise self.world.violation(f"clients cannot {what}: {error}") from error
 
     def _wait_until_no(self, problems: Callable[[], Iterable[str]]) -> None:
-        end_s = self.world.now + BOUND_S
-        while problem := next(filter(None, problems()), ""):
-            if self.world.now > end_s:
-                raise self.world.violation(f"after {BOUND_S:.0f} s: {problem}")
-            self.world.run_until(self.world.now + _LOOK_S)
+        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _LOOK_S)
 
     # ------------------------------------------------------------------ checks
     def check_features(self) -> None:

@@ -117,11 +117,7 @@ class RegionsRun:
             task.result()
 
     def _converge(self, problems: Callable[[], Iterable[str]]) -> None:
-        end_s = self.world.now + BOUND_S
-        while problem := next(filter(None, problems()), ""):
-            if self.world.now > end_s:
-                raise self.world.violation(f"after {BOUND_S:.0f} s: {problem}")
-            self.world.run_until(self.world.now + _LOOK_S)
+        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _LOOK_S)
 
     # ------------------------------------------------------------------ the end
     def differences(self) -> Iterator[str]:
