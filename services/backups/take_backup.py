@@ -121,5 +121,6 @@ async def publish(recording: Recording) -> None:
             await delete_objects(cluster, sorted(set(found).difference(manifest.object_names())))
             recording.lease.check()
             await cluster.offload(write_manifest, backup_store(cluster, manifest), manifest)
+        recording.lease.check()
         await add_records(cluster, [manifest], cluster.clock.wall_ms())
     await recording.end_stream()

@@ -67,6 +67,8 @@ async def _purge(cluster: Cluster, backup: Backup) -> None:
     if "purged_ms" in job.progress:
         is_due = cluster.clock.wall_ms() - job.progress["purged_ms"] >= TOMBSTONE_MS
         if is_due and not await _may_be_published_again(cluster, job.id):
+            # That job may have written the manifest again, which would be adopted as a backup.
+            await delete_objects(cluster, [manifest_name(job.id)])
             await cluster.jobs.discard(job)
     elif not await readers_of(cluster, job.id):
         await delete_objects(cluster, [manifest_name(job.id), *await names_below(cluster, backup_root(job.id))])

@@ -30,7 +30,7 @@ from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
 from topology import nodes
-from topology.job_kinds import BACKUP, TAKE_BACKUP, UPKEEP
+from topology.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP, UPKEEP
 from topology.ring import HASH_BYTES
 from topology.settings import MembershipSettings
 from topology.tables import JOBS_TABLE
@@ -139,54 +139,99 @@ def test_a_backup_job_that_is_repeated_does_not_overwrite_its_manifest(start_clu
     for router_id in cluster.routers:
         cluster.workers._kill(router_id)
     cluster.run_for(0.01)
-    assert any(table.recordings for table in cluster.newest_catalog().tables)
+    assert is_recording(cluster)
 
-    cluster.poll_until(lambda: not any(table.recordings for table in cluster.newest_catalog().tables))
+    cluster.poll_until(lambda: not is_recording(cluster))
     assert len([name for name in written if name.startswith("manifests/")]) == 1
 
 
-def test_the_last_backup_of_a_table_stays_deleted_if_its_job_is_repeated_much_later(
-    start_cluster: StartCluster,
-) -> None:
-    """The job must not write the manifest again, because the backup's other objects are gone."""
-    cluster = start_cluster(loads=(Load.BACKUPS,))
+def delete_recorded_table(cluster: ScriptedCluster) -> None:
+    """The workers then make the table's last backup."""
     create_table(cluster)
     cluster.request("PutItem", TableName=TABLE, Item=ITEM)
     recovery = {"PointInTimeRecoveryEnabled": True}
     cluster.request("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=recovery)
     cluster.request("DeleteTable", TableName=TABLE)
     cluster.start_workers()
-    cluster.run_until(lambda: BACKUP in kinds_of_stored_jobs(cluster))
 
-    def restart_workers(kinds: dict[str, Any]) -> None:
-        cluster.workers.job_kinds = kinds
-        for router_id in cluster.routers:
-            cluster.workers._kill(router_id)
 
-    def is_recording() -> bool:
-        return any(table.recordings for table in cluster.newest_catalog().tables)
+def listed_backups(cluster: ScriptedCluster) -> list[Json]:
+    return cluster.request("ListBackups", BackupType="ALL")["BackupSummaries"]
 
-    kinds = cluster.workers.job_kinds
-    restart_workers({UPKEEP: kinds[UPKEEP]})
-    (summary,) = cluster.request("ListBackups", BackupType="ALL")["BackupSummaries"]
+
+def manifests_in_archive(cluster: ScriptedCluster) -> dict[str, bytes]:
+    return {name: data for name, data in cluster.objects.stored.items() if name.startswith("manifests/")}
+
+
+def is_recording(cluster: ScriptedCluster) -> bool:
+    return any(table.recordings for table in cluster.newest_catalog().tables)
+
+
+def delete_backup_long_ago(cluster: ScriptedCluster) -> None:
+    """Delete the only backup, and advance the clocks until its record is due to be deleted too."""
+    (summary,) = listed_backups(cluster)
     cluster.request("DeleteBackup", BackupArn=summary["BackupArn"])
-    cluster.run_for(3.0)
+    cluster.poll_until(lambda: not manifests_in_archive(cluster))
+    cluster.run_for(1.0)
     set_wall_clocks(cluster, cluster.routers["r2"].clock.wall_ms() + 2 * TOMBSTONE_MS)
-    restart_workers({UPKEEP: kinds[UPKEEP]})
-    cluster.run_for(3.0)
-    assert is_recording()
 
-    restart_workers(kinds)
-    cluster.poll_until(lambda: not is_recording())
-    assert cluster.request("ListBackups", BackupType="ALL")["BackupSummaries"] == []
+
+def restart_workers(cluster: ScriptedCluster, kinds: dict[str, Any]) -> None:
+    cluster.workers.job_kinds = kinds
+    for router_id in cluster.routers:
+        cluster.workers._kill(router_id)
+
+
+def test_the_last_backup_of_a_table_stays_deleted_if_its_job_is_repeated_much_later(
+    start_cluster: StartCluster,
+) -> None:
+    """The job must not bring the manifest back, because the backup's other objects are gone."""
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    delete_recorded_table(cluster)
+    cluster.run_until(lambda: BACKUP in kinds_of_stored_jobs(cluster))
+    kinds, manifests = cluster.workers.job_kinds, manifests_in_archive(cluster)
+    restart_workers(cluster, {UPKEEP: kinds[UPKEEP]})
+    delete_backup_long_ago(cluster)
+    restart_workers(cluster, {UPKEEP: kinds[UPKEEP]})
+    cluster.run_for(3.0)
+    assert is_recording(cluster)
+
+    # An attempt that had looked for the record before it existed would write the manifest like this.
+    cluster.objects.stored |= manifests
+    restart_workers(cluster, kinds)
+    cluster.poll_until(lambda: not is_recording(cluster))
+    assert listed_backups(cluster) == []
+    restart_workers(cluster, kinds)
     cluster.poll_until(lambda: BACKUP not in kinds_of_stored_jobs(cluster))
+    assert listed_backups(cluster) == []
+
+
+def test_a_worker_that_was_paused_does_not_bring_a_deleted_backup_back(start_cluster: StartCluster) -> None:
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    delete_recorded_table(cluster)
+    cluster.run_until(lambda: manifests_in_archive(cluster))
+    (owner,) = {item["owner"]["S"] for item in stored_jobs(cluster) if item["kind"]["S"] == RECOVERY}
+    paused = cluster.workers._running[owner]
+    paused.pause(10 * TIMEOUT_S)
+    cluster.poll_until(lambda: not is_recording(cluster))
+    delete_backup_long_ago(cluster)
+    for router_id in cluster.routers.keys() - {owner}:
+        cluster.workers._kill(router_id)
+    cluster.poll_until(lambda: BACKUP not in kinds_of_stored_jobs(cluster))
+
+    paused.end_pause()
+    cluster.run_for(3.0)
+    assert listed_backups(cluster) == []
 
 
 def kinds_of_stored_jobs(cluster: ScriptedCluster) -> Iterator[str]:
+    return (item["kind"]["S"] for item in stored_jobs(cluster))
+
+
+def stored_jobs(cluster: ScriptedCluster) -> Iterator[Json]:
     (table,) = (table for table in cluster.newest_catalog().tables if table.name == JOBS_TABLE)
     states = [state for process in cluster.scene.processes() for state in process.data_states().values()]
-    items = (orjson.loads(record_json(row)) for state in states for _, row in state.rows_after(table.table_id, b""))
-    return (item["kind"]["S"] for item in items)
+    return (orjson.loads(record_json(row)) for state in states for _, row in state.rows_after(table.table_id, b""))
 
 
 # ------------------------------------------------------------------ encryption
