@@ -202,6 +202,8 @@ class CatalogState:
         ids = [*self._by_id, *(index.index_id for table in self._by_id.values() for index in table.indexes)]
         highest = max(ids, default=0)
         self._frame.next_table_id = max(catalog.next_table_id, highest + 1, forgotten_id)
+        if forgotten_id:
+            splits.skip_forgotten_ids(self._frame)
         self._frame.version = 0
         return self._done(has_changed=True)
 

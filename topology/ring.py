@@ -13,7 +13,7 @@ from typing import Final
 
 HASH_BYTES: Final = 16
 RING_SIZE: Final = 1 << (8 * HASH_BYTES)
-# Of data partitions, whatever the settings say. Their ids are consecutive, so it is also the highest id.
+# Of data partitions, whatever the settings say. It is also the highest id.
 PARTITIONS_MAX: Final = 1024
 
 

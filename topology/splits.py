@@ -1,8 +1,8 @@
 """The ring of a catalog, and the two commands that split a partition. Pure.
 
 A split is first planned (SplitPartition), then carried out by the partition's leader, and finally recorded (SetSplit).
-Invariants: the parent keeps the lower part of its range. A partition has one plan at a time. No id is used twice:
-partitions never disappear, and a recovery skips the ids of the plans that the catalog may have forgotten.
+Invariants: the parent keeps the lower part of its range. A partition has one plan at a time. Partitions never
+disappear, and a recovery skips the ids of forgotten plans, so no id is used twice (limits: docs/decisions/0012).
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
         raise Refused(f"partition {parent.id} has been split in the meantime")
     count, count_max, child = planned_count(catalog), min(command.count_max, PARTITIONS_MAX), _last_id(catalog) + 1
     # Until ids have been skipped, the result must be that of older programs, which compare the id with the limit.
-    if count >= count_max or (child > count_max and not catalog.last_partition_id):
+    if (count if catalog.last_partition_id else child - 1) >= count_max:
         raise Refused(f"the cluster already has {count} partitions, and partitions.count_max is {count_max}")
     if child > PARTITIONS_MAX:
         raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")

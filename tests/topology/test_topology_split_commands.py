@@ -93,10 +93,22 @@ def test_a_recovery_skips_partition_ids_which_do_not_count_toward_the_limit(stat
     assert splits.ring_of(state.catalog).ids == (1, first, 3, 2, first + 1)
 
 
+def test_a_catalog_that_has_forgotten_its_founding_skips_partition_ids_too(state):
+    founding, anew = state.catalog, CatalogState()
+    founding.level = SKIPPED_PARTITION_IDS_LEVEL
+    anew.skip_forgotten()
+    anew.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=founding)))
+    plan(anew, 1, at(64))
+    assert splits.child_at(anew.catalog, 1, at(64)) == 3 + splits.FORGOTTEN_SPLITS_MAX
+
+
 def test_a_recovery_during_an_upgrade_skips_no_partition_ids(state):
     recover(state, SKIPPED_PARTITION_IDS_LEVEL - 1)
     plan(state, 1, at(64))
     assert splits.child_at(state.catalog, 1, at(64)) == 3
+    # Older programs count a reused id once, and every replica of the catalog must have the same result.
+    record(state, 2, 3, at(192))
+    assert plan(state, 2, at(160), count_max=4).outcome == pb.CATALOG_OK
 
 
 def test_a_split_is_refused_once_recoveries_have_skipped_all_ids(state):
