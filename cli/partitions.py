@@ -128,7 +128,7 @@ def request_split(
 def await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
     """Raises CommandError or InterruptedByUser, neither of which cancels the split."""
     status, has_told = surveyor.folder.commands.status, False
-    hint = f"the split stays planned, and happens once that is resolved; see `{status}`"
+    hint = f"a planned split happens once that is resolved; see `{status}`"
     for state in until_complete(lambda: split_progress(surveyor.poll(), started), SystemClock.monotonic, hint):
         if state.is_complete:
             return

@@ -82,6 +82,8 @@ def choose_point(layout: catalog_pb2.Catalog, partition: int | None, first_hash:
     if partition is not None and partition not in ring.ids:
         reason = "it holds the catalog" if partition == CATALOG_PARTITION else "it does not exist"
         hint = f"use a partition from 1 to {max(ring.ids)}" if len(ring.ids) > 1 else "use partition 1"
+        if max(ring.ids) > len(ring.ids):  # a recovery of the catalog has skipped ids
+            hint = f"use one of the partitions {', '.join(map(str, sorted(ring.ids)))}"
         raise CommandError(f"cannot split partition {partition}: {reason}", hint=hint, exit_code=EXIT_USAGE)
     if not first_hash:
         partition = partition or max(family_of(layout), key=lambda member: member.share).id
@@ -108,6 +110,9 @@ def split_progress(survey: Survey, split: Split) -> SplitProgress:
     if find(survey.layout, split.child) is not None:
         is_led = split.child in survey.leaders
         return SplitProgress(is_led, obstacle="" if is_led else f"partition {split.child} has no leader")
+    parent = find(survey.layout, split.parent)
+    if parent is not None and parent.split.child != split.child and not cluster_obstacle(survey):
+        return SplitProgress(False, obstacle="the catalog no longer has this split, because it has lost recent writes")
     moves = [one for one in moves_in_progress(survey.layout, survey.statuses.values()) if one.partition == split.parent]
     if obstacle := cluster_obstacle(survey) or move_obstacle(survey, moves):
         return SplitProgress(False, obstacle=obstacle)

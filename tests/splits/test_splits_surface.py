@@ -125,6 +125,7 @@ def test_a_wait_says_what_holds_the_split_up() -> None:
         (survey_of(pending, leaderless=[1]), "partition 1 has no leader"),
         (survey_of(pending), "partition 1 is waiting for open transactions"),
         (survey_of(done, leaderless=[5]), "partition 5 has no leader"),
+        (survey_of(layout_with()), "the catalog no longer has this split, because it has lost recent writes"),
     ):
         state = split_progress(survey, split)
         assert (state.is_complete, state.obstacle) == (False, obstacle)
