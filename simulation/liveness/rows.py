@@ -156,13 +156,21 @@ def _table_work(view: View) -> Hashable:
     return tuple(table.revision for table in unsettled_tables(view.catalog)), work
 
 
+def _waits_for_learner(view: View, table: pb.Table) -> bool:
+    """A node confirms a purge only when its new replicas have their copies. The row for moves watches those."""
+    learns = any(view.group(group_id).membership.learners for group_id in view.leaders)
+    return learns and table.encryption == pb.ENCRYPTION_PURGING
+
+
 def _table_changes(view: View) -> Samples:
     """Creating, deleting or encrypting a table or an index, unless that waits for a worker."""
     for table in unsettled_tables(view.catalog):
         if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
             nodes = [node.id for node in view.catalog.nodes]
             is_healthy = view.has_routers and view.is_healthy(nodes=nodes) and view.have_space(nodes)
-            yield Sample(f"table {table.table_id}", _table_work(view), is_healthy)
+            yield Sample(
+                f"table {table.table_id}", _table_work(view), is_healthy and not _waits_for_learner(view, table)
+            )
 
 
 def _transactions(view: View) -> Samples:
@@ -234,10 +242,11 @@ def _one_off_jobs(view: View) -> Samples:
     """They wait for each other's turn, and for the indexes and the encryption of their tables."""
     if jobs := [job for job in view.jobs if job.kind in _ONE_OFF]:
         saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
+        is_healthy = view.can_run_workers and not any(_waits_for_learner(view, one) for one in view.catalog.tables)
         for job in jobs:
             # This kind saves no progress.
             written = next(reversed(view.cluster.objects.stored), "") if job.kind == kinds.ENCRYPT_ARCHIVE else ""
-            yield Sample(f"{job.kind} {job.id}", (saved, written), view.can_run_workers, job.lease_counter)
+            yield Sample(f"{job.kind} {job.id}", (saved, written), is_healthy, job.lease_counter)
 
 
 def _leases(view: View) -> Samples:
