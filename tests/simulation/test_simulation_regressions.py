@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import combinations, count, permutations
+from types import SimpleNamespace
 from typing import Any
 
 import orjson
@@ -16,13 +17,17 @@ from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
+from node.storage.memory import MemoryStore
 from replication.group import ReplicationSettings
+from replication.membership import first_membership
 from replication.messages import Kind, Message
 from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
 from services.backups.upkeep import TOMBSTONE_MS
+from simulation.disks.recoverable import has_voter_before_split
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
+from simulation.liveness.rows import rows
 from simulation.loop import run_on
 from simulation.table import ring_over
 from simulation.transactions import OPEN_S_MAX
@@ -256,6 +261,32 @@ def test_key_changes_continue_if_a_router_dies_before_it_starts_a_call(start_clu
     assert call.result() == {}
 
 
+def test_a_purge_may_wait_for_a_replica_that_is_copied_slowly(start_cluster: StartCluster) -> None:
+    """The progress watcher would end the run if it took the purge for stuck."""
+    replication = ReplicationSettings(snapshot_chunk_bytes=64, learner_bytes_per_s=50)
+    cluster = start_cluster(
+        machines=4, partitions=1, replication=replication, loads=(Load.BACKUPS,), encryption=Encryption.KEY_LATER
+    )
+    create_table(cluster)
+    for number in range(20):
+        cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": str(number)}, "v": {"S": "x" * 64}})
+    for process in cluster.scene.processes():
+        for group in process.host.replicas.groups.values():
+            group.drop_entries(group.applied_index)
+    Faults(cluster).operator.move(1)
+    cluster.run_for(1.0)
+    cluster.start_workers()
+    cluster.request("UpdateTable", TableName=TABLE, SSESpecification={"Enabled": True, "SSEType": "KMS"})
+
+    def encryption() -> int:
+        return next(table.encryption for table in cluster.newest_catalog().tables if table.name == TABLE)
+
+    cluster.poll_until(lambda: encryption() == pb.ENCRYPTION_PURGING)
+    (row,) = (row for row in rows(cluster.knobs, cluster.settings) if row.job == "change")
+    cluster.run_for(row.bound_s + 5.0)
+    assert encryption() == pb.ENCRYPTION_PURGING
+
+
 class BackupsWithGlobalIndex(Backups):
     """The table always has a global index. The workload itself leaves that to the seed."""
 
@@ -386,6 +417,14 @@ def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_
     for node_id, store in stores.items():
         machines[node_id].continue_with(store, 0.1, is_replaced=False)
     cluster.poll_until(lambda: partition in cluster.leaders())
+
+
+@pytest.mark.parametrize(("groups_on_n3", "waits"), [((1,), True), ((1, 2), True), ((1, 3), False), ((4,), False)])
+def test_a_child_waits_for_the_catalog_only_if_a_voter_has_an_ancestor_instead(groups_on_n3, waits) -> None:
+    log = SimpleNamespace(membership=first_membership(("n1", "n2", "n3")))
+    groups = {"n1": (1, 2, 3), "n3": groups_on_n3, "n4": (1,)}
+    disks = {name: SimpleNamespace(logs=dict.fromkeys(held, log), store=MemoryStore()) for name, held in groups.items()}
+    assert has_voter_before_split(disks, 3, parents={2: 1, 3: 2}) == waits
 
 
 def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_cluster: StartCluster) -> None:
