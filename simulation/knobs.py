@@ -213,7 +213,7 @@ class Knobs:
 
     @property
     def children(self) -> range:
-        """Ids of the partitions that splits may create."""
+        """Ids of the partitions that splits may create, unless the catalog recovers."""
         count = self.splits + (AUTOMATIC_SPLITS if self.automatic_split_bytes else 0)
         return range(self.partitions + 1, self.partitions + count + 1)
 

@@ -252,7 +252,6 @@ class Machine:
         self.node_id = node_id
         self.placement = placement
         self.founding = catalog_pb2.Catalog()
-        self.possible_groups = sorted({*placement, *knobs.children})
         self.az = ZONES.get(node_id, "")
         self.address = ""
         # The addresses of the founding nodes.
@@ -375,6 +374,11 @@ class Machine:
             self.stand_in.retire()
             self.stand_in = None
             self.start()
+
+    @property
+    def possible_groups(self) -> list[int]:
+        """A recovery of the catalog skips ids, so there may be children with other ids than the expected ones."""
+        return sorted({*self.placement, *self.knobs.children, *self.checks.ranges.children})
 
     @property
     def rebuilding(self) -> list[int]:

@@ -177,9 +177,11 @@ def leaders_of(machines: Mapping[str, Machine]) -> dict[int, Process]:
 
 
 def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine], network: Network) -> bool:
-    """Whether it reaches a majority. Replicas that are being rebuilt answer it, but count for no commit."""
-    voters = leader.host.group(group_id).membership.voters
-    running = [process for voter in voters if voter in machines and (process := machines[voter].process) is not None]
+    """Whether it reaches a majority. Replicas count for no commit while they are rebuilt or are sent a snapshot."""
+    group = leader.host.group(group_id)
+    voters, behind = group.membership.voters, group.snapshot_progress()
+    present = (machines[voter] for voter in voters if voter in machines and voter not in behind)
+    running = [machine.process for machine in present if machine.process is not None]
     whole = [one for one in running if group_id in one.host.replicas and one.host.group(group_id).rebuild is None]
     return 2 * sum(_can_talk([leader, one], network) for one in whole) > len(voters)
 

@@ -1,4 +1,4 @@
-"""A user who adds and removes replicas during writes. Invariant: the user sees only what DescribeTable returns."""
+"""A user who adds and removes replicas during writes, and waits for the states that DescribeTable returns."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from simulation.regions.plan import SHORT_LEAVE_WAIT_S, Plan
 from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
 from simulation.world import World
+from wire.catalog_pb2 import MEMBER_GONE
 
 _AGAIN_S = 0.7
 # Longer than any pause of a router: a request that she has given up could undo her next one.
@@ -114,9 +115,14 @@ class Owner:
                 await _pause()
         writers = self._new_writers(region)
         writers.clients.begin(writers.start)
-        while not await self._status(source, region):
+        # A router that is cut off from its nodes may still describe an earlier replica in that region.
+        while not (await self._status(source, region) and self._is_member(source, region)):
             await self._ask(source, "UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": region}}])
         self.counts["added"] += 1
+
+    def _is_member(self, source: str, region: str) -> bool:
+        members = self._regions[source].table().global_table.members
+        return any(member.region == region and member.state != MEMBER_GONE for member in members)
 
     async def _remove(self, region: str) -> None:
         remover = self._draw.choice([one for one in self.replicas if one != region])

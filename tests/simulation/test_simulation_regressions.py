@@ -21,6 +21,7 @@ from node.storage.memory import MemoryStore
 from replication.group import ReplicationSettings
 from replication.membership import first_membership
 from replication.messages import Kind, Message
+from replication.rebuild import mark_rebuilding
 from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
 from services.backups.upkeep import TOMBSTONE_MS
@@ -30,7 +31,7 @@ from simulation.knobs import Encryption, Load, NodeChange
 from simulation.liveness.rows import rows
 from simulation.loop import run_on
 from simulation.table import ring_over
-from simulation.transactions import OPEN_S_MAX
+from simulation.transactions import OPEN_S_MAX, _can_commit
 from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
@@ -373,7 +374,38 @@ def test_a_transaction_may_stay_open_while_messages_are_delayed(start_cluster: S
     cluster.run_until(lambda: not open_transactions)
 
 
+def test_a_transaction_may_stay_open_while_its_majority_waits_for_a_snapshot(start_cluster: StartCluster) -> None:
+    """If the snapshot's acknowledgement is lost, the leader waits several seconds before it starts again."""
+    cluster = start_cluster(partitions=1)
+    create_table(cluster)
+    leader = cluster.machines[cluster.leaders()[1]].process
+    behind, other = (machine for machine in cluster.machines.values() if machine.process is not leader)
+    group = leader.host.group(1)
+    behind.crash(power_loss=False)
+    for _ in range(2):
+        cluster.request("PutItem", TableName=TABLE, Item=ITEM)
+    group.drop_entries(group.applied_index)
+    behind.start()
+    cluster.run_until(lambda: behind.node_id in group.snapshot_progress())
+    cluster.run_until(lambda: cluster.network.is_connected(behind.node_id, leader.node_id))
+    assert behind.node_id in group.snapshot_progress()
+    assert _can_commit(leader, 1, cluster.machines, cluster.network)
+    other.crash(power_loss=False)
+    assert not _can_commit(leader, 1, cluster.machines, cluster.network)
+
+
 # ------------------------------------------------------------------ node changes
+def test_a_marked_child_is_noticed_although_the_catalog_has_skipped_ids(start_cluster: StartCluster) -> None:
+    """Otherwise the operator could lose a machine that the child's recovery needs."""
+    cluster = start_cluster()
+    machine, child = cluster.machines["n1"], 9
+    cluster.checks.ranges.children[child] = 1
+    mark_rebuilding(machine.store, [child], 7)
+    machine.store.write_batch()
+    machine.store.sync()
+    assert machine.rebuilding == [child]
+
+
 def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_cluster: StartCluster) -> None:
     """Two of five machines, in two zones, are gone before the cluster has marked either as lost."""
     membership = MembershipSettings(replace_after_ms=2000)
