@@ -15,7 +15,7 @@ from simulation.regions.plan import SHORT_LEAVE_WAIT_S, Plan
 from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
 from simulation.world import World
-from wire.catalog_pb2 import MEMBER_GONE
+from topology.members import others_of
 
 _AGAIN_S = 0.7
 # Longer than any pause of a router: a request that she has given up could undo her next one.
@@ -121,8 +121,7 @@ class Owner:
         self.counts["added"] += 1
 
     def _is_member(self, source: str, region: str) -> bool:
-        members = self._regions[source].table().global_table.members
-        return any(member.region == region and member.state != MEMBER_GONE for member in members)
+        return any(member.region == region for member in others_of(self._regions[source].table().global_table))
 
     async def _remove(self, region: str) -> None:
         remover = self._draw.choice([one for one in self.replicas if one != region])

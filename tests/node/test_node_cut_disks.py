@@ -9,6 +9,7 @@ from test_node_splits import (
     LOW,
     ask,
     child_leader,
+    leader_of,
     read_child,
     record_split,
     start_split,
@@ -393,16 +394,7 @@ def test_a_child_that_is_split_off_again_on_other_nodes_returns_to_those_in_the_
 
 def test_a_split_that_the_catalog_has_forgotten_does_not_share_its_child_with_a_later_one(cluster):
     other_group, key = 2, "é"
-
-    def leader_of(group_id):
-        def leaders():
-            hosts = map(cluster.host, FIRST_NODES)
-            return [host for host in hosts if group_id in host.replicas and host.group(group_id).is_ready_leader]
-
-        cluster.until(leaders, f"partition {group_id} has a leader")
-        return leaders()[0]
-
-    assert ask(cluster, leader_of(other_group), other_group, data_pb2.PUT, key, "other").status == data_pb2.OK
+    assert ask(cluster, leader_of(cluster, other_group), other_group, data_pb2.PUT, key, "other").status == data_pb2.OK
     catalog = copy_of_catalog(cluster)
     start_split(cluster)
     assert read_child(cluster) == b"high"
@@ -412,9 +404,9 @@ def test_a_split_that_the_catalog_has_forgotten_does_not_share_its_child_with_a_
     middle = middle_of(catalog.catalog, other_group)
     plan = catalog_pb2.SplitPartition(partition=other_group, first_hash=middle, count_max=64)
     catalog.apply(catalog_pb2.CatalogCommand(split_partition=plan))
-    start_splits(leader_of(other_group), catalog.catalog, cluster.clock.monotonic())
+    start_splits(leader_of(cluster, other_group), catalog.catalog, cluster.clock.monotonic())
     other_child = child_at(catalog.catalog, other_group, middle)
-    assert ask(cluster, leader_of(other_child), other_child, data_pb2.GET_STRONG, key).item == b"other"
+    assert ask(cluster, leader_of(cluster, other_child), other_child, data_pb2.GET_STRONG, key).item == b"other"
     assert read_child(cluster) == b"high"
 
 

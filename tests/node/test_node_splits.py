@@ -41,13 +41,17 @@ def record_split(cluster, node_id):
         cluster.catalog.apply(catalog_pb2.CatalogCommand(set_split=split))
 
 
-def child_leader(cluster, within_s=30.0):
+def leader_of(cluster, group_id, within_s=30.0):
     def leader():
         hosts = [one.host for one in cluster.machines.values() if one.host and one.node_id not in cluster.cut]
-        return next((one for one in hosts if CHILD in one.replicas and one.group(CHILD).is_ready_leader), None)
+        return next((one for one in hosts if group_id in one.replicas and one.group(group_id).is_ready_leader), None)
 
-    cluster.until(lambda: leader() is not None, "the child has a leader", within_s)
+    cluster.until(lambda: leader() is not None, f"partition {group_id} has a leader", within_s)
     return leader()
+
+
+def child_leader(cluster, within_s=30.0):
+    return leader_of(cluster, CHILD, within_s)
 
 
 def write_until_logs_are_truncated(cluster, *node_ids):

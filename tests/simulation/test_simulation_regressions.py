@@ -142,8 +142,7 @@ def test_a_backup_job_that_is_repeated_does_not_overwrite_its_manifest(start_clu
     cluster.start_workers()
     cluster.run_until(lambda: any(name.startswith("manifests/") for name in written))
     cluster.run_until(lambda: BACKUP in kinds_of_stored_jobs(cluster))
-    for router_id in cluster.routers:
-        cluster.workers._kill(router_id)
+    restart_workers(cluster, cluster.workers.job_kinds)
     cluster.run_for(0.01)
     assert is_recording(cluster)
 
