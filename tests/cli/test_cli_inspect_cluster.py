@@ -213,11 +213,19 @@ def flip_manifest(folder: Path) -> None:
     flip(manifest(folder), 10)
 
 
+def compact(folder: Path) -> None:
+    with closing(RocksStore(folder)) as store:
+        for family in Family:
+            store.compact(family, b"", b"\xff" * 8, rewrites_all=True)
+
+
 def synced_log(folder: Path) -> Path:
     """Give the store a log that consists of synced writes, as if it had been killed after them, and return its path.
 
     What a killed node leaves depends on the time of its last flush: its log may be empty, or mostly recycled bytes.
     """
+    # Otherwise opening the store may start a compaction, which deletes files while they are being copied.
+    compact(folder)
     running = folder.rename(folder.with_name("running"))
     with closing(RocksStore(running, wal_recycle_files=0)) as store:
         for number in range(20):
@@ -246,10 +254,7 @@ def flip_blocks(folder: Path) -> None:
     hides those of the other files. Only in files large enough to have their rows there: without its index a small one
     hides all rows of its family.
     """
-    store = RocksStore(folder)
-    for family in Family:
-        store.compact(family, b"", b"\xff" * 8, rewrites_all=True)
-    store.close()
+    compact(folder)
     large = [path for path in folder.glob("*.sst") if path.stat().st_size > 20_000]
     assert large
     for path in large:
