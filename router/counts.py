@@ -40,7 +40,7 @@ class Histogram:
         return result
 
 
-class Notes:
+class RequestNotes:
     """What the request log needs to know of a request besides its response. Its operations fill this in."""
 
     __slots__ = ("items_read", "stored", "units")
@@ -68,7 +68,7 @@ class Subject:
         # Set only when the request fails.
         self.region = ""
         # None unless the request is logged.
-        self.notes: Notes | None = None
+        self.notes: RequestNotes | None = None
 
 
 class StreamCounts:
@@ -121,11 +121,11 @@ class Counts:
         elif self.on_request is not None and subject is not None:
             self.on_request(self.operations[metric], subject, error_code, elapsed_s)
 
-    def fail_authentication(self, error_code: str) -> None:
+    def count_authentication_failure(self, error_code: str) -> None:
         """A request had no valid signature."""
         self.authentication_failures[error_code] = self.authentication_failures.get(error_code, 0) + 1
         if self._total is not None:
-            self._total.fail_authentication(error_code)
+            self._total.count_authentication_failure(error_code)
 
     def outcomes(self) -> list[tuple[str, str, int]]:
         """The number of requests by operation and error code. May be called from another thread."""

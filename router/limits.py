@@ -19,7 +19,7 @@ PIPELINED_REQUESTS_MAX: Final = 64
 FEED_BYTES_MAX: Final = 4 * 1024
 # Requests that one turn of the event loop begins. Were it all that have arrived, clients that wait for their answers
 # would travel as one convoy, and router and node would work in turn instead of at the same time.
-BEGUN_A_TURN_MAX: Final = 16
+REQUESTS_PER_TURN_MAX: Final = 16
 # Bodies being received, over all connections of the process; above it a further body is refused with 503.
 BODY_BYTES_BUFFERED_MAX: Final = 512 * 1024 * 1024
 # Bytes of answers the transport may hold before the connection is no longer read.
@@ -27,7 +27,7 @@ WRITE_BUFFER_BYTES_HIGH: Final = 256 * 1024
 
 # --- HTTP: content codings ----------------------------------------------------------------------------------------
 # Smaller answers leave as they are, whatever a client accepts: as with the service.
-PLAIN_ANSWER_BYTES_MAX: Final = 4 * 1024
+UNCOMPRESSED_RESPONSE_BYTES_MAX: Final = 4 * 1024
 # What is packed and unpacked on the event loop, within a millisecond; larger bodies go to a thread.
 CODED_ON_LOOP_BYTES_MAX: Final = 32 * 1024
 # Larger answers get their checksum and their head in that thread.
@@ -75,9 +75,9 @@ COPIES_OF_REQUESTS = 5
 LARGE_READS_WAITING_MAX = 4_096
 LARGE_READS_WAIT_MS_MAX: Final = 3_000
 # How often they are looked at while nothing ends.
-LARGE_READS_LOOK_MS: Final = 100
+LARGE_READS_POLL_MS: Final = 100
 # Operations and tables whose answers' sizes are remembered; beyond it all are forgotten.
-ANSWER_SIZES_MAX: Final = 4_096
+RESPONSE_SIZES_MAX: Final = 4_096
 
 # --- The process --------------------------------------------------------------------------------------------------
 # Files and connections beyond those of clients: streams to nodes, the admin port, logs, modules.
@@ -91,9 +91,9 @@ SESSION_CALLS_IN_FLIGHT_MAX = 4_096
 # Of them, operations whose answers may have megabytes (pages, batches, PartiQL); further ones wait for their turn.
 SESSION_LARGE_READS_MAX = PIPELINED_REQUESTS_MAX
 # Answers not yet written; beyond it nothing more is read from the session.
-SESSION_ANSWER_BYTES_MAX = 16 * 1024 * 1024
+SESSION_RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 # One answer, which the SDK takes with the frame around it; a larger one is refused, or it would end the session.
-ANSWER_BYTES_MAX = 60 * 1024 * 1024
+SDK_RESPONSE_BYTES_MAX = 60 * 1024 * 1024
 # One AnswerFrame is closed when it has as much.
 ANSWER_FRAME_BYTES_MAX = 1024 * 1024
 # Beyond the largest request, what its frame may have.
@@ -141,7 +141,7 @@ FULL_QUEUE_LARGE_WRITE_MS: Final = 2_500
 FRAME_BYTES_MAX: Final = 1024 * 1024
 FRAME_OPERATIONS_MAX: Final = 1024
 # A larger item of a batch is an operation of its own: all that share one stay far below what a frame takes.
-SHARING_ITEM_BYTES_MAX = 8 * 1024
+GROUPED_ITEM_BYTES_MAX = 8 * 1024
 # Items and expressions of operations queued for one node and not yet written to its stream; above it: OVERLOADED.
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
 
@@ -199,6 +199,6 @@ COUNTED_TABLES_MAX = 4_096
 # Streams in the catalog, those that are disabled and still readable included; beyond this none is enabled.
 STREAMS_MAX = 5000
 # Stream records that are written as JSON before the event loop goes on: about a millisecond.
-STREAM_RECORDS_A_SLICE = 200
+STREAM_RECORDS_PER_SLICE = 200
 # How long the event loop waits for its turn while a thread reads a large body. Python's default is ten times that.
 THREAD_SWITCH_INTERVAL_S: Final = 0.0005

@@ -16,7 +16,7 @@ from typing import Any
 from archive.stores import Stores
 from router import limits
 from router.access.authorizer import Authorizer
-from router.capacity.account import Surroundings
+from router.capacity.account import AccountContext
 from router.capacity.gate import Gate
 from router.capacity.meter import Meter
 from router.capacity.throttle import Throttle
@@ -141,7 +141,7 @@ def _services_maker(
     transactions: Mapping[str, TransactionCounts],
     run_task: Callable[[str, Call, dict[str, Any]], None],
 ) -> Callable[[Operations], Services]:
-    surroundings = Surroundings(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
+    surroundings = AccountContext(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
     gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, surroundings))
     together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
 

@@ -79,7 +79,7 @@ class NodeOptions:
     def sources(self, router_id: str, cluster_id: str, *, is_worker: bool = False) -> NodeSources:
         """Reads the file, so call it before the event loop starts."""
         file = NodeFile(self.state, router_id, cluster_id)
-        return NodeSources(remembered=file.load(), save=None if is_worker else file.save, seeds=self.seeds)
+        return NodeSources(saved=file.load(), save=None if is_worker else file.save, seeds=self.seeds)
 
     def for_worker(self, addresses: Iterable[str]) -> list[str]:
         """The arguments for a worker. It also gets the router's `addresses`, in case they could not be saved."""

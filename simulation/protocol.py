@@ -308,7 +308,7 @@ class Run:
         if router.to_send:
             pending = router.to_send.pop(self.draw.randrange(len(router.to_send)))
             operation = router.take(pending)
-            if pending.may_be_repeated or pending.is_read:
+            if pending.is_retryable or pending.is_read:
                 self._strays = [*self._strays[-20:], operation]
             self.partitions[operation.partition].receive(operation, router.answered)
 

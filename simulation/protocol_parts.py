@@ -329,7 +329,7 @@ class Router:
                 return
         if (result is None or result.status == data_pb2.UNKNOWN) and not pending.is_read:
             pending.in_doubt = True
-            if not pending.may_be_repeated:
+            if not pending.is_retryable:
                 self._give_up(pending)
                 return
         pending.sent = False

@@ -122,7 +122,7 @@ class RouterProcess(Life):
             is_worker=self.is_worker,
             root_key=RootKey(machine.root_key_file, machine.key_randomness.randbytes),
             node_sources=NodeSources(
-                remembered=machine.remembered_nodes,
+                saved=machine.remembered_nodes,
                 save=None if self.is_worker else partial(self._offload, machine.remember_nodes),
                 seeds=machine.seeds,
                 open_channel=machine.pipes.open_channel(self),

@@ -200,7 +200,7 @@ class DaxConnection(asyncio.Protocol):
             if client.authorize(authorization_of(frame), self._now_s()):
                 self._trust()
             else:
-                server.responder.counts.fail_authentication(client.refusal().code)
+                server.responder.counts.count_authentication_failure(client.refusal().code)
         elif (reply := self.hits.reply(frame, self._now_s())) is not None:
             self._send_hit(reply)
         else:

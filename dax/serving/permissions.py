@@ -18,7 +18,7 @@ from dax.serving.signatures import EMPTY_BODY_HASH, read_signature, region_of
 from dynamo.arns import cache_arn
 from dynamo.errors import DynamoError
 from router.access.authorizer import Authorizer
-from router.access.gate import Gate, Login, Version
+from router.access.gate import AccessVersion, Gate, Login
 from router.http.authorization import DEFAULT_REGION
 from topology.dax_settings import DaxSettings
 
@@ -36,7 +36,7 @@ class Permissions:
         self.gate = gate
         self._settings = settings
         self._authorizer = authorizer
-        self._role: tuple[Version, Caller, int] | None = None
+        self._role: tuple[AccessVersion, Caller, int] | None = None
 
     def table_caller(self, client: Caller, method: Method, region: str, actions: Iterable[str]) -> Caller:
         """Check that the client may call `method`, and return the caller that accesses tables. Raises DynamoError."""

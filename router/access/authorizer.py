@@ -22,7 +22,7 @@ from dynamo.wording import reworded
 from router.access.key_labels import KeyLabels, labels_in
 from router.access.needs import Json, Requirement, Scope
 from router.access.policy_warnings import PolicyWarnings, log_policy_warning
-from router.access.resources import Facts, facts_of, parse_resource_policy
+from router.access.resources import ResourceFacts, facts_of, parse_resource_policy
 from router.access.rules import CHANGING_OPERATIONS, RULES, table_or_stream_arn
 from router.access.rules_items import SINGLE_TABLE_OPERATIONS, transaction_refusal
 from router.operations.call import Call, NeedsCatalog
@@ -43,11 +43,11 @@ _CLOCK_KEYS: Final = frozenset(("aws:currenttime", "aws:epochtime"))
 _LOCKED_OUT: Final = "The new resource policy will not allow you to update the resource policy in the future."
 # A deleted table's stream has lost its resource policy, so reading it needs an action outside `dynamodb:*`.
 _READ_ORPHAN: Final = "trizone:ReadStreamOfDeletedTable"
-# The entry of `Caller.decisions` that has the `_Mentions` of the caller's own policies.
-_MENTIONS: Final = "mentions"
+# The entry of `Caller.decisions` that has the `_KeyUsage` of the caller's own policies.
+_KEY_USAGE: Final = "mentions"
 
 
-class _Mentions(NamedTuple):
+class _KeyUsage(NamedTuple):
     """Whether some policies use condition keys that can differ from one request to the next."""
 
     request: bool
@@ -56,25 +56,25 @@ class _Mentions(NamedTuple):
     more_than_partition_key: bool
 
     @classmethod
-    def of(cls, policies: Iterable[Policy | None]) -> _Mentions:
+    def of(cls, policies: Iterable[Policy | None]) -> _KeyUsage:
         keys = {key for policy in policies if policy is not None for key in policy.keys}
         request, clock = {key for key in keys if key.startswith(_REQUEST_KEYS)}, not _CLOCK_KEYS.isdisjoint(keys)
         return cls(bool(request), clock, clock or not request <= _PARTITION_KEYS)
 
 
-def _mentions(caller: Caller, resource_policy: Policy | None) -> _Mentions:
-    own = caller.decisions.get(_MENTIONS)
-    if not isinstance(own, _Mentions):
+def _key_usage(caller: Caller, resource_policy: Policy | None) -> _KeyUsage:
+    own = caller.decisions.get(_KEY_USAGE)
+    if not isinstance(own, _KeyUsage):
         principal = caller.principal
-        own = _Mentions.of((*principal.policies, principal.session_policy, caller.endpoint_policy))
-        caller.decisions[_MENTIONS] = own
+        own = _KeyUsage.of((*principal.policies, principal.session_policy, caller.endpoint_policy))
+        caller.decisions[_KEY_USAGE] = own
     if resource_policy is None or not resource_policy.keys:
         return own
-    attached = _Mentions.of((resource_policy,))
-    return _Mentions(*(one or other for one, other in zip(own, attached, strict=True)))
+    attached = _KeyUsage.of((resource_policy,))
+    return _KeyUsage(*(one or other for one, other in zip(own, attached, strict=True)))
 
 
-def _remember(caller: Caller, key: object, version: int) -> None:
+def _cache_decision(caller: Caller, key: object, version: int) -> None:
     if len(caller.decisions) >= DECISIONS_PER_CALLER_MAX:
         caller.decisions.clear()
     caller.decisions[key] = version
@@ -98,10 +98,10 @@ def _region_of(arn: str) -> str:
     return "".join(arn.split(":", 4)[3:4])
 
 
-class _Verdict(NamedTuple):
+class _CheckResult(NamedTuple):
     refusal: DynamoError | None = None
     # Every request with this action and resource gets the same verdict, until the catalog changes.
-    is_lasting: bool = False
+    is_cacheable: bool = False
 
 
 class Authorizer:
@@ -136,11 +136,11 @@ class Authorizer:
         if partition_key and caller.decisions.get((key, partition_key)) == version:
             return
         if self._authorize(name, call, request):
-            _remember(caller, key, version)
+            _cache_decision(caller, key, version)
         elif partition_key:
             policy = facts_of(self._copy, table_arn(call.region, request["TableName"])).policy
-            if not _mentions(caller, policy).more_than_partition_key:
-                _remember(caller, (key, partition_key), version)
+            if not _key_usage(caller, policy).more_than_partition_key:
+                _cache_decision(caller, (key, partition_key), version)
 
     def _authorize(self, name: str, call: Call, request: Json) -> bool:
         """Returns whether the decision holds for all requests of this operation on these resources."""
@@ -156,27 +156,27 @@ class Authorizer:
                 raise
             return False
         # All of them, so that a recording also has the needs that follow a denied one.
-        verdicts = [self._verdict(call, one, tables.version) for one in required]
-        refusals = [(one, error) for one, (error, _) in zip(required, verdicts, strict=True) if error is not None]
+        results = [self._check(call, one, tables.version) for one in required]
+        refusals = [(one, error) for one, (error, _) in zip(required, results, strict=True) if error is not None]
         if refusals:
             is_transaction = name == "ExecuteTransaction"
             raise denied(call, transaction_refusal(request, refusals) if is_transaction else refusals[0][1])
-        return all(verdict.is_lasting for verdict in verdicts)
+        return all(result.is_cacheable for result in results)
 
-    def _verdict(self, call: Call, required: Requirement, version: int) -> _Verdict:
+    def _check(self, call: Call, required: Requirement, version: int) -> _CheckResult:
         caller = call.caller
         if not required.needs_allow:
-            return self._verdict_of_denials(call, required)
+            return self._check_explicit_denial(call, required)
         cache_key = (required.action, call.region, required.resource, required.uses_items)
         if caller.recording is None and caller.decisions.get(cache_key) == version:
-            return _Verdict(is_lasting=True)
+            return _CheckResult(is_cacheable=True)
         facts = facts_of(self._copy, required.resource)
         if facts.is_missing and not call.catalog_confirmed:
             raise NeedsCatalog
-        mentions = _mentions(caller, facts.policy)
+        usage = _key_usage(caller, facts.policy)
         keys: Context = {}
         malformed = None
-        if mentions.request or caller.recording is not None or required.action.startswith("s3:"):
+        if usage.request or caller.recording is not None or required.action.startswith("s3:"):
             try:
                 keys = required.keys()
             except DynamoError as error:
@@ -184,20 +184,20 @@ class Authorizer:
         need = Need(required.action, required.resource, keys, required.open_keys)
         refusal, is_conditional = self._decide(caller, need, facts, call.region, uses_items=required.uses_items)
         if refusal is not None:
-            return _Verdict(refusal)
-        if malformed is not None and is_conditional and mentions.request:
+            return _CheckResult(refusal)
+        if malformed is not None and is_conditional and usage.request:
             # A condition on a missing key can be true, so the operation must not get the chance to accept the request.
-            return _Verdict(malformed)
-        is_lasting = facts.table is not None and not (is_conditional and (mentions.request or mentions.clock))
-        if is_lasting and len(required.resource) <= _CACHED_ARN_CHARACTERS_MAX:
-            _remember(caller, cache_key, version)
-        return _Verdict(None, is_lasting)
+            return _CheckResult(malformed)
+        is_cacheable = facts.table is not None and not (is_conditional and (usage.request or usage.clock))
+        if is_cacheable and len(required.resource) <= _CACHED_ARN_CHARACTERS_MAX:
+            _cache_decision(caller, cache_key, version)
+        return _CheckResult(None, is_cacheable)
 
-    def _verdict_of_denials(self, call: Call, required: Requirement) -> _Verdict:
+    def _check_explicit_denial(self, call: Call, required: Requirement) -> _CheckResult:
         need = Need(required.action, required.resource, required.keys(), required.open_keys)
         decision = self._evaluate(call.caller, need, facts_of(self._copy, need.resource), call.region)
         is_denied = call.caller.is_checked and decision.is_explicit
-        return _Verdict(_refusal(call.caller, need, decision) if is_denied else None)
+        return _CheckResult(_refusal(call.caller, need, decision) if is_denied else None)
 
     def require(self, caller: Caller, needs: Iterable[Need], region: str = "") -> None:
         """Raises AccessDeniedException unless the caller has all of these permissions.
@@ -227,11 +227,11 @@ class Authorizer:
         if key not in caller.decisions:
             self.require(caller, (need,))
             if not self.depends_on_clock(caller):
-                _remember(caller, key, 0)
+                _cache_decision(caller, key, 0)
 
     def depends_on_clock(self, caller: Caller) -> bool:
         """Whether one of the caller's own policies has a condition on the time."""
-        return _mentions(caller, None).clock
+        return _key_usage(caller, None).clock
 
     def allows(self, caller: Caller, need: Need, region: str) -> bool:
         """Whether the caller has a permission that its request can do without. The need is not recorded."""
@@ -242,7 +242,7 @@ class Authorizer:
 
     def denies_explicitly(self, caller: Caller, need: Need, region: str) -> bool:
         """Whether a Deny statement applies to a need on a resource that is not in the catalog."""
-        return self._evaluate(caller, need, Facts(), region).is_explicit
+        return self._evaluate(caller, need, ResourceFacts(), region).is_explicit
 
     def require_key(self, caller: Caller, actions: Iterable[str], key_arn: str, table_name: str) -> None:
         """Raises DynamoDB's error unless it may use a table's KMS key in these ways on behalf of the caller."""
@@ -253,7 +253,7 @@ class Authorizer:
                 raise refusal
 
     def _decide(
-        self, caller: Caller, need: Need, facts: Facts, region: str, *, uses_items: bool
+        self, caller: Caller, need: Need, facts: ResourceFacts, region: str, *, uses_items: bool
     ) -> tuple[DynamoError | None, bool]:
         """Record and evaluate a need. Returns its refusal, if any, and whether a condition took part."""
         if caller.recording is not None:
@@ -271,7 +271,7 @@ class Authorizer:
             return _refusal(caller, need, decision), True
         return other_refusal, is_conditional or decision.is_conditional
 
-    def _evaluate(self, caller: Caller, need: Need, facts: Facts, region: str) -> Decision:
+    def _evaluate(self, caller: Caller, need: Need, facts: ResourceFacts, region: str) -> Decision:
         context = {**self._context(caller, facts, region), **route_keys(need.action)}
         return evaluate(
             caller.principal, need, context, resource_policy=facts.policy, endpoint_policy=caller.endpoint_policy
@@ -303,16 +303,16 @@ class Authorizer:
         uses_labels = labels_in((*caller.principal.policies, caller.principal.session_policy), (action,))
         if (labels := self.key_labels.find(arn) if uses_labels else {}) is None:
             return service_unavailable("The aliases and tags of the table's KMS key are being loaded"), True
-        decision = evaluate(caller.principal, need, self._context(caller, Facts(tags=labels), region))
+        decision = evaluate(caller.principal, need, self._context(caller, ResourceFacts(tags=labels), region))
         if decision.is_allowed:
             return None, decision.is_conditional
         return kms_refusal("AccessDeniedException", denial_message(caller.principal, need, decision)), True
 
-    def _context(self, caller: Caller, facts: Facts, region: str) -> Context:
+    def _context(self, caller: Caller, facts: ResourceFacts, region: str) -> Context:
         context = {**caller.context, **facts.tags}
         if region:
             context["aws:requestedregion"] = (region,)
-        if _mentions(caller, facts.policy).clock:
+        if _key_usage(caller, facts.policy).clock:
             context |= clock_keys(self._clock.wall_ms())
         return context
 

@@ -1,7 +1,7 @@
 """Authentication for one listener: from a signed request to its caller.
 
 Invariants: the listener, never a header, determines aws:SourceVpce and the endpoint policy. Everything that is cached
-belongs to one `Version`, which is replaced as a whole, so the console's threads need no lock.
+belongs to one `AccessVersion`, which is replaced as a whole, so the console's threads need no lock.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Login:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Version:
+class AccessVersion:
     """One version of the files, and the callers that have been seen under it."""
 
     accounts: Accounts
@@ -75,7 +75,7 @@ class Gate:
 
     def refresh(self) -> None:
         """Switch to the current files and recordings."""
-        self.version = Version(self.access.accounts, self.access.endpoint_policy(self.link))
+        self.version = AccessVersion(self.access.accounts, self.access.endpoint_policy(self.link))
 
     def verify(
         self,
@@ -120,7 +120,7 @@ class Gate:
         identity.check_expiry(self.clock.wall_ms())
         return caller
 
-    def _resolve(self, version: Version, login: Login) -> tuple[Identity, Caller]:
+    def _resolve(self, version: AccessVersion, login: Login) -> tuple[Identity, Caller]:
         identity = identify(version.accounts, login.access_key, login.token)
         context: dict[str, tuple[str, ...]] = {"aws:securetransport": ("true" if self._is_tls else "false",)}
         if self.link:

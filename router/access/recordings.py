@@ -66,13 +66,13 @@ class Recordings:
             return False
         try:
             self._require(call.caller, [_NEED])
-            access_key = self._own_key(call)
+            access_key = self._owned_access_key(call)
             call.succeed(self._start(access_key, call.caller) if call.target == _START else self._finish(access_key))
         except DynamoError as error:
             call.fail(error)
         return True
 
-    def _own_key(self, call: Call) -> str:
+    def _owned_access_key(self, call: Call) -> str:
         try:
             access_key = orjson.loads(call.body[:_BODY_BYTES_MAX])["AccessKeyId"]
             is_valid = _ACCESS_KEY.fullmatch(access_key) is not None

@@ -26,7 +26,7 @@ _ARN: Final = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class ResourceFacts:
     """An index has the policy and the tags of its table. A stream has its own."""
 
     table: TableInfo | None = None
@@ -38,11 +38,11 @@ class Facts:
     is_orphan: bool = False
 
 
-def facts_of(copy: CatalogCopy, arn: str) -> Facts:
+def facts_of(copy: CatalogCopy, arn: str) -> ResourceFacts:
     """Other resources, such as backups, have neither a policy nor tags."""
     parts = _ARN.fullmatch(arn)
     if parts is None or parts["account"] != own_account():
-        return Facts()
+        return ResourceFacts()
     if parts["label"] is None:
         table = copy.tables.find(parts["region"], parts["name"])
     else:
@@ -50,13 +50,13 @@ def facts_of(copy: CatalogCopy, arn: str) -> Facts:
         stream = copy.streams.get(arn)
         table = None if stream is None else copy.tables.by_id.get(stream.table_id)
         if stream is not None and table is None:
-            return Facts(is_missing=True, is_orphan=True)
+            return ResourceFacts(is_missing=True, is_orphan=True)
     if table is None:
-        return Facts(is_missing=True)
+        return ResourceFacts(is_missing=True)
     resource = Resource(table, parts["label"] or "")
     stored = resource.setting(SETTING)
     tags = resource_tag_keys((tag["Key"], tag["Value"]) for tag in resource.setting("Tags") or ())
-    return Facts(table, None if stored is None else _stored_policy(stored["Policy"]), tags)
+    return ResourceFacts(table, None if stored is None else _stored_policy(stored["Policy"]), tags)
 
 
 def resource_policy_warnings(copy: CatalogCopy) -> list[str]:

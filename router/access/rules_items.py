@@ -58,10 +58,10 @@ def _native_keys(target: Target, operation: str, request: Json, known: Keys) -> 
     keys = known | item_keys.attribute_keys(item_keys.attributes_in(request))
     if target.table is None:
         return keys
-    return keys | item_keys.partition_keys(target.table, request.get("IndexName"), _addressed(operation, request))
+    return keys | item_keys.partition_keys(target.table, request.get("IndexName"), _addressed_items(operation, request))
 
 
-def _addressed(operation: str, request: Json) -> list[Json]:
+def _addressed_items(operation: str, request: Json) -> list[Json]:
     """The key or item that has the partition key of a native request. A Scan has none."""
     if operation == "Scan":
         return []
@@ -72,14 +72,18 @@ def _addressed(operation: str, request: Json) -> list[Json]:
 
 def _batch(scope: Scope, request: Json) -> Iterator[Requirement]:
     keys_of = _batch_get_keys if scope.operation == "BatchGetItem" else _batch_write_keys
-    for name, asked in request["RequestItems"].items():
+    for name, table_request in request["RequestItems"].items():
         target = scope.target(name)
-        keys = partial(keys_of, target, asked, item_keys.request_keys(request))
+        keys = partial(keys_of, target, table_request, item_keys.request_keys(request))
         yield Requirement(scope.action, target.arn, keys, uses_items=True)
 
 
-def _batch_get_keys(target: Target, asked: Json, shared: Keys) -> Keys:
-    return shared | item_keys.read_keys(asked) | _batch_keys(target, asked["Keys"], item_keys.attributes_in(asked))
+def _batch_get_keys(target: Target, table_request: Json, shared: Keys) -> Keys:
+    return (
+        shared
+        | item_keys.read_keys(table_request)
+        | _batch_keys(target, table_request["Keys"], item_keys.attributes_in(table_request))
+    )
 
 
 def _batch_write_keys(target: Target, writes: list[Json], shared: Keys) -> Keys:
@@ -151,13 +155,13 @@ def _statement_keys(table: TableInfo | None, statement: Statement, request: Json
     keys = known | item_keys.attribute_keys(chain(_attributes_of(statement), key_names))
     if isinstance(statement, Select):
         read = request.get(CURRENT_READ) or _first_read(table, statement, request)
-        items = _addressed(read.operation, read.request)
+        items = _addressed_items(read.operation, read.request)
         if "dynamodb:enclosingoperation" not in keys:
             keys["dynamodb:fulltablescan"] = ("true" if read.operation == "Scan" else "false",)
     else:
         assert isinstance(statement, Insert | Change | Delete | Exists), "there are five kinds of statements"
         write = plan_write(statement, bind(statement, request.get("Parameters", [])), table.key_schema)
-        items = _addressed(write.operation, write.request)
+        items = _addressed_items(write.operation, write.request)
     return keys | item_keys.partition_keys(table, index_name, items)
 
 

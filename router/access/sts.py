@@ -99,7 +99,7 @@ class Sts:
                     "Account": own_account(),
                 }
             elif action == "AssumeRole":
-                result = self._assume_role(_checked(form), caller, region)
+                result = self._assume_role(_validated_request(form), caller, region)
             else:
                 supported = "Its only query API actions are STS GetCallerIdentity and AssumeRole"
                 raise DynamoError("InvalidAction", f"Trizone does not support {action}. {supported}")
@@ -126,7 +126,7 @@ class Sts:
             )
         else:
             accounts = gate.version.accounts
-            role = _trusting(accounts.roles.get(name), needs, caller, region, now_ms)
+            role = _assumable_role(accounts.roles.get(name), needs, caller, region, now_ms)
             _check_limits(request, duration_s, role, caller)
             policy, subject = request.get("Policy", ""), f"a session policy for role {name}"
             if policy and (warning := _session_policy(policy).warning(subject)):
@@ -148,7 +148,7 @@ class Sts:
         }
 
 
-def _checked(form: bytes) -> dict[str, str]:
+def _validated_request(form: bytes) -> dict[str, str]:
     # A truncated form could lose its session policy.
     if len(form) > FORM_BYTES_MAX:
         raise _invalid(f"The request must have at most {FORM_BYTES_MAX} bytes")
@@ -174,7 +174,7 @@ def _needs_of(request: Mapping[str, str], tags: RequestedTags, *, inherits_tags:
     return [Need(action, request["RoleArn"], context) for action in actions]
 
 
-def _trusting(role: Role | None, needs: list[Need], caller: Caller, region: str, now_ms: int) -> Role:
+def _assumable_role(role: Role | None, needs: list[Need], caller: Caller, region: str, now_ms: int) -> Role:
     """The role, if the caller may assume it. A role that does not exist gets the same error."""
     if role is None or role.arn != needs[0].resource:
         raise _denied(caller, needs[0])

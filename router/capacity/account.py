@@ -12,7 +12,17 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from router.capacity.buckets import NO_RANGE, WHOLE, Buckets, Draw, Grant, Terms, draw, needed_units, without_savings
+from router.capacity.buckets import (
+    NO_RANGE,
+    WHOLE,
+    Buckets,
+    Draw,
+    Grant,
+    Terms,
+    draw,
+    needed_units,
+    without_burst_capacity,
+)
 from runtime.clock import Clock
 
 TICK_MS: Final = 200
@@ -23,7 +33,7 @@ BUSY_UNITS_MIN: Final = 4.0
 # An empty bucket is not asked again sooner than this.
 PAUSE_S_MIN: Final = 0.05
 # After so long without a response to a draw, a router with a recent copy of the buckets goes on alone.
-PATIENCE_S: Final = 0.25
+FALLBACK_AFTER_S: Final = 0.25
 # An older copy says nothing about what the other routers have consumed.
 COPY_AGE_S_MAX: Final = 1.0
 # How long a draw that starts the refill waits, so that it decides all entries of a batch together.
@@ -34,12 +44,12 @@ WAITING_MAX: Final = 20_000
 _ROUNDING_S: Final = 0.001
 
 # Gets the limits that refuse a request, which are empty if it is admitted, or None if it cannot be decided.
-Decided = Callable[[tuple[Limit, ...] | None], None]
+DecisionCallback = Callable[[tuple[Limit, ...] | None], None]
 # Draws from the stored buckets of a table or index. It calls back later, with None if that failed.
 DrawShared = Callable[[int, Terms, Draw, Callable[[Grant | None], None]], None]
 
 
-class Surroundings(NamedTuple):
+class AccountContext(NamedTuple):
     """What all accounts of a process use."""
 
     draw_shared: DrawShared
@@ -52,14 +62,14 @@ class Surroundings(NamedTuple):
 class _Claim(NamedTuple):
     key_range: int
     units: float
-    decided: Decided
+    decided: DecisionCallback
 
 
-class _Flight:
+class _PendingDraw:
     """A draw that has not been answered."""
 
-    def __init__(self, asked: Draw, claims: list[_Claim], sent_s: float) -> None:
-        self.asked = asked
+    def __init__(self, request: Draw, claims: list[_Claim], sent_s: float) -> None:
+        self.request = request
         # Emptied if they are decided without it.
         self.claims = claims
         self.sent_s = sent_s
@@ -71,24 +81,24 @@ def _add(units_by_key: dict[int, float], key: int, units: float) -> None:
 
 
 class Account:
-    def __init__(self, resource_id: int, terms: Terms, surroundings: Surroundings) -> None:
+    def __init__(self, resource_id: int, terms: Terms, context: AccountContext) -> None:
         self.resource_id = resource_id
         # May be replaced by newer terms for the same switch.
         self.terms = terms
         self.is_frozen = terms.switch.is_frozen
         self.slices = terms.rules().slices
-        self._surroundings = surroundings
+        self._context = context
         # These are by key range, and for WHOLE.
         self._stock: dict[int, float] = {}
         self._used: dict[int, float] = {}
         self._used_before: dict[int, float] = {}
         self._paused: dict[int, tuple[float, tuple[Limit, ...]]] = {}
         self._waiting: list[_Claim] = []
-        self._flight: _Flight | None = None
+        self._pending: _PendingDraw | None = None
         self._is_ticking = False
         self._is_closed = False
         # While it is alone, the router draws from its last copy of the buckets, and pays for that later.
-        self._is_alone = False
+        self._is_fallback = False
         self._copy: Buckets | None = None
         self._copied_s = 0.0
         self._owed = 0.0
@@ -109,7 +119,7 @@ class Account:
         used[WHOLE] = used.get(WHOLE, 0.0) + units
         return True
 
-    def claim(self, key_range: int, units: float, decided: Decided) -> None:
+    def claim(self, key_range: int, units: float, decided: DecisionCallback) -> None:
         """Decide a request that `take` did not admit. `decided` may be called before this returns."""
         if limits := self._pausing_limits(key_range, units):
             decided(limits)
@@ -120,7 +130,7 @@ class Account:
             if self._copy is not None or not self.terms.starts_at_first_use:
                 self._draw()
             elif len(self._waiting) == 1:
-                self._surroundings.call_later(FIRST_USE_DELAY_MS, self._draw)
+                self._context.call_later(FIRST_USE_DELAY_MS, self._draw)
 
     def charge(self, key_range: int, range_units: float, whole_units: float) -> None:
         """Add what a request has cost beyond its admission. Negative units are a refund."""
@@ -143,7 +153,7 @@ class Account:
         pause = self._paused.get(key)
         if pause is None or self._stock.get(key, 0.0) >= needed_units(units, self.is_frozen):
             return False
-        return self._surroundings.clock.monotonic() < pause[0]
+        return self._context.clock.monotonic() < pause[0]
 
     def _pausing_limits(self, key_range: int, units: float) -> tuple[Limit, ...]:
         paused = [key for key in (WHOLE, key_range) if self._is_paused(key, units)]
@@ -162,12 +172,12 @@ class Account:
         if self._is_closed and not self._waiting:
             return
         self._start_ticking()
-        if self._is_alone:
-            self._draw_alone()
-        elif self._flight is None:
-            asked, claims = self._next_draw()
-            if claims or asked.spent or asked.wanted or self._owed:
-                self._send(asked, claims)
+        if self._is_fallback:
+            self._draw_from_copy()
+        elif self._pending is None:
+            request, claims = self._next_draw()
+            if claims or request.spent or request.wanted or self._owed:
+                self._send(request, claims)
 
     def _next_draw(self) -> tuple[Draw, list[_Claim]]:
         """Bring the stock to what the recent use calls for, and take along the waiting requests."""
@@ -182,84 +192,84 @@ class Account:
         self._stock = kept
         return Draw(spent, [(claim.key_range, claim.units) for claim in claims], wanted), claims
 
-    def _send(self, asked: Draw, claims: list[_Claim]) -> None:
-        asked, self._owed = Draw(asked.spent, asked.claims, asked.wanted, self._owed), 0.0
-        flight = self._flight = _Flight(asked, claims, self._surroundings.clock.monotonic())
-        self._surroundings.draw_shared(self.resource_id, self.terms, asked, partial(self._answered, flight))
+    def _send(self, request: Draw, claims: list[_Claim]) -> None:
+        request, self._owed = Draw(request.spent, request.claims, request.wanted, self._owed), 0.0
+        pending = self._pending = _PendingDraw(request, claims, self._context.clock.monotonic())
+        self._context.draw_shared(self.resource_id, self.terms, request, partial(self._granted, pending))
 
-    def _answered(self, flight: _Flight, grant: Grant | None) -> None:
-        self._flight = None
+    def _granted(self, pending: _PendingDraw, grant: Grant | None) -> None:
+        self._pending = None
         if grant is None:
-            self._failed(flight)
+            self._failed(pending)
             return
-        self._is_alone, self._copied_s = False, self._surroundings.clock.monotonic()
-        if not flight.claims:
+        self._is_fallback, self._copied_s = False, self._context.clock.monotonic()
+        if not pending.claims:
             # They were decided meanwhile, and must not be charged twice.
-            for (key_range, units), limits in zip(flight.asked.claims, grant.refusals, strict=True):
+            for (key_range, units), limits in zip(pending.request.claims, grant.refusals, strict=True):
                 if not limits:
                     _add(self._stock, key_range, units)
                     _add(self._stock, WHOLE, units)
-        self._apply(grant, flight.claims, 1)
+        self._apply(grant, pending.claims, 1)
 
-    def _failed(self, flight: _Flight) -> None:
+    def _failed(self, pending: _PendingDraw) -> None:
         # It may have been stored after all, so what it gave back is not given back again.
-        self._owed += max(0.0, flight.asked.owed + flight.asked.spent.get(WHOLE, 0.0))
+        self._owed += max(0.0, pending.request.owed + pending.request.spent.get(WHOLE, 0.0))
         if not self.is_frozen:
-            self._go_on_alone(flight)
+            self._start_fallback(pending)
             return
-        claims, self._waiting = flight.claims + self._waiting, []
+        claims, self._waiting = pending.claims + self._waiting, []
         for claim in claims:
             claim.decided(None)
 
-    def _had_recent_copy(self, flight: _Flight) -> bool:
-        return self._copy is not None and flight.sent_s - self._copied_s <= COPY_AGE_S_MAX
+    def _had_recent_copy(self, pending: _PendingDraw) -> bool:
+        return self._copy is not None and pending.sent_s - self._copied_s <= COPY_AGE_S_MAX
 
-    def _go_on_alone(self, flight: _Flight) -> None:
-        if not self._is_alone and not self._had_recent_copy(flight):
-            self._copy = without_savings(self._copy, self.terms, self._surroundings.clock.wall_ms())
-        self._is_alone = True
-        self._waiting, flight.claims = flight.claims + self._waiting, []
-        self._draw_alone()
+    def _start_fallback(self, pending: _PendingDraw) -> None:
+        if not self._is_fallback and not self._had_recent_copy(pending):
+            self._copy = without_burst_capacity(self._copy, self.terms, self._context.clock.wall_ms())
+        self._is_fallback = True
+        self._waiting, pending.claims = pending.claims + self._waiting, []
+        self._draw_from_copy()
 
-    def _draw_alone(self) -> None:
+    def _draw_from_copy(self) -> None:
         """Each unit is taken from the copy once for every router, which leaves this router its share."""
-        asked, claims = self._next_draw()
-        routers = self._surroundings.routers
+        request, claims = self._next_draw()
+        routers = self._context.routers
         scaled = Draw(
-            {key: units * routers for key, units in asked.spent.items()},
-            [(key_range, units * routers) for key_range, units in asked.claims],
-            {key: units * routers for key, units in asked.wanted.items()},
+            {key: units * routers for key, units in request.spent.items()},
+            [(key_range, units * routers) for key_range, units in request.claims],
+            {key: units * routers for key, units in request.wanted.items()},
         )
-        grant = draw(self._copy, self.terms, scaled, self._surroundings.clock.wall_ms())
+        grant = draw(self._copy, self.terms, scaled, self._context.clock.wall_ms())
         admitted = sum([claim.units for claim, limits in zip(claims, grant.refusals, strict=True) if not limits])
-        self._owed += asked.spent.get(WHOLE, 0.0) + admitted + grant.stock.get(WHOLE, 0.0) / routers
+        self._owed += request.spent.get(WHOLE, 0.0) + admitted + grant.stock.get(WHOLE, 0.0) / routers
         self._apply(grant, claims, routers)
 
     def _apply(self, grant: Grant, claims: list[_Claim], scale: int) -> None:
-        now_s = self._surroundings.clock.monotonic()
+        now_s = self._context.clock.monotonic()
         self._copy, self.slices = grant.buckets, grant.slices
         for key, units in grant.stock.items():
             _add(self._stock, key, units / scale)
         self._paused = {key: pause for key, pause in self._paused.items() if key != WHOLE and pause[0] > now_s}
         for key, shortage in grant.shortages.items():
             self._paused[key] = now_s + max(PAUSE_S_MIN, shortage.wait_s - _ROUNDING_S), shortage.limits
-        verdicts = list(zip(claims, grant.refusals, strict=False))
-        for claim, limits in verdicts:
+        decisions = list(zip(claims, grant.refusals, strict=False))
+        for claim, limits in decisions:
             if not limits:
                 _add(self._used, claim.key_range, claim.units)
                 _add(self._used, WHOLE, claim.units)
         waiting, self._waiting = self._waiting, []
         for claim in waiting:
             if self.take(claim.key_range, claim.units):
-                verdicts.append((claim, ()))
+                decisions.append((claim, ()))
             elif limits := self._pausing_limits(claim.key_range, claim.units):
-                verdicts.append((claim, limits))
+                decisions.append((claim, limits))
             else:
                 self._waiting.append(claim)
         if self._waiting or self._is_unsettled:
             self._draw()
         # Last, because they may make new claims.
-        for claim, limits in verdicts:
+        for claim, limits in decisions:
             claim.decided(limits)
 
     def change_terms(self, terms: Terms) -> None:
@@ -273,18 +283,20 @@ class Account:
     def _start_ticking(self) -> None:
         if not self._is_ticking:
             self._is_ticking = True
-            self._surroundings.call_later(TICK_MS, self._tick)
+            self._context.call_later(TICK_MS, self._tick)
 
     def _tick(self) -> None:
         self._used_before, self._used = self._used, {}
-        flight, now_s = self._flight, self._surroundings.clock.monotonic()
-        may_go_on = flight is not None and not (self.is_frozen or self._is_alone) and self._had_recent_copy(flight)
-        if flight is not None and may_go_on and now_s - flight.sent_s >= PATIENCE_S:
-            self._go_on_alone(flight)
+        pending, now_s = self._pending, self._context.clock.monotonic()
+        may_fall_back = (
+            pending is not None and not (self.is_frozen or self._is_fallback) and self._had_recent_copy(pending)
+        )
+        if pending is not None and may_fall_back and now_s - pending.sent_s >= FALLBACK_AFTER_S:
+            self._start_fallback(pending)
         else:
             self._draw()
-        if self._is_alone and self._flight is None and not self._is_closed:
+        if self._is_fallback and self._pending is None and not self._is_closed:
             self._send(Draw({}, [], {}), [])
         self._is_ticking = False
-        if self._flight is not None or (not self._is_closed and (self._stock or self._used_before or self._owed)):
+        if self._pending is not None or (not self._is_closed and (self._stock or self._used_before or self._owed)):
             self._start_ticking()

@@ -109,16 +109,16 @@ def needed_units(units: float, is_frozen: bool) -> float:
     return (units if is_frozen or units < 1.0 else 1.0) - _EPSILON
 
 
-def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Grant:
+def draw(stored: Buckets | None, terms: Terms, request: Draw, now_ms: int) -> Grant:
     """Refill the buckets up to now and serve a draw. `stored` is not modified."""
     buckets, rules = _refilled(stored, terms, now_ms)
     levels = _Levels(buckets, rules)
-    for key, units in asked.spent.items():
+    for key, units in request.spent.items():
         levels.take(key, units)
-    if asked.owed and (terms.capacity.provisioned or terms.switch.is_frozen):
-        levels.take(WHOLE, asked.owed)
+    if request.owed and (terms.capacity.provisioned or terms.switch.is_frozen):
+        levels.take(WHOLE, request.owed)
     refusals = []
-    for key_range, units in asked.claims:
+    for key_range, units in request.claims:
         needed = needed_units(units, terms.switch.is_frozen)
         short = levels.below(WHOLE, needed) + levels.below(key_range, needed)
         refusals.append(tuple(dict.fromkeys(rule.limit for rule, _ in short)))
@@ -126,11 +126,11 @@ def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Gran
             levels.take(WHOLE, units)
             levels.take(key_range, units)
     stock = {}
-    for key, wanted in asked.wanted.items():
+    for key, wanted in request.wanted.items():
         if (units := min(wanted, *(level for _, level in levels.of(key)))) >= 1.0:
             levels.take(key, units)
             stock[key] = units
-    keys = {WHOLE, *asked.spent, *asked.wanted, *(key_range for key_range, _ in asked.claims)}
+    keys = {WHOLE, *request.spent, *request.wanted, *(key_range for key_range, _ in request.claims)}
     smallest = 1.0 if terms.capacity.is_write else 0.5
     shortages = {key: shortage for key in sorted(keys) if (shortage := levels.shortage(key, smallest))}
     is_clock_corrected = stored is not None and buckets.at_ms < stored.at_ms
@@ -139,7 +139,7 @@ def draw(stored: Buckets | None, terms: Terms, asked: Draw, now_ms: int) -> Gran
     return Grant(buckets, is_change, refusals, stock, shortages, rules.slices)
 
 
-def without_savings(stored: Buckets | None, terms: Terms, now_ms: int) -> Buckets:
+def without_burst_capacity(stored: Buckets | None, terms: Terms, now_ms: int) -> Buckets:
     """The buckets as of now, with at most one second of capacity in each."""
     buckets, rules = _refilled(stored, terms, now_ms)
     buckets.whole = {rule.limit.value: min(rule.rate, buckets.whole[rule.limit.value]) for rule in rules.whole}

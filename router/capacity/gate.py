@@ -103,7 +103,7 @@ class Gate:
             ticket = Ticket(table, accounts.writes, accounts.index_writes, pending.partition, pending.key, units)
             pending.flags |= _MEASURE
         pending.ticket = ticket
-        if pending.is_repeat or ticket.take_at_once():
+        if pending.is_repeat or ticket.try_admit():
             self._submit(pending)
         else:
             access = Access(table.table_id, table.table_id, pending.partition, pending.key, b"")

@@ -54,14 +54,14 @@ class CapacityCollector(Collector):
     def add(self, usages: Iterable[Usage]) -> None:
         """Count what was drained from the meter. Called on the event loop."""
         if (tables := self._tables()) is not self._seen:
-            self._follow(tables)
+            self._apply_catalog(tables)
         for usage in usages:
             if usage.resource_id in self._resources:
                 series = usage.resource_id if usage.resource_id in self._named else _OTHERS_ID, usage.is_write
                 self._units[series] += usage.units
                 self._throttled.update({(series, limit): events for limit, events in usage.throttled.items()})
 
-    def _follow(self, tables: TablesByName) -> None:
+    def _apply_catalog(self, tables: TablesByName) -> None:
         self._seen, self._resources = tables, _resources_of(tables)
         self._named = kept = {_OTHERS_ID, *heapq.nsmallest(self._named_max, self._resources)}
         self._units = defaultdict(float, {key: units for key, units in self._units.items() if key[0] in kept})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dynamo.indexes import IndexDefinition, IndexState
-from router.capacity.account import Account, Surroundings
+from router.capacity.account import Account, AccountContext
 from router.capacity.buckets import Terms
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.partition_map import PartitionMap
@@ -33,21 +33,21 @@ class TableAccounts:
 
 
 class Throttle:
-    def __init__(self, copy: CatalogCopy, settings: CapacitySettings, surroundings: Surroundings) -> None:
+    def __init__(self, copy: CatalogCopy, settings: CapacitySettings, context: AccountContext) -> None:
         self._copy = copy
         self._settings = settings
-        self._surroundings = surroundings
+        self._context = context
         # There is a new map for every catalog, and for every split that becomes known before the catalog has it.
         self._partition_map = copy.partition_map
         # None while no table is throttled.
         self._switches: Switches | None = None
         self._tables: dict[int, TableAccounts] = {}
-        self._follow_catalog()
+        self._apply_catalog()
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
         """None if the table is not throttled. Hot path."""
         if self._copy.partition_map is not self._partition_map:
-            self._follow_catalog()
+            self._apply_catalog()
         if self._switches is None:
             return None
         accounts = self._tables.get(table_id)
@@ -59,7 +59,7 @@ class Throttle:
         switch = Switches(catalog, setting=self._settings.throttling).of(table)
         return switch is not None and catalog.level >= CAPACITY_LEVEL
 
-    def _follow_catalog(self) -> None:
+    def _apply_catalog(self) -> None:
         self._partition_map, catalog = self._copy.partition_map, self._copy.catalog
         switches = Switches(catalog, setting=self._settings.throttling)
         self._switches = switches if switches.is_any_on and catalog.level >= CAPACITY_LEVEL else None
@@ -108,7 +108,7 @@ class Throttle:
         for is_write in (False, True):
             capacity = capacity_of(table, index, is_write=is_write)
             terms = Terms(capacity, switch, self._settings, partition_map.founding_count, partition_map.version, splits)
-            account = known.get((resource_id, is_write)) or Account(resource_id, terms, self._surroundings)
+            account = known.get((resource_id, is_write)) or Account(resource_id, terms, self._context)
             account.change_terms(terms)
             if not is_write:
                 accounts.reads[resource_id] = account

@@ -62,7 +62,7 @@ class Ticket:
         # A frozen bucket was out of reach, or too many requests were waiting.
         self.is_undecidable = False
 
-    def take_at_once(self) -> bool:
+    def try_admit(self) -> bool:
         """Admit the request if that needs no draw and involves no index. Otherwise, call `claim`. Hot path."""
         account = self._account
         if self._indexes or account is None or not account.take(self._key_range, self.units):
@@ -80,7 +80,7 @@ class Ticket:
             if self.refusals:
                 break
             if account.take(key_range, units):
-                self._note(account, ())
+                self._record_decision(account, ())
             else:
                 self._undecided += 1
                 account.claim(key_range, units, partial(self._account_decided, account, decided))
@@ -149,10 +149,10 @@ class Ticket:
         if limits is None:
             self.is_undecidable = True
         else:
-            self._note(account, limits)
+            self._record_decision(account, limits)
         self._one_decided(decided)
 
-    def _note(self, account: Account, limits: tuple[Limit, ...]) -> None:
+    def _record_decision(self, account: Account, limits: tuple[Limit, ...]) -> None:
         if account is self._account:
             if limits:
                 self.refusals = [(account, limits)]

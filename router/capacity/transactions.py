@@ -28,7 +28,7 @@ Actions = Sequence[data_pb2.Operation]
 # By the place of the action; only for throttled tables.
 Tickets = dict[int, Ticket]
 
-_NEVER: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
+_FALSE_CONDITION: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
 _NO_RESULT: Final = data_pb2.Result()
 
 
@@ -91,8 +91,8 @@ class MeteredTransactions:
         self, actions: Actions, token: data_pb2.TokenClaim | None, tickets: Tickets, ended: Ended
     ) -> None:
         if all(ticket.is_admitted for ticket in tickets.values()):
-            for place, ticket in tickets.items():
-                actions[place].exhausted_indexes.extend(ticket.exhausted_indexes())
+            for position, ticket in tickets.items():
+                actions[position].exhausted_indexes.extend(ticket.exhausted_indexes())
             self._write(actions, token, partial(self._written, actions, tickets, ended))
             return
         _release(tickets)
@@ -107,7 +107,11 @@ class MeteredTransactions:
         # The partition of the smallest key keeps the token. A check that cannot pass finds out whether it was used.
         first = min(actions, key=lambda action: action.key)
         check = data_pb2.Operation(
-            partition=first.partition, kind=data_pb2.CHECK, table_id=first.table_id, key=first.key, expressions=_NEVER
+            partition=first.partition,
+            kind=data_pb2.CHECK,
+            table_id=first.table_id,
+            key=first.key,
+            expressions=_FALSE_CONDITION,
         )
         self._write([check], token, token_checked)
 
@@ -115,22 +119,24 @@ class MeteredTransactions:
         _release(tickets)
         if not any(ticket.refusals for ticket in tickets.values()):
             return Outcome(Ending.FAILED, {}, Failure.NOT_DONE)
-        for place, ticket in tickets.items():
-            self._gate.count_throttled(ticket, _access(actions[place]))
+        for position, ticket in tickets.items():
+            self._gate.count_throttled(ticket, _access(actions[position]))
         return self._cancelled(operation, tickets, {})
 
     def _cancelled(self, operation: str, tickets: Tickets, others: dict[int, data_pb2.Result]) -> Outcome:
         self._gate.count_throttled_request(operation, list(tickets.values()))
-        for place, ticket in tickets.items():
+        for position, ticket in tickets.items():
             if ticket.refusals:
                 reason = orjson.dumps(cancellation_reason(ticket.reasons[0]))
-                others[place] = data_pb2.Result(id=place, status=data_pb2.THROTTLED, item=reason)
+                others[position] = data_pb2.Result(id=position, status=data_pb2.THROTTLED, item=reason)
         return Outcome(Ending.CANCELLED, others)
 
     def _count_conflicts(self, actions: Actions, outcome: Outcome) -> None:
         if outcome.ending is Ending.CANCELLED:
-            places = [place for place, one in outcome.results.items() if one.status == data_pb2.TRANSACTION_CONFLICT]
-            self._gate.count_conflicts([actions[place].table_id for place in places])
+            positions = [
+                position for position, one in outcome.results.items() if one.status == data_pb2.TRANSACTION_CONFLICT
+            ]
+            self._gate.count_conflicts([actions[position].table_id for position in positions])
 
     def _was_read(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: Outcome) -> None:
         self._count_conflicts(actions, outcome)

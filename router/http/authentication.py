@@ -16,7 +16,7 @@ from access.signing import body_hash
 from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.access import sts
-from router.access.gate import Gate, Version
+from router.access.gate import AccessVersion, Gate
 from router.http import answers, cloudwatch, refusals
 from router.http.exchange import Exchange
 from router.http.fast_path import FastRequest
@@ -61,7 +61,7 @@ class Authenticator:
         self._gate = gate
         self._source_ip = source_ip
         self._verified = verified
-        self._version: Version = gate.version
+        self._version: AccessVersion = gate.version
 
     def fast_request(self, data: bytes) -> FastRequest | None:
         """The request that `data` is, if `signer` has signed it. Hot path."""
@@ -75,7 +75,7 @@ class Authenticator:
         try:
             self._gate.check_key(self._gate.read(method, path, headers, service_of(path, target, headers)))
         except DynamoError as error:
-            self._server.counts.fail_authentication(error.code)
+            self._server.counts.count_authentication_failure(error.code)
             return error
         return None
 
@@ -134,7 +134,7 @@ class Authenticator:
             self._version = version
 
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:
-        self._server.counts.fail_authentication(error.code)
+        self._server.counts.count_authentication_failure(error.code)
         if service == "sts":
             # Forms must be signed for STS. Saying so would not help an old CloudWatch client.
             error = cloudwatch.query_refusal(exchange.body) or error

@@ -347,7 +347,7 @@ class HttpServer:
             exchange.received_at = now_s
         waiting = self._waiting
         waiting.extend(arrived)
-        for _ in range(min(len(waiting), limits.BEGUN_A_TURN_MAX)):
+        for _ in range(min(len(waiting), limits.REQUESTS_PER_TURN_MAX)):
             exchange = waiting.popleft()
             try:
                 self._operations.dispatch(exchange.target, exchange)

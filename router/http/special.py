@@ -85,7 +85,7 @@ class SpecialExchange(Exchange):
             lines += b"x-trizone-served-by: %b\r\n" % served_by.encode("latin-1")
         write = partial(server.answers.any, status, keep_alive=self.keep_alive, content_type=content_type)
         coding = self._coding
-        if coding and len(body) > limits.PLAIN_ANSWER_BYTES_MAX and not head_only:
+        if coding and len(body) > limits.UNCOMPRESSED_RESPONSE_BYTES_MAX and not head_only:
             packed_lines = lines + b"Content-Encoding: %b\r\n" % coding
             if len(body) <= limits.CODED_ON_LOOP_BYTES_MAX:
                 self._leave(write(compress(body, coding), headers=packed_lines))

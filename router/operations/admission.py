@@ -130,7 +130,7 @@ class Admission:
         elif len(self._waiting) < limits.LARGE_READS_WAITING_MAX:
             memory.pushed_back += 1
             self._waiting.append((self._now_s(), call, kind, size, begin))
-            self._call_back(limits.LARGE_READS_LOOK_MS)
+            self._call_back(limits.LARGE_READS_POLL_MS)
         else:
             memory.pushed_back += 1
             call.fail(service_unavailable())
@@ -147,7 +147,7 @@ class Admission:
         """A call that was counted with `size` is answered with so many bytes."""
         self._memory.take(-size)
         if kind[1]:
-            if len(self._expected) >= limits.ANSWER_SIZES_MAX:
+            if len(self._expected) >= limits.RESPONSE_SIZES_MAX:
                 self._expected.clear()
             self._expected[kind] = max(answer_bytes, self._expected.get(kind, 0) * 7 // 8, 1)
         if self._waiting:
@@ -173,7 +173,7 @@ class Admission:
                 self._waiting.popleft()
                 self._begin(call, kind, size, begin)
             else:
-                self._call_back(limits.LARGE_READS_LOOK_MS)
+                self._call_back(limits.LARGE_READS_POLL_MS)
                 return
 
 

@@ -96,7 +96,7 @@ class _Target:
         together: dict[int, list[_Row]] = {}
         for row in rows:
             partition = locate(row.key[:16])
-            if not may_share or len(row.record) > limits.SHARING_ITEM_BYTES_MAX:
+            if not may_share or len(row.record) > limits.GROUPED_ITEM_BYTES_MAX:
                 parts.append(self.part(partition, [row], deadline_s))
             elif partition in together:
                 together[partition].append(row)

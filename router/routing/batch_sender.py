@@ -44,34 +44,34 @@ class BatchSender:
     def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
         """One more operation of `size` bytes waits. Hot path."""
         self._batching.queued(size, is_eventual_read=is_eventual_read, is_write=is_write)
-        self._look()
+        self._schedule_flush()
 
     def dequeued(self, count: int, size: int) -> None:
         """So many operations are in a frame now, or were forgotten with their stream."""
         self._batching.dequeued(count, size)
 
-    def left(self, stream: Stream, count: int) -> None:
+    def sent(self, stream: Stream, count: int) -> None:
         """So many of them are under way."""
-        self._batching.left(stream, count, self._now_s())
+        self._batching.sent(stream, count, self._now_s())
 
-    def answered(self, stream: Stream, count: int) -> None:
+    def completed(self, stream: Stream, count: int) -> None:
         """A frame brought so many results, and they are dealt with: what clients ask next may be queued already."""
-        self._batching.answered(stream, count, self._now_s())
+        self._batching.completed(stream, count, self._now_s())
         if self._batching.waiting:
-            self._look()
+            self._schedule_flush()
 
     def lost(self, stream: Stream) -> None:
         """A stream broke with what was under way on it."""
         self._batching.lost(stream)
         if self._batching.waiting:
-            self._look()
+            self._schedule_flush()
 
-    def _look(self) -> None:
+    def _schedule_flush(self) -> None:
         batching = self._batching
-        if not batching.may_leave:
+        if not batching.may_send:
             self._turns_left = 0
             if self._timer is None and not self._is_closed:
-                self._timer = self._loop.call_later(batching.hold_s, self._held_long)
+                self._timer = self._loop.call_later(batching.hold_s, self._hold_expired)
         elif batching.is_gathering:
             self._stop_timer()
             self._turns_left = QUIET_TURNS
@@ -79,7 +79,7 @@ class BatchSender:
                 self._counts_turns = True
                 self._loop.call_soon(self._turn_passed)
         else:
-            self._leave()
+            self._flush()
 
     def _turn_passed(self) -> None:
         if self._turns_left > 1:
@@ -88,15 +88,15 @@ class BatchSender:
             return
         self._counts_turns = False
         if self._turns_left:
-            self._leave()
+            self._flush()
 
-    def _held_long(self) -> None:
+    def _hold_expired(self) -> None:
         self._timer = None
-        self._batching.held_long(self._now_s())
+        self._batching.hold_expired(self._now_s())
         if self._batching.waiting:
-            self._leave()
+            self._flush()
 
-    def _leave(self) -> None:
+    def _flush(self) -> None:
         self._stop_timer()
         self._turns_left = 0
         for wake in self._wake_writers:

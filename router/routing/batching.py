@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Final
 
 # Up to so many operations under way hold nobody up.
-FEW_UNDER_WAY: Final = 4
+FEW_IN_FLIGHT: Final = 4
 # So much fills a frame: it gains nothing by waiting, and nodes would have nothing to do meanwhile.
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 256 * 1024
@@ -31,12 +31,12 @@ _WEIGHT_OF_NEWEST: Final = 0.2
 class Stream:
     """What is under way on one stream to a node; changed by Batching only."""
 
-    __slots__ = ("heard_at", "is_silent", "under_way")
+    __slots__ = ("in_flight", "is_silent", "last_activity_s")
 
     def __init__(self) -> None:
-        self.under_way = 0
+        self.in_flight = 0
         # When it last brought something, or began to owe something.
-        self.heard_at = 0.0
+        self.last_activity_s = 0.0
         self.is_silent = False
 
 
@@ -44,15 +44,15 @@ class Batching:
     """Operations of one router that wait and that are under way, on all its streams."""
 
     __slots__ = (
-        "_answered",
         "_awaited",
         "_began_at",
+        "_completed",
         "_reads_in_a_row",
         "_shares_cores",
         "_streams",
         "_turnaround_s",
         "_writes_in_a_row",
-        "under_way",
+        "in_flight",
         "waiting",
         "waiting_bytes",
     )
@@ -62,12 +62,12 @@ class Batching:
         self.waiting = 0
         self.waiting_bytes = 0
         # On streams that are not silent.
-        self.under_way = 0
+        self.in_flight = 0
         self._reads_in_a_row = self._writes_in_a_row = 0
         self._streams: list[Stream] = []
         # How long it takes until as many results have come as operations are under way.
         self._turnaround_s = 0.0
-        self._answered = 0
+        self._completed = 0
         self._awaited = 0
         self._began_at: float | None = None
 
@@ -92,56 +92,56 @@ class Batching:
         self.waiting -= count
         self.waiting_bytes -= size
 
-    def left(self, stream: Stream, count: int, now_s: float) -> None:
+    def sent(self, stream: Stream, count: int, now_s: float) -> None:
         """So many operations left in a frame."""
-        if not stream.under_way:
-            stream.heard_at = now_s
-        stream.under_way += count
+        if not stream.in_flight:
+            stream.last_activity_s = now_s
+        stream.in_flight += count
         if stream.is_silent:
             return
-        self.under_way += count
+        self.in_flight += count
         if self._began_at is None:
             self._began_at = now_s
-            self._awaited = self._answered + self.under_way
+            self._awaited = self._completed + self.in_flight
 
-    def answered(self, stream: Stream, count: int, now_s: float) -> None:
+    def completed(self, stream: Stream, count: int, now_s: float) -> None:
         """A frame brought so many results."""
         if stream.is_silent:
             stream.is_silent = False
-            self.under_way += stream.under_way
-        stream.heard_at = now_s
-        stream.under_way -= count
-        self.under_way -= count
-        self._answered += count
-        if self._began_at is not None and self._answered >= self._awaited:
+            self.in_flight += stream.in_flight
+        stream.last_activity_s = now_s
+        stream.in_flight -= count
+        self.in_flight -= count
+        self._completed += count
+        if self._began_at is not None and self._completed >= self._awaited:
             self._turnaround_s += _WEIGHT_OF_NEWEST * (now_s - self._began_at - self._turnaround_s)
             self._began_at = None
 
     def lost(self, stream: Stream) -> None:
         """A stream broke: nothing is under way on it any more."""
         if not stream.is_silent:
-            self.under_way -= stream.under_way
-        stream.under_way = 0
+            self.in_flight -= stream.in_flight
+        stream.in_flight = 0
         stream.is_silent = False
         self._began_at = None
 
-    def held_long(self, now_s: float) -> None:
+    def hold_expired(self, now_s: float) -> None:
         """What waits was held as long as may be: see whether a stream is the reason."""
         for stream in self._streams:
-            if stream.under_way and not stream.is_silent and now_s - stream.heard_at > SILENCE_S_MAX:
+            if stream.in_flight and not stream.is_silent and now_s - stream.last_activity_s > SILENCE_S_MAX:
                 stream.is_silent = True
-                self.under_way -= stream.under_way
+                self.in_flight -= stream.in_flight
                 self._began_at = None
 
     @property
-    def may_leave(self) -> bool:
+    def may_send(self) -> bool:
         """Whether what waits need not wait for answers."""
         return (
-            self.waiting >= self.under_way
-            or self.under_way <= FEW_UNDER_WAY
+            self.waiting >= self.in_flight
+            or self.in_flight <= FEW_IN_FLIGHT
             or self.waiting >= WAITING_MAX
             # Eventual reads among themselves share no sync and no round.
-            or self._reads_in_a_row >= self.waiting + self.under_way
+            or self._reads_in_a_row >= self.waiting + self.in_flight
             or self.waiting_bytes >= WAITING_BYTES_MAX
         )
 
@@ -153,7 +153,7 @@ class Batching:
         """
         return (
             self._shares_cores
-            and self._writes_in_a_row >= self.waiting + self.under_way
+            and self._writes_in_a_row >= self.waiting + self.in_flight
             and self.waiting < GATHERED_MAX
             and self.waiting_bytes < WAITING_BYTES_MAX
         )

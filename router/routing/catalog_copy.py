@@ -48,7 +48,7 @@ class CatalogCopy:
         self.listeners: list[Callable[[], None]] = []
         self._watches: list[_Watch] = []
         # The children that nodes have named and the catalog lacks, in the order in which they became known.
-        self._heard_children: list[pb.Partition] = []
+        self._unrecorded_children: list[pb.Partition] = []
 
     @property
     def version(self) -> int:
@@ -91,7 +91,7 @@ class CatalogCopy:
         known = self.partition_map
         if known is None or known.splits.get(parent, len(moved.children)) >= len(moved.children):
             return False
-        self._heard_children += [
+        self._unrecorded_children += [
             pb.Partition(id=one.partition, first_hash=one.first_hash, parent=parent, replicas=known.replicas[parent])
             for one in moved.children[known.splits[parent] :]
         ]
@@ -101,13 +101,13 @@ class CatalogCopy:
         return True
 
     def _map_of(self, catalog: pb.Catalog) -> PartitionMap:
-        if not self._heard_children:
+        if not self._unrecorded_children:
             return PartitionMap(catalog)
         recorded = {one.id for one in catalog.partitions}
-        self._heard_children = [one for one in self._heard_children if one.id not in recorded]
+        self._unrecorded_children = [one for one in self._unrecorded_children if one.id not in recorded]
         extended = pb.Catalog()
         extended.CopyFrom(catalog)
-        extended.partitions.extend(self._heard_children)
+        extended.partitions.extend(self._unrecorded_children)
         return PartitionMap(extended)
 
     def watch(

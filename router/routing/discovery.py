@@ -28,7 +28,7 @@ class NodeSources:
     """Where a process learns about nodes that are not in its settings, before any node has sent it a catalog."""
 
     # The last list that was saved; empty if there is none.
-    remembered: catalog_pb2.Catalog
+    saved: catalog_pb2.Catalog
     # Stores a list for the next start. None in a worker, whose router does that.
     save: Callable[[catalog_pb2.Catalog], Awaitable[None]] | None = None
     # Further addresses to ask.
@@ -43,7 +43,7 @@ class Discovery:
         self._cluster_id = cluster_id
         self._is_unsaved = asyncio.Event()
         self._foreign: set[str] = set()
-        known.take(sources.remembered)
+        known.take(sources.saved)
 
     def nodes_changed(self) -> None:
         """Save the list soon."""
@@ -56,7 +56,9 @@ class Discovery:
             self._is_unsaved.clear()
             await self._sources.save(self._known.record())
 
-    async def keep_asking(self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]) -> None:
+    async def keep_polling(
+        self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]
+    ) -> None:
         """Unless `is_connected`, pass the layouts from all known addresses to `found`, until cancelled.
 
         Links cannot do this, because they accept only the node that they expect at an address.
@@ -71,9 +73,9 @@ class Discovery:
                 continue
             known = self._known
             addresses = dict.fromkeys([*self._sources.seeds, *known.addresses.values(), *known.founders.values()])
-            await asyncio.gather(asyncio.sleep(interval_s), *(self._ask(address, found) for address in addresses))
+            await asyncio.gather(asyncio.sleep(interval_s), *(self._query(address, found) for address in addresses))
 
-    async def _ask(self, address: str, found: Callable[[catalog_pb2.Catalog], None]) -> None:
+    async def _query(self, address: str, found: Callable[[catalog_pb2.Catalog], None]) -> None:
         channel = self._sources.open_channel(address)
         try:
             call = channel.unary_unary(

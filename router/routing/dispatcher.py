@@ -104,7 +104,7 @@ class Dispatcher:
         """Connect to every known node."""
         self._update_links()
         if (discovery := self._discovery) is not None:
-            self._tasks.start("find-nodes", discovery.keep_asking(lambda: self.reaches_majority, self._take_nodes))
+            self._tasks.start("find-nodes", discovery.keep_polling(lambda: self.reaches_majority, self._update_nodes))
             self._tasks.start("save-nodes", discovery.keep_saving())
         self._tick()
 
@@ -144,7 +144,7 @@ class Dispatcher:
         """The addresses of the nodes with an open stream."""
         return [self._links[node_id].address for node_id in self.state.live_nodes]
 
-    def _take_nodes(self, catalog: catalog_pb2.Catalog) -> None:
+    def _update_nodes(self, catalog: catalog_pb2.Catalog) -> None:
         if self._nodes.take(catalog):
             log.info("nodes_changed", version=catalog.version, nodes=list(self._nodes.addresses))
             self._update_links()
@@ -196,10 +196,10 @@ class Dispatcher:
         for node_id in [node_id for node_id in self._removed if not in_flight.get(node_id)]:
             self._removed.remove(node_id)
             task = self._link_tasks.pop(node_id)
-            task.add_done_callback(partial(self._forget_link, node_id))
+            task.add_done_callback(partial(self._delete_link, node_id))
             task.cancel()
 
-    def _forget_link(self, node_id: str, _task: asyncio.Task[None]) -> None:
+    def _delete_link(self, node_id: str, _task: asyncio.Task[None]) -> None:
         del self._links[node_id], self._counts.streams[node_id]
         self._queues.pop(node_id).close()
 
@@ -259,7 +259,7 @@ class Dispatcher:
     def frame_received(self, node_id: str, frame: data_pb2.NodeFrame) -> None:
         """Results, leaders and catalogs of one node. Hot path."""
         now_s = self._now_s()
-        self.state.node_heard(node_id, now_s, frame.hybrid_time)
+        self.state.node_responded(node_id, now_s, frame.hybrid_time)
         # Before the results: a refusal is then followed with the newest knowledge there is.
         if frame.HasField("catalog"):
             self.catalog_received(frame.catalog)
@@ -288,7 +288,7 @@ class Dispatcher:
         partition_map = self._copy.partition_map
         assert partition_map is not None, "replace has just set it"
         log.info("catalog_replaced", version=catalog.version, tables=len(catalog.tables))
-        self._take_nodes(catalog)
+        self._update_nodes(catalog)
         self.state.map_changed(partition_map, self._now_s())
         if self.acknowledges_catalog:
             for link in self._links.values():

@@ -25,7 +25,7 @@ class LinkQueue:
         """`wake` lets the stream's writer call `fill`."""
         self._node_id = node_id
         self._batch_sender = batch_sender
-        self._stream = batch_sender.add_stream(self._leave)
+        self._stream = batch_sender.add_stream(self._flush)
         self._wake = wake
         self._is_woken = False
         self._queue: list[Pending] = []
@@ -43,7 +43,7 @@ class LinkQueue:
         self._batch_sender.queued(size, is_eventual_read=pending.is_eventual, is_write=not pending.is_read)
         return True
 
-    def _leave(self) -> None:
+    def _flush(self) -> None:
         if self._queue and not self._is_woken:
             self._is_woken = True
             self._wake()
@@ -77,24 +77,24 @@ class LinkQueue:
                 taken.append(pending)
         self._queue = queue[count:]
         self._queued_bytes -= frame_bytes
-        self._leave()
+        self._flush()
         self._batch_sender.dequeued(count, frame_bytes)
         if taken:
             pages = [pending.id for pending in taken if pending.kind in RANGE_READS]
             self._pages.update(pages)
-            self._batch_sender.left(self._stream, len(taken) - len(pages))
+            self._batch_sender.sent(self._stream, len(taken) - len(pages))
         return taken
 
-    def answered(self, results: Sequence[pb.Result]) -> None:
+    def completed(self, results: Sequence[pb.Result]) -> None:
         """A frame brought these, and they are dealt with."""
-        self._batch_sender.answered(self._stream, len(results) - self._pages_in(results))
+        self._batch_sender.completed(self._stream, len(results) - self._pages_in(results))
 
     def _pages_in(self, results: Sequence[pb.Result]) -> int:
         if not self._pages:
             return 0
-        answered = self._pages.intersection([result.id for result in results])
-        self._pages -= answered
-        return len(answered)
+        completed = self._pages.intersection([result.id for result in results])
+        self._pages -= completed
+        return len(completed)
 
     def clear(self) -> None:
         """Forget what waits."""
@@ -111,4 +111,4 @@ class LinkQueue:
 
     def close(self) -> None:
         """The node was removed, and its stream has ended."""
-        self._batch_sender.remove_stream(self._stream, self._leave)
+        self._batch_sender.remove_stream(self._stream, self._flush)

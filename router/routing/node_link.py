@@ -158,7 +158,7 @@ class NodeLink:
             call = data_pipe(channel)
             try:
                 async with asyncio.timeout(self._connect_s):
-                    await self._greet(call)
+                    await self._handshake(call)
                 try:
                     self._up()
                     await self._serve(call)
@@ -167,7 +167,7 @@ class NodeLink:
             finally:
                 call.cancel()
 
-    async def _greet(self, call: _Call) -> None:
+    async def _handshake(self, call: _Call) -> None:
         # The node ends older streams: what may still lie in them must not be done after what is repeated on this one.
         self._hello.stream += 1
         first = pb.RouterFrame(hello=self._hello, catalog_version=self._catalog_version)
@@ -239,7 +239,7 @@ class NodeLink:
         results = frame.results
         if results:
             self._counts.received_batches.observe(len(results))
-            self.queue.answered(results)
+            self.queue.completed(results)
 
     def _wake_writer(self) -> None:
         if self._direct is None:

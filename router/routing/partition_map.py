@@ -87,9 +87,9 @@ class PartitionMap:
         Empty when the range is. A range that begins or ends within a partition gets only that part of it.
         """
         found = []
-        for partition, first, behind in self._ranges:
+        for partition, first, limit in self._ranges:
             low = max(start, first)
-            high = end if behind is None or (end and end < behind) else behind
+            high = end if limit is None or (end and end < limit) else limit
             if not high or low < high:
                 found.append(RangeSlice(partition, low, high))
         return found
@@ -102,5 +102,5 @@ def read_order(partition: int, replicas: tuple[str, ...], azs: Mapping[str, str]
     """
     near = [node for node in replicas if azs.get(node) == own_az]
     far = [node for node in replicas if azs.get(node) != own_az]
-    turn = partition % len(far) if far else 0
-    return (*near, *far[turn:], *far[:turn])
+    offset = partition % len(far) if far else 0
+    return (*near, *far[offset:], *far[:offset])

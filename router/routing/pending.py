@@ -143,11 +143,11 @@ class Pending:
         return self.kind in REMEMBERED and bool(self.request_id)
 
     @property
-    def may_be_repeated(self) -> bool:
+    def is_retryable(self) -> bool:
         """Whether it may be sent again although it was sent, and what became of that is not known."""
         return self.kind in IDEMPOTENT or (self.is_remembered and bool(self.term))
 
-    def become_repeat(self, new_id: int, node_time: int) -> None:
+    def prepare_retry(self, new_id: int, node_time: int) -> None:
         """It is to be sent again, to a node that stamps later than `node_time`."""
         self.id = new_id
         self.is_repeat = True

@@ -20,16 +20,16 @@ Outstanding = Mapping[str, dict[int, Pending]]
 class SilentNodes:
     """When live nodes were heard last. The hot path of RoutingState reads and writes both members itself."""
 
-    __slots__ = ("avoided", "heard_at_s")
+    __slots__ = ("avoided", "last_received_s")
 
     def __init__(self) -> None:
         # When anything last came from them.
-        self.heard_at_s: dict[str, float] = {}
+        self.last_received_s: dict[str, float] = {}
         # Connected, but silent while eventual reads waited: asked again when something comes from them.
         self.avoided: set[str] = set()
 
     def forget(self, node_id: str) -> None:
-        self.heard_at_s.pop(node_id, None)
+        self.last_received_s.pop(node_id, None)
         self.avoided.discard(node_id)
 
     def late_reads(self, outstanding: Outstanding, now_s: float) -> list[Pending]:
@@ -42,19 +42,19 @@ class SilentNodes:
         latest_s = now_s - limits.EVENTUAL_READ_MS_MAX / 1000
         latest_page_s = now_s - limits.EVENTUAL_PAGE_MS_MAX / 1000
         late = []
-        for node_id, given in outstanding.items():
-            heard_at_s = self.heard_at_s.get(node_id, 0.0)
-            for pending in given.values():
+        for node_id, operations in outstanding.items():
+            last_received_s = self.last_received_s.get(node_id, 0.0)
+            for pending in operations.values():
                 if pending.placed_at_s > latest_s and node_id not in self.avoided:
                     break  # in the order in which they were given to the stream
                 if not pending.is_eventual:
                     continue
                 if pending.kind == pb.GET_EVENTUAL:
                     late.append(pending)
-                    if heard_at_s <= pending.placed_at_s <= latest_s:
+                    if last_received_s <= pending.placed_at_s <= latest_s:
                         # Silent, and not only slow: the reads after this one leave too, and new ones go elsewhere.
                         self.avoided.add(node_id)
-                elif max(heard_at_s, pending.placed_at_s) <= latest_page_s:
+                elif max(last_received_s, pending.placed_at_s) <= latest_page_s:
                     late.append(pending)
         return late
 
@@ -68,9 +68,9 @@ class SilentNodes:
         latest_s = now_s - limits.DEPOSED_SILENCE_MS_MAX / 1000
         return [
             (node_id, pending)
-            for node_id, given in outstanding.items()
-            if given and self.heard_at_s.get(node_id, 0.0) <= latest_s
-            for pending in given.values()
+            for node_id, operations in outstanding.items()
+            if operations and self.last_received_s.get(node_id, 0.0) <= latest_s
+            for pending in operations.values()
             if not pending.is_read
             and pending.placed_at_s <= latest_s
             and route_of(pending.partition).has_deposed(node_id, pending)

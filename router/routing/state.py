@@ -95,7 +95,7 @@ class RoutingState:
         Writes that waited leave at once; one of an unknown time could not be repeated where anything was forgotten.
         """
         self._outstanding.setdefault(node_id, {})
-        self.node_heard(node_id, now_s, hybrid_time)
+        self.node_responded(node_id, now_s, hybrid_time)
         for route in list(self._routes.values()):
             if route.parked and (node_id == route.leader or node_id in route.replicas):
                 self._wake(route, now_s)
@@ -107,7 +107,7 @@ class RoutingState:
         # Its next process may begin with an earlier time.
         self.node_times.pop(node_id, None)
         for pending in lost.values():
-            self._leave(pending, now_s)
+            self._reroute_lost(pending, now_s)
 
     def node_removed(self, node_id: str) -> None:
         """The node has left the cluster, so it leads nothing. What is in flight on its stream can still be answered."""
@@ -115,10 +115,10 @@ class RoutingState:
             if route.leader == node_id:
                 route.leader, route.leader_term = "", 0
 
-    def node_heard(self, node_id: str, now_s: float, hybrid_time: int = 0) -> None:
+    def node_responded(self, node_id: str, now_s: float, hybrid_time: int = 0) -> None:
         """Something came from the node: its process runs. It stamps later than `hybrid_time` from now on. Hot path."""
         silent = self._silent
-        silent.heard_at_s[node_id] = now_s
+        silent.last_received_s[node_id] = now_s
         if silent.avoided:
             silent.avoided.discard(node_id)
         if hybrid_time:
@@ -153,19 +153,19 @@ class RoutingState:
         status = result.status
         if status in FINAL_STATUSES:
             if pending.attempts > 1:
-                self._learn(node_id, pending, now_s)
+                self._learn_leader(node_id, pending, now_s)
             pending.done = True
             pending.complete(result)
             return
         pending.node = ""
         if status == pb.UNKNOWN and not pending.is_read:
-            self._doubt(pending, now_s)
+            self._retry_in_doubt(pending, now_s)
             return
         if status in (pb.MOVED, pb.ASK_PARENT):
             moved = pb.Moved.FromString(result.item)
             self.on_split(pending.partition, moved)
             if pending.follow(moved, self._next_id()):
-                self._again(pending, now_s)
+                self._resubmit(pending, now_s)
             else:
                 self._give_up(pending, Failure.MOVED)
             return
@@ -192,11 +192,11 @@ class RoutingState:
                 for pending in due:
                     self._waiting -= 1
                     if not pending.done:
-                        self._again(pending, now_s)
+                        self._resubmit(pending, now_s)
         if (now_s - self._scanned_at_s) * 1000 >= limits.DEADLINE_SCAN_MS:
             self._scanned_at_s = now_s
             self._expire(now_s)
-            self._leave_deposed(now_s)
+            self._reroute_deposed_writes(now_s)
             self._move_late_reads(now_s)
             if self._waiting:
                 self._probe(now_s)
@@ -252,7 +252,7 @@ class RoutingState:
                 return
         elif route.leader in self._outstanding:
             if pending.is_remembered:
-                self._address(route.leader, pending, route.term if pending.in_doubt else route.leader_term)
+                self._stamp_write(route.leader, pending, route.term if pending.in_doubt else route.leader_term)
             self._send(route.leader, pending, now_s, first=first)
             return
         self._park(route, pending)
@@ -269,12 +269,12 @@ class RoutingState:
                 fallback = fallback or node_id
         return fallback
 
-    def _address(self, node_id: str, pending: Pending, term: int) -> None:
+    def _stamp_write(self, node_id: str, pending: Pending, term: int) -> None:
         """Say for the leader of which term a write is meant, 0 for any, and of a repeat that it is one. Hot path."""
         pending.term = term
         node_time = self.node_times.get(node_id, 0)
         if pending.in_doubt:
-            pending.become_repeat(self._next_id(), node_time)
+            pending.prepare_retry(self._next_id(), node_time)
         else:
             pending.entries_after = node_time
 
@@ -299,18 +299,18 @@ class RoutingState:
             pending.overloaded = True
             self._delay(pending, now_s)
 
-    def _leave(self, pending: Pending, now_s: float) -> None:
+    def _reroute_lost(self, pending: Pending, now_s: float) -> None:
         """No answer will come from the stream that this was given to."""
         pending.node = ""
         if pending.sent and not pending.is_read:
-            self._doubt(pending, now_s)
+            self._retry_in_doubt(pending, now_s)
         else:
             pending.sent = False
-            self._again(pending, now_s)
+            self._resubmit(pending, now_s)
 
-    def _doubt(self, pending: Pending, now_s: float) -> None:
+    def _retry_in_doubt(self, pending: Pending, now_s: float) -> None:
         """A write that was sent may have been proposed: it is repeated, if that cannot make it happen twice."""
-        if not pending.may_be_repeated:
+        if not pending.is_retryable:
             self._give_up(pending, Failure.UNKNOWN)
             return
         pending.in_doubt = True
@@ -319,9 +319,9 @@ class RoutingState:
         if pending.attempts >= 3:
             self._delay(pending, now_s)
         else:
-            self._again(pending, now_s)
+            self._resubmit(pending, now_s)
 
-    def _again(self, pending: Pending, now_s: float) -> None:
+    def _resubmit(self, pending: Pending, now_s: float) -> None:
         if pending.deadline_s <= now_s:
             self._give_up(pending, self._failure_at_deadline(pending))
         else:
@@ -341,15 +341,15 @@ class RoutingState:
         for pending in parked:
             self._waiting -= 1
             if not pending.done:
-                self._again(pending, now_s)
+                self._resubmit(pending, now_s)
 
     def _delay(self, pending: Pending, now_s: float) -> None:
         wait_ms = min(limits.RETRY_MS_MAX, limits.RETRY_MS_MIN << min(max(pending.attempts - 2, 0), 8))
-        left_ms = (pending.deadline_s - now_s) * 1000 - wait_ms
+        remaining_ms = (pending.deadline_s - now_s) * 1000 - wait_ms
         # Taken late, where queues are full, a write could end without a verdict: a 500 instead of a true 503.
         is_large = pending.queued_bytes >= LARGE_BYTES_MIN
         needed_ms = limits.FULL_QUEUE_LARGE_WRITE_MS if is_large else limits.FULL_QUEUE_WRITE_MS
-        is_late = pending.overloaded and not pending.is_read and left_ms < needed_ms
+        is_late = pending.overloaded and not pending.is_read and remaining_ms < needed_ms
         if self._waiting >= self._in_flight_max or (is_late and not pending.in_doubt):
             self._give_up(pending, Failure.OVERLOADED)
             return
@@ -374,7 +374,7 @@ class RoutingState:
             # Nodes that point at each other during an election would be asked in a tight circle.
             self._delay(pending, now_s)
         else:
-            self._again(pending, now_s)
+            self._resubmit(pending, now_s)
 
     def _move_reads(self, old_leader: str, partition: int, now_s: float) -> None:
         """Strong reads that a deposed leader (perhaps paused, with its stream still open) has not answered."""
@@ -388,7 +388,7 @@ class RoutingState:
             del outstanding[pending.id]
             pending.node = ""
             pending.sent = False
-            self._again(pending, now_s)
+            self._resubmit(pending, now_s)
 
     def _move_late_reads(self, now_s: float) -> None:
         """Eventual reads that wait for long go to the next replica; a late answer is ignored.
@@ -402,7 +402,7 @@ class RoutingState:
                 pending.node = ""
                 pending.sent = False
                 pending.tried |= {node_id}
-                self._again(pending, now_s)
+                self._resubmit(pending, now_s)
 
     def _has_other_replica(self, node_id: str, pending: Pending) -> bool:
         """Is there a live replica besides `node_id` that has not been asked?"""
@@ -414,12 +414,12 @@ class RoutingState:
     def _next_replica(self, node_id: str, pending: Pending, now_s: float) -> None:
         if self._has_other_replica(node_id, pending):
             pending.tried |= {node_id}
-            self._again(pending, now_s)
+            self._resubmit(pending, now_s)
         else:
             pending.tried = frozenset()
             self._delay(pending, now_s)
 
-    def _learn(self, node_id: str, pending: Pending, now_s: float) -> None:
+    def _learn_leader(self, node_id: str, pending: Pending, now_s: float) -> None:
         """A node that was only probed has served a leader's operation."""
         if pending.is_eventual:
             return
@@ -446,7 +446,7 @@ class RoutingState:
                 pending.attempts = max(pending.attempts, 2)
                 node_id = live[route.probe_count % len(live)]
                 if pending.is_remembered:
-                    self._address(node_id, pending, route.term if pending.in_doubt else 0)
+                    self._stamp_write(node_id, pending, route.term if pending.in_doubt else 0)
                 self._send(node_id, pending, now_s, first=False)
 
     # --- ending -------------------------------------------------------------------------------------------------
@@ -459,7 +459,7 @@ class RoutingState:
                 self._give_up(pending, self._failure_at_deadline(pending))
         self._expire_waiting(now_s)
 
-    def _leave_deposed(self, now_s: float) -> None:
+    def _reroute_deposed_writes(self, now_s: float) -> None:
         """Writes that a silent node was given as the leader it no longer is go to the new one as repeats.
 
         They do not wait for the deadline; those that cannot be repeated end as UNKNOWN, so that the client may go on.
@@ -467,7 +467,7 @@ class RoutingState:
         for node_id, pending in self._silent.deposed_writes(self._outstanding, self._route, now_s):
             if not pending.done:
                 del self._outstanding[node_id][pending.id]
-                self._leave(pending, now_s)
+                self._reroute_lost(pending, now_s)
 
     def _expire_waiting(self, now_s: float) -> None:
         if not self._waiting:

@@ -17,7 +17,7 @@ from topology.condition import named
 from topology.placement import CATALOG_PARTITION
 from wire import data_pb2
 
-Told = Callable[[str], None]
+ReasonCallback = Callable[[str], None]
 
 
 class CheckPort(Protocol):
@@ -32,7 +32,7 @@ class CheckPort(Protocol):
         ...
 
 
-class _Question(Pending):
+class _ProbeRead(Pending):
     """A strong read of a key that no table has."""
 
     __slots__ = ("_ended",)
@@ -58,12 +58,12 @@ class WriteCheck:
         """`partitions`: those of the catalog that the router serves from; none: it has no catalog yet."""
         self._port = port
         self._partitions = partitions
-        self._waiting: list[Told] = []
-        self._asked: Sequence[int] = ()
-        self._open = 0
-        self._lost: list[int] = []
+        self._waiting: list[ReasonCallback] = []
+        self._probed: Sequence[int] = ()
+        self._remaining = 0
+        self._unreachable: list[int] = []
 
-    def ask(self, callback: Told) -> None:
+    def ask(self, callback: ReasonCallback) -> None:
         """Find out now."""
         partitions = self._partitions()
         if not partitions:
@@ -74,28 +74,28 @@ class WriteCheck:
             self._begin(sorted({CATALOG_PARTITION, *partitions}))
 
     def _begin(self, partitions: Sequence[int]) -> None:
-        self._asked, self._lost = partitions, []
+        self._probed, self._unreachable = partitions, []
         # All at once: an answer may come before the next question is asked.
-        self._open = len(partitions)
+        self._remaining = len(partitions)
         deadline_s = self._port.deadline_in_s(limits.WRITE_CHECK_MS)
         for partition in partitions:
-            self._port.submit(_Question(partition, deadline_s, self._ended))
+            self._port.submit(_ProbeRead(partition, deadline_s, self._ended))
 
     def _ended(self, partition: int, is_reached: bool) -> None:
         if not is_reached:
-            self._lost.append(partition)
-        self._open -= 1
-        if not self._open:
+            self._unreachable.append(partition)
+        self._remaining -= 1
+        if not self._remaining:
             waiting, self._waiting = self._waiting, []
-            reason = reason_of(self._lost, self._asked)
+            reason = reason_of(self._unreachable, self._probed)
             for callback in waiting:
                 callback(reason)
 
 
-def reason_of(lost: Collection[int], asked: Collection[int]) -> str:
+def reason_of(unreachable: Collection[int], probed: Collection[int]) -> str:
     """In words, for people, which partitions have no majority within reach; empty for none."""
-    if not lost:
+    if not unreachable:
         return ""
-    if len(lost) == len(asked):
+    if len(unreachable) == len(probed):
         return "cannot reach a majority"
-    return f"cannot reach a majority for {named(lost)}"
+    return f"cannot reach a majority for {named(unreachable)}"

@@ -174,7 +174,7 @@ class RpcServer:
         return partial(gate.caller_of, login), login.region
 
     def _refusal(self, error: DynamoError) -> CallAborted:
-        self._counts.fail_authentication(error.code)
+        self._counts.count_authentication_failure(error.code)
         return _unauthenticated(error)
 
     async def _serve_session(

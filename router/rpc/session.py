@@ -214,7 +214,7 @@ class Session:
 
     def answer(self, call: RpcCall, body: bytes) -> None:
         """Put a success into the next frame. Hot path."""
-        if len(body) > limits.ANSWER_BYTES_MAX:
+        if len(body) > limits.SDK_RESPONSE_BYTES_MAX:
             self.refuse(call, _answer_too_large(len(body)))
             return
         self._frame.answers.add(id=call.id, body=body)
@@ -240,7 +240,7 @@ class Session:
         if self._frame_bytes >= limits.ANSWER_FRAME_BYTES_MAX:
             self._full_frames.append((self._frame, self._frame_bytes))
             self._frame, self._frame_bytes = api_pb2.AnswerFrame(), 0
-        if self._waiting_bytes >= limits.SESSION_ANSWER_BYTES_MAX:
+        if self._waiting_bytes >= limits.SESSION_RESPONSE_BYTES_MAX:
             self.has_room.clear()
         self.has_answers.set()
 
@@ -264,7 +264,7 @@ class Session:
             self._frame, self._frame_bytes = api_pb2.AnswerFrame(), 0
             self.has_answers.clear()
         self._waiting_bytes -= size
-        if self._waiting_bytes < limits.SESSION_ANSWER_BYTES_MAX:
+        if self._waiting_bytes < limits.SESSION_RESPONSE_BYTES_MAX:
             self.has_room.set()
         self._run_held()
         if self.is_leaving:
@@ -273,5 +273,7 @@ class Session:
 
 
 def _answer_too_large(size: int) -> DynamoError:
-    message = f"The response is {size} bytes, over the SDK limit of {limits.ANSWER_BYTES_MAX}; request fewer items"
+    message = (
+        f"The response is {size} bytes, over the SDK limit of {limits.SDK_RESPONSE_BYTES_MAX}; request fewer items"
+    )
     return DynamoError("AnswerTooLargeException", message)

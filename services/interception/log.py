@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 import orjson
 
 from dynamo.errors import DynamoError
-from router.counts import Notes
+from router.counts import RequestNotes
 from router.http.server import Dispatching
 from router.limits import LIGHT_TEXTS_BYTES_MAX
 from router.operations.call import Call
@@ -51,7 +51,7 @@ class Record(NamedTuple):
     tables: tuple[TableInfo, ...]
     calling_line: str
     fault: str
-    notes: Notes
+    notes: RequestNotes
     # None: too large to keep. The response of a cancelled transaction is the list of its reasons.
     body: bytes | None = b""
     response: bytes | None = b""
@@ -97,7 +97,7 @@ class RequestLog:
         self._bytes = self._evicted = 0
 
     def dispatch(self, target: bytes, call: Call) -> None:
-        notes, clock = Notes(), self._clock
+        notes, clock = RequestNotes(), self._clock
         logged = LoggedCall(call, partial(self._ended, clock.wall_ms(), clock.monotonic(), notes))
         if logged.calling_line == OWN_CALLER:
             self._unlogged.dispatch(target, call)
@@ -107,7 +107,7 @@ class RequestLog:
 
     def add_delivery(self, report: DeliveryReport, *, is_match: bool) -> None:
         """Log the delivery of a batch to a stream function. `is_match`: a `duplicate` rule could select it."""
-        notes, found = Notes(), self._tables().find(report.region, report.table)
+        notes, found = RequestNotes(), self._tables().find(report.region, report.table)
         notes.items_read = report.records
         tables, body = () if found is None else (found,), orjson.dumps({"TableName": report.table})
         call = report.region, report.started_ms, report.duration_ms, report.outcome
@@ -132,7 +132,7 @@ class RequestLog:
         self,
         time_ms: int,
         started_s: float,
-        notes: Notes,
+        notes: RequestNotes,
         call: LoggedCall,
         outcome: str,
         response: bytes,

@@ -11,7 +11,7 @@ from itertools import count
 import pytest
 
 from dynamo.throttling import Limit
-from router.capacity.account import STOCK_TICKS, TICK_MS, WAITING_MAX, Account, Surroundings
+from router.capacity.account import STOCK_TICKS, TICK_MS, WAITING_MAX, Account, AccountContext
 from router.capacity.buckets import NO_RANGE, Draw, Terms, draw
 from services.capacity.bucket_store import decode_buckets, encode_buckets
 from topology.capacity import Capacity
@@ -38,7 +38,7 @@ class World:
         # While this is in the future, draws time out after three seconds.
         self.down_until_ms = 0
         self.timers, self._order = [], count()
-        surroundings = Surroundings(self._draw, self, self.call_later, routers)
+        surroundings = AccountContext(self._draw, self, self.call_later, routers)
         self.accounts = [Account(7, terms, surroundings) for _ in range(routers)]
         self.verdicts, self.admitted = [], 0.0
 

@@ -8,7 +8,7 @@ import pytest
 
 from router.routing.batch_sender import QUIET_TURNS, BatchSender
 from router.routing.batching import (
-    FEW_UNDER_WAY,
+    FEW_IN_FLIGHT,
     GATHERED_MAX,
     HOLD_S_MAX,
     SILENCE_S_MAX,
@@ -29,85 +29,85 @@ def queued(batching: Batching, count: int) -> None:
         batching.queued(100)
 
 
-def under_way(count: int, took_s: float = 0.004) -> tuple[Batching, Stream]:
+def in_flight(count: int, took_s: float = 0.004) -> tuple[Batching, Stream]:
     """`count` operations under way on one of two streams, one answered after `took_s`."""
     batching = Batching()
     stream, _ = batching.new_stream(), batching.new_stream()
     queued(batching, count + 1)
     batching.dequeued(count + 1, 100 * (count + 1))
-    batching.left(stream, count + 1, 1.0)
-    batching.answered(stream, 1, 1.0 + took_s)
+    batching.sent(stream, count + 1, 1.0)
+    batching.completed(stream, 1, 1.0 + took_s)
     return batching, stream
 
 
 def test_a_few_under_way_hold_nobody_up() -> None:
-    batching, _ = under_way(FEW_UNDER_WAY)
+    batching, _ = in_flight(FEW_IN_FLIGHT)
     queued(batching, 1)
-    assert batching.may_leave
+    assert batching.may_send
 
 
 def test_many_under_way_hold_back_what_comes_until_more_wait() -> None:
-    batching, stream = under_way(40)
+    batching, stream = in_flight(40)
     queued(batching, 20)
-    assert not batching.may_leave
-    batching.answered(stream, 19, 1.1)
-    assert not batching.may_leave, "21 are under way, 20 wait"
-    batching.answered(stream, 1, 1.1)
-    assert batching.may_leave
+    assert not batching.may_send
+    batching.completed(stream, 19, 1.1)
+    assert not batching.may_send, "21 are under way, 20 wait"
+    batching.completed(stream, 1, 1.1)
+    assert batching.may_send
 
 
 def test_a_full_frame_does_not_wait() -> None:
-    batching, _ = under_way(40)
+    batching, _ = in_flight(40)
     batching.queued(WAITING_BYTES_MAX)
-    assert batching.may_leave
-    batching, _ = under_way(4 * WAITING_MAX)
+    assert batching.may_send
+    batching, _ = in_flight(4 * WAITING_MAX)
     queued(batching, WAITING_MAX - 1)
-    assert not batching.may_leave
+    assert not batching.may_send
     queued(batching, 1)
-    assert batching.may_leave
+    assert batching.may_send
 
 
 def test_a_broken_stream_holds_nobody_up() -> None:
-    batching, stream = under_way(40)
+    batching, stream = in_flight(40)
     queued(batching, 1)
-    assert not batching.may_leave
+    assert not batching.may_send
     batching.lost(stream)
-    assert batching.may_leave
-    assert (batching.under_way, stream.under_way) == (0, 0)
+    assert batching.may_send
+    assert (batching.in_flight, stream.in_flight) == (0, 0)
 
 
 def test_a_silent_stream_holds_nobody_up_until_it_speaks() -> None:
-    batching, stream = under_way(40)
+    batching, stream = in_flight(40)
     queued(batching, 1)
-    batching.held_long(1.004 + SILENCE_S_MAX * 0.9)
-    assert not batching.may_leave, "not silent for long enough"
-    batching.held_long(1.004 + SILENCE_S_MAX * 1.1)
-    assert batching.may_leave
-    batching.left(stream, 10, 1.1)
-    assert batching.may_leave, "what goes there is not waited for either"
-    batching.answered(stream, 5, 1.2)
-    assert (batching.under_way, batching.may_leave) == (45, False)
-    batching.held_long(1.3)
+    batching.hold_expired(1.004 + SILENCE_S_MAX * 0.9)
+    assert not batching.may_send, "not silent for long enough"
+    batching.hold_expired(1.004 + SILENCE_S_MAX * 1.1)
+    assert batching.may_send
+    batching.sent(stream, 10, 1.1)
+    assert batching.may_send, "what goes there is not waited for either"
+    batching.completed(stream, 5, 1.2)
+    assert (batching.in_flight, batching.may_send) == (45, False)
+    batching.hold_expired(1.3)
     batching.lost(stream)
-    assert (batching.under_way, stream.is_silent) == (0, False), "a new stream begins anew"
+    assert (batching.in_flight, stream.is_silent) == (0, False), "a new stream begins anew"
 
 
 def test_a_stream_that_owes_nothing_is_not_silent() -> None:
-    batching, stream = under_way(40)
-    batching.answered(stream, 40, 1.01)
-    batching.left(stream, 40, 9.0)
+    batching, stream = in_flight(40)
+    batching.completed(stream, 40, 1.01)
+    batching.sent(stream, 40, 9.0)
     queued(batching, 1)
-    batching.held_long(9.0 + SILENCE_S_MAX / 2)
-    assert not batching.may_leave, "it began to owe something just now"
+    batching.hold_expired(9.0 + SILENCE_S_MAX / 2)
+    assert not batching.may_send, "it began to owe something just now"
 
 
 def test_what_left_or_was_forgotten_waits_no_more() -> None:
-    batching, _ = under_way(40)
+    batching, _ = in_flight(40)
     queued(batching, 200)
     batching.dequeued(200, 20_000)
     assert (batching.waiting, batching.waiting_bytes) == (0, 0)
     queued(batching, 1)
-    assert not batching.may_leave
+    assert not batching.may_send
 
 
 def test_the_hold_follows_the_time_that_answers_take_and_has_a_limit() -> None:
@@ -115,23 +115,23 @@ def test_the_hold_follows_the_time_that_answers_take_and_has_a_limit() -> None:
     for batching, took_s in ((quick, 0.001), (slow, 3.0)):
         stream = batching.new_stream()
         for turn in range(50):
-            batching.left(stream, 2, turn * 10.0)
-            batching.answered(stream, 1, turn * 10.0 + took_s / 2)
-            batching.left(stream, 1, turn * 10.0 + took_s / 2)
-            batching.answered(stream, 1, turn * 10.0 + took_s)
-            batching.answered(stream, 1, turn * 10.0 + took_s)
+            batching.sent(stream, 2, turn * 10.0)
+            batching.completed(stream, 1, turn * 10.0 + took_s / 2)
+            batching.sent(stream, 1, turn * 10.0 + took_s / 2)
+            batching.completed(stream, 1, turn * 10.0 + took_s)
+            batching.completed(stream, 1, turn * 10.0 + took_s)
     assert quick.hold_s == pytest.approx(0.001, rel=0.01), "until as many were answered as had left"
     assert slow.hold_s == HOLD_S_MAX
 
 
 def test_time_lost_with_a_broken_stream_is_no_time_of_answers() -> None:
-    batching, stream = under_way(1, took_s=0.002)
-    batching.answered(stream, 1, 1.002)
+    batching, stream = in_flight(1, took_s=0.002)
+    batching.completed(stream, 1, 1.002)
     before_s = batching.hold_s
-    batching.left(stream, 2, 2.0)
+    batching.sent(stream, 2, 2.0)
     batching.lost(stream)
-    batching.left(stream, 1, 9.0)
-    batching.answered(stream, 1, 9.0 + before_s)
+    batching.sent(stream, 1, 9.0)
+    batching.completed(stream, 1, 9.0 + before_s)
     assert batching.hold_s == pytest.approx(before_s)
 
 
@@ -141,16 +141,16 @@ def test_held_operations_wake_all_writers_when_a_batch_leaves_and_at_the_latest_
         batch_sender = BatchSender(SystemClock.monotonic)
         stream = batch_sender.add_stream(lambda: woken.put_nowait("n1"))
         batch_sender.add_stream(lambda: woken.put_nowait("n2"))
-        batch_sender.left(stream, 40)
+        batch_sender.sent(stream, 40)
         batch_sender.queued(100)
         assert woken.empty(), "held"
-        batch_sender.answered(stream, 35)
+        batch_sender.completed(stream, 35)
         assert woken.empty(), "still held"
-        batch_sender.answered(stream, 1)
+        batch_sender.completed(stream, 1)
         assert [woken.get_nowait(), woken.get_nowait()] == ["n1", "n2"], "few are under way"
         assert woken.empty()
         batch_sender.dequeued(1, 100)
-        batch_sender.left(stream, 40)
+        batch_sender.sent(stream, 40)
         batch_sender.queued(100)
         assert woken.empty(), "held"
         assert await asyncio.wait_for(woken.get(), WAIT_S) == "n1", "no answer came: the timer"
@@ -164,7 +164,7 @@ def test_a_closed_sender_leaves_no_timer() -> None:
         woken: list[str] = []
         batch_sender = BatchSender(SystemClock.monotonic)
         stream = batch_sender.add_stream(lambda: woken.append("n1"))
-        batch_sender.left(stream, 40)
+        batch_sender.sent(stream, 40)
         batch_sender.queued(100)
         batch_sender.close()
         batch_sender.queued(100)
@@ -179,11 +179,11 @@ def test_eventual_reads_wait_only_beside_other_operations() -> None:
     for _ in range(40):
         batching.queued(100, is_eventual_read=True)
     batching.dequeued(39, 3900)
-    batching.left(batching.new_stream(), 39, 1.0)
-    assert batching.may_leave
+    batching.sent(batching.new_stream(), 39, 1.0)
+    assert batching.may_send
     batching.queued(100)
     batching.queued(100, is_eventual_read=True)
-    assert not batching.may_leave
+    assert not batching.may_send
 
 
 def test_only_writes_among_themselves_are_gathered_and_only_where_cores_are_shared() -> None:
@@ -197,10 +197,10 @@ def test_only_writes_among_themselves_are_gathered_and_only_where_cores_are_shar
     assert not shared.is_gathering, "a read waits"
     shared.dequeued(3, 300)
     stream = shared.new_stream()
-    shared.left(stream, 3, 1.0)
+    shared.sent(stream, 3, 1.0)
     shared.queued(100, is_write=True)
     assert not shared.is_gathering, "a read is under way"
-    shared.answered(stream, 3, 1.001)
+    shared.completed(stream, 3, 1.001)
     assert shared.is_gathering
 
 
@@ -221,12 +221,12 @@ def test_large_writes_are_not_gathered() -> None:
 )
 def test_gathered_writes_leave_when_turns_bring_no_more(writes_by_turn: list[int], batches: list[int]) -> None:
     async def scenario() -> list[int]:
-        left: list[int] = []
+        sent: list[int] = []
         waiting = 0
 
         def leave() -> None:
             nonlocal waiting
-            left.append(waiting)
+            sent.append(waiting)
             batch_sender.dequeued(waiting, 100 * waiting)
             waiting = 0
 
@@ -237,6 +237,6 @@ def test_gathered_writes_leave_when_turns_bring_no_more(writes_by_turn: list[int
                 waiting += 1
                 batch_sender.queued(100, is_write=True)
             await asyncio.sleep(0)
-        return left
+        return sent
 
     assert asyncio.run(scenario()) == batches

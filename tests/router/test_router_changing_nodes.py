@@ -146,7 +146,7 @@ class Bench:
     def run_nodes(self, node_ids: Sequence[str], known: Catalog) -> None:
         self.nodes |= {f"{node_id}:1": Node(node_id, known) for node_id in node_ids}
 
-    def start(self, remembered: Catalog | None = None, seeds: Sequence[str] = ()) -> None:
+    def start(self, saved: Catalog | None = None, seeds: Sequence[str] = ()) -> None:
         def open_channel(address: str) -> Any:
             return Channel(self.nodes.get(address), lambda: self.asked.append(address))
 
@@ -164,9 +164,7 @@ class Bench:
                 rng=random.Random(1),
                 tasks=TaskOwner(lambda error: pytest.fail(repr(error))),
                 open_channel=open_channel,
-                node_sources=NodeSources(
-                    remembered=remembered or Catalog(), save=save, seeds=seeds, open_channel=open_channel
-                ),
+                node_sources=NodeSources(saved=saved or Catalog(), save=save, seeds=seeds, open_channel=open_channel),
             )
             self.dispatcher.start()
 
@@ -316,7 +314,7 @@ def test_the_majority_counts_only_the_azs_of_connected_nodes_with_replicas(found
 
 def test_it_starts_from_the_remembered_nodes_without_saving_them_again(bench: Bench) -> None:
     bench.run_nodes(SUCCESSORS, catalog(9, SUCCESSORS))
-    bench.start(remembered=catalog(7, SUCCESSORS))
+    bench.start(saved=catalog(7, SUCCESSORS))
     assert bench.dispatcher.reaches_majority
     bench.wait(5)
     assert (sorted(bench.counts.streams), bench.saved, bench.asked) == (list(SUCCESSORS), [], [])

@@ -56,7 +56,7 @@ def test_answers_that_are_ready_out_of_order_leave_in_request_order_and_in_one_w
 
 
 def test_a_turn_begins_some_requests_and_the_next_ones_the_rest_in_order() -> None:
-    peer, most = Peer(), limits.BEGUN_A_TURN_MAX
+    peer, most = Peer(), limits.REQUESTS_PER_TURN_MAX
     peer.handler.hold = True
     bodies = [b"%d" % number for number in range(2 * most + 2)]
     peer.connection.data_received(b"".join(map(post, bodies[:-1])))

@@ -145,7 +145,7 @@ def test_large_answers_are_packed_for_those_who_ask(size: int, accepted: str) ->
     if not peer.answers():
         peer.loop.wait_for_thread()
     ((status, headers, sent),) = peer.answers()
-    is_packed = size > limits.PLAIN_ANSWER_BYTES_MAX and accepted != "identity"
+    is_packed = size > limits.UNCOMPRESSED_RESPONSE_BYTES_MAX and accepted != "identity"
     assert (status, headers.get("content-encoding")) == (200, accepted if is_packed else None)
     decompress = gzip.decompress if accepted == "gzip" else zlib.decompress
     assert (decompress(sent) if is_packed else sent) == body

@@ -68,7 +68,7 @@ def answers(session: Session) -> dict[int, Any]:
 def test_an_answer_that_no_message_can_carry_costs_its_call_and_not_the_session(
     session: Session,
 ) -> None:
-    RpcCall(session, 1, b"", b"").succeed(bytes(limits.ANSWER_BYTES_MAX + 1))
+    RpcCall(session, 1, b"", b"").succeed(bytes(limits.SDK_RESPONSE_BYTES_MAX + 1))
     session.take(api_pb2.CallFrame(calls=[call(2, "ListTables")]))
     assert answers(session) == {1: "AnswerTooLargeException", 2: {"TableNames": ["items"]}}
 

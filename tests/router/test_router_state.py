@@ -250,8 +250,8 @@ def test_a_catalog_command_in_doubt_is_unknown_and_not_repeated(lose: LOSE) -> N
 @pytest.mark.parametrize("kind", [pb.PUT, pb.UPDATE, pb.DELETE])
 def test_a_write_in_doubt_is_repeated_with_its_request_id_for_the_next_leader(kind: int, lose: LOSE) -> None:
     harness = Harness()
-    harness.state.node_heard("n1", harness.now_s, 700)
-    harness.state.node_heard("n2", harness.now_s, 500)
+    harness.state.node_responded("n1", harness.now_s, 700)
+    harness.state.node_responded("n2", harness.now_s, 500)
     harness.hint("n1", "n1", 1)
     pending = harness.submit(kind)
     harness.write_frames()
@@ -442,7 +442,7 @@ def test_a_write_on_a_deposed_node_that_still_answers_others_is_waited_for() -> 
     harness.hint("n2", "n2", 2)
     for _ in range(5):
         harness.advance(SILENT_S / 2)
-        harness.state.node_heard("n1", harness.now_s)
+        harness.state.node_responded("n1", harness.now_s)
     assert pending.outcomes == []
     harness.answer("n1", pending, pb.OK)
     assert pending.outcomes == [pb.OK]
@@ -616,7 +616,7 @@ def test_eventual_reads_go_elsewhere_while_their_nearest_replica_is_silent() -> 
     assert [len(harness.nodes_of(pending)) for pending in (first, second)] == [2, 2], "the second need not wait as long"
     assert harness.nodes_of(harness.submit(pb.GET_EVENTUAL))[0] != "n2"
     assert harness.nodes_of(harness.submit(pb.RANGE_EVENTUAL))[0] != "n2"
-    harness.state.node_heard("n2", harness.now_s)
+    harness.state.node_responded("n2", harness.now_s)
     assert harness.nodes_of(harness.submit(pb.GET_EVENTUAL)) == ["n2"]
 
 
@@ -625,7 +625,7 @@ def test_a_slow_replica_that_still_answers_keeps_its_reads() -> None:
     slow = harness.submit(pb.GET_EVENTUAL)
     harness.write_frames()
     harness.advance(limits.EVENTUAL_READ_MS_MAX / 2000)
-    harness.state.node_heard("n2", harness.now_s)
+    harness.state.node_responded("n2", harness.now_s)
     harness.advance(LATE_S - limits.EVENTUAL_READ_MS_MAX / 2000)
     assert len(harness.nodes_of(slow)) == 2
     assert harness.nodes_of(harness.submit(pb.GET_EVENTUAL)) == ["n2"]
@@ -657,7 +657,7 @@ def test_a_page_stays_with_a_node_that_still_says_something() -> None:
     harness.write_frames()
     for _ in range(6):
         harness.advance(limits.EVENTUAL_PAGE_MS_MAX / 4000)
-        harness.state.node_heard("n2", harness.now_s)
+        harness.state.node_responded("n2", harness.now_s)
     assert harness.nodes_of(page) == ["n2"], "it is at work on the page, and would not stop"
     harness.advance(limits.EVENTUAL_PAGE_MS_MAX / 1000 - 0.05)
     assert harness.nodes_of(page) == ["n2"]

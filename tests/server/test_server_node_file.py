@@ -58,7 +58,7 @@ def test_a_worker_gets_the_nodes_of_its_router_and_saves_nothing(tmp_path: Path)
     save(NodeFile(tmp_path, "r1", "ours"), 4)
     parsed = parse(NodeOptions(tmp_path, ["seed:1"]).for_worker(["[::1]:2", "seed:1"]))
     sources = NodeOptions(parsed.state, parsed.join).sources("r1", "ours", is_worker=True)
-    assert (sources.remembered.version, sources.seeds, sources.save) == (4, ["seed:1", "[::1]:2"], None)
+    assert (sources.saved.version, sources.seeds, sources.save) == (4, ["seed:1", "[::1]:2"], None)
 
 
 def test_an_address_without_a_port_is_refused(capsys: pytest.CaptureFixture[str]) -> None:

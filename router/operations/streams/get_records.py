@@ -95,9 +95,9 @@ class _Answer:
     def go_on(self) -> None:
         """Write a slice, and answer behind the last one."""
         services = self._services
-        part = list(islice(self._unwritten, limits.STREAM_RECORDS_A_SLICE))
+        part = list(islice(self._unwritten, limits.STREAM_RECORDS_PER_SLICE))
         self._written += part
-        if len(part) == limits.STREAM_RECORDS_A_SLICE:
+        if len(part) == limits.STREAM_RECORDS_PER_SLICE:
             services.port.call_later(0, lambda: services.run_guarded(self._call, self.go_on))
             return
         end = b""
