@@ -137,7 +137,7 @@ def limit_exceeded(message: str) -> DynamoError:
     return DynamoError("LimitExceededException", message)
 
 
-def kms_refusal(code: str, message: str, replica_region: str = "") -> DynamoError:
+def kms_error(code: str, message: str, replica_region: str = "") -> DynamoError:
     """The error of a request that needs a key which the KMS refuses with this code and message."""
     is_denied = code == "AccessDeniedException"
     kind = "key access denied" if is_denied else "key disabled" if code == "DisabledException" else "validation"

@@ -17,17 +17,17 @@ from dynamo.values import Item
 # "Items with an expired timestamp greater than five years old are not deleted" (API guide, How it works: TTL).
 EXPIRED_FOR_S_MAX: Final = 5 * 365 * 24 * 3600
 # A canonical number is hardly ever longer; one that is, is decoded.
-_NUMBER_BYTES_LOOKED_AT: Final = 64
+_INSPECTED_NUMBER_BYTES_MAX: Final = 64
 
 
 def is_expired(item: Item, attribute: str, now_s: int) -> bool:
     """Whether the attribute is a Number of seconds since 1970 that lies before `now_s`, by five years at most."""
     value = item.get(attribute)
     text = value.get("N") if value is not None else None
-    return text is not None and _lies_before(text, now_s)
+    return text is not None and _is_expired_timestamp(text, now_s)
 
 
-def _lies_before(text: str, now_s: int) -> bool:
+def _is_expired_timestamp(text: str, now_s: int) -> bool:
     # Most are whole seconds; a float has 15 digits and more, seconds ten.
     seconds: int | Decimal
     try:
@@ -53,8 +53,8 @@ def may_be_expired(record: bytes, mark: bytes, now_s: int) -> bool:
     begin = record.find(mark)
     while begin >= 0:
         begin += len(mark)
-        end = record.find(b'"', begin, begin + _NUMBER_BYTES_LOOKED_AT)
-        if end < 0 or _lies_before(record[begin:end].decode(), now_s):
+        end = record.find(b'"', begin, begin + _INSPECTED_NUMBER_BYTES_MAX)
+        if end < 0 or _is_expired_timestamp(record[begin:end].decode(), now_s):
             return True
         begin = record.find(mark, end)
     return False

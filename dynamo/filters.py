@@ -66,8 +66,8 @@ def _object(members: list[tuple[str, Any]], depth: int) -> Test:
         parent = value if isinstance(value, dict) else {}
         children = _with_dotted_keys_nested(parent) if objects else parent
         return (
-            all(_holds(test, parent.get(name, _ABSENT)) for name, test in leaves.items())
-            and all(_holds(test, children.get(name, _ABSENT)) for name, test in objects.items())
+            all(_matches_any(test, parent.get(name, _ABSENT)) for name, test in leaves.items())
+            and all(_matches_any(test, children.get(name, _ABSENT)) for name, test in objects.items())
             and all(test(parent) for test in alternatives)
         )
 
@@ -90,7 +90,7 @@ def _with_dotted_keys_nested(parent: dict[str, Any]) -> dict[str, Any]:
     return merged
 
 
-def _holds(test: Test, value: Any) -> bool:
+def _matches_any(test: Test, value: Any) -> bool:
     """A list matches if one of its elements does."""
     return any(map(test, value or [_ABSENT])) if isinstance(value, list) else test(value)
 
@@ -118,7 +118,7 @@ def _rule(rule: Any) -> Test:
         case [("cidr", str(block))]:
             return _cidr(block)
         case [(kind, operand)]:
-            return _text(kind, operand)
+            return _string_rule(kind, operand)
     raise ValueError("a rule must have exactly one key")
 
 
@@ -129,14 +129,14 @@ def _equal(wanted: Any) -> Test:
     return lambda value: value == wanted and isinstance(value, bool) == isinstance(wanted, bool)
 
 
-def _listed(given: Any) -> list[Any]:
+def _as_list(given: Any) -> list[Any]:
     return given if isinstance(given, list) and given else [given]
 
 
 def _excluded(given: Any) -> Test:
     if isinstance(given, dict) and len(given) == 1:
-        return _any_of([_text(kind, one) for kind, operands in given.items() for one in _listed(operands)])
-    return _any_of([_equal(one) for one in _listed(given)])
+        return _any_of([_string_rule(kind, one) for kind, operands in given.items() for one in _as_list(operands)])
+    return _any_of([_equal(one) for one in _as_list(given)])
 
 
 def _numeric(terms: list[Any]) -> Test:
@@ -158,7 +158,7 @@ def _cidr(block: str) -> Test:
     return contains
 
 
-def _text(kind: str, operand: Any) -> Test:
+def _string_rule(kind: str, operand: Any) -> Test:
     ignores_case = kind == "equals-ignore-case"
     if kind in ("prefix", "suffix") and isinstance(operand, dict) and list(operand) == ["equals-ignore-case"]:
         ignores_case, operand = True, operand["equals-ignore-case"]
@@ -166,12 +166,12 @@ def _text(kind: str, operand: Any) -> Test:
         raise ValueError(f"the rule {kind} is unknown or has a value of the wrong type")
     text = operand.lower() if ignores_case else operand
     parts = (
-        _between_stars(text) if kind == "wildcard" else {"prefix": [text, ""], "suffix": ["", text]}.get(kind, [text])
+        _split_wildcard(text) if kind == "wildcard" else {"prefix": [text, ""], "suffix": ["", text]}.get(kind, [text])
     )
     return lambda value: isinstance(value, str) and _has_parts(value.lower() if ignores_case else value, parts)
 
 
-def _between_stars(wildcard: str) -> list[str]:
+def _split_wildcard(wildcard: str) -> list[str]:
     parts = [""]
     for token in re.findall(r"\\[*\\]|.", wildcard, re.DOTALL):
         if token == "*":

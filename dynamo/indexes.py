@@ -50,7 +50,7 @@ class IndexState(Enum):
     DELETING = "DELETING"
 
 
-class Fault(Enum):
+class KeyFault(Enum):
     """Why an attribute cannot be part of an index key."""
 
     TYPE = "type"
@@ -86,7 +86,7 @@ class IndexDefinition:
         """Every attribute that an entry may hold; None: all of the item's."""
         return None if self.included is None else _distinct([*self.key_names, *self.included])
 
-    def fault_in(self, item: Item) -> tuple[KeyAttribute, Fault] | None:
+    def fault_in(self, item: Item) -> tuple[KeyAttribute, KeyFault] | None:
         """The first index key attribute that an item has and that no index can hold; None when all can be indexed.
 
         A missing attribute is no fault: such an item is just not in the index.
@@ -136,17 +136,17 @@ def partition_end(table_key: KeySchema, item: Item, item_key: bytes) -> int:
     return PARTITION_HASH_BYTES + len(_delimited(table_key.partition, item))
 
 
-def key_fault(attribute: KeyAttribute, value: AttributeValue, bytes_max: int) -> Fault | None:
+def key_fault(attribute: KeyAttribute, value: AttributeValue, bytes_max: int) -> KeyFault | None:
     """Why a canonical value cannot be this key attribute; None when it can."""
     text = value.get(attribute.type)
     if text is None:
-        return Fault.TYPE
+        return KeyFault.TYPE
     if attribute.type == "N":
         return None
     if not text:
-        return Fault.EMPTY
+        return KeyFault.EMPTY
     length = len(text.encode()) if attribute.type == "S" else len(a2b_base64(text))
-    return Fault.TOO_LONG if length > bytes_max else None
+    return KeyFault.TOO_LONG if length > bytes_max else None
 
 
 def _delimited(attribute: KeyAttribute, item: Item) -> bytes:

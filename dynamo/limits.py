@@ -46,7 +46,7 @@ BATCH_GET_KEYS_MAX = 100
 # Items in the answer of one BatchGetItem; the rest comes back as UnprocessedKeys.
 BATCH_GET_BYTES_MAX = 16 * 1024 * 1024
 # The same as JSON, which may have ten times the size of an item: an answer has to fit a message to the SDK.
-BATCH_GET_ANSWER_BYTES_MAX = 32 * 1024 * 1024
+BATCH_GET_RESPONSE_BYTES_MAX = 32 * 1024 * 1024
 BATCH_WRITE_REQUESTS_MAX = 25
 
 # One provisioned setting; the real service refuses more as "out of bounds".

@@ -65,25 +65,25 @@ def parse_condition(text: str, parameter: str = CONDITION, *, may_be_translated:
     Raises ValidationException with the text of the service. Cached by text and parameter; the result is immutable.
     """
     if may_be_translated and is_translation(text):
-        return (_translated_condition if _is_kept(text) else _translated_condition.__wrapped__)(text, parameter)
-    return (_parse_condition if _is_kept(text) else _parse_condition.__wrapped__)(text, parameter)
+        return (_translated_condition if _is_cacheable(text) else _translated_condition.__wrapped__)(text, parameter)
+    return (_parse_condition if _is_cacheable(text) else _parse_condition.__wrapped__)(text, parameter)
 
 
 def parse_update(text: str, *, may_be_translated: bool = False) -> Update:
     """The update in `text`, an UpdateExpression; else as parse_condition."""
     if may_be_translated and is_translation(text):
-        return (_translated_update if _is_kept(text) else _translated_update.__wrapped__)(text)
-    return (_parse_update if _is_kept(text) else _parse_update.__wrapped__)(text)
+        return (_translated_update if _is_cacheable(text) else _translated_update.__wrapped__)(text)
+    return (_parse_update if _is_cacheable(text) else _parse_update.__wrapped__)(text)
 
 
 def parse_projection(text: str, *, may_be_translated: bool = False) -> Projection:
     """The projection in `text`, a ProjectionExpression; else as parse_condition."""
     if may_be_translated and is_translation(text):
-        return (_translated_projection if _is_kept(text) else _translated_projection.__wrapped__)(text)
-    return (_parse_projection if _is_kept(text) else _parse_projection.__wrapped__)(text)
+        return (_translated_projection if _is_cacheable(text) else _translated_projection.__wrapped__)(text)
+    return (_parse_projection if _is_cacheable(text) else _parse_projection.__wrapped__)(text)
 
 
-def _is_kept(text: str) -> bool:
+def _is_cacheable(text: str) -> bool:
     return len(text) <= EXPRESSION_BYTES_MAX
 
 
@@ -128,7 +128,7 @@ def matches(condition: Condition, item: Item | None, bindings: Bindings) -> bool
     try:
         return condition.test(_EMPTY if item is None else item, bindings)
     except KeyError as missing:
-        raise _undefined(condition.parameter, missing) from missing
+        raise _undefined_placeholder_error(condition.parameter, missing) from missing
     finally:
         if bindings.memo:
             bindings.memo.clear()
@@ -146,7 +146,7 @@ def apply_update(
     try:
         return apply_compiled(update, item, bindings.names, bindings.values, want_updated=want_updated, exists=exists)
     except KeyError as missing:
-        raise _undefined(UPDATE, missing) from missing
+        raise _undefined_placeholder_error(UPDATE, missing) from missing
 
 
 def project(projection: Projection, item: Item, bindings: Bindings) -> Item:
@@ -160,11 +160,11 @@ def project(projection: Projection, item: Item, bindings: Bindings) -> Item:
         if projection.is_flat:
             chosen = bindings.sets.get(projection)
             if chosen is None:
-                chosen = bindings.sets[projection] = _heads(projection, bindings.names)
+                chosen = bindings.sets[projection] = _top_level_names(projection, bindings.names)
             return {name: value for name, value in item.items() if name in chosen}
         return select(item, [resolve(path.elements, bindings.names) for path in projection.paths])
     except KeyError as missing:
-        raise _undefined(PROJECTION, missing) from missing
+        raise _undefined_placeholder_error(PROJECTION, missing) from missing
 
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
@@ -232,12 +232,12 @@ def _translated_projection(text: str) -> Projection:
     return Projection(paths=read_projection(text), is_flat=True, flat=(), placeholders=(), names=frozenset())
 
 
-def _heads(projection: Projection, names: Mapping[str, str]) -> frozenset[Hashable]:
+def _top_level_names(projection: Projection, names: Mapping[str, str]) -> frozenset[Hashable]:
     """The attributes that a projection of single names asks for."""
     return frozenset([resolve(path.elements, names)[0] for path in projection.paths])
 
 
-def _undefined(parameter: str, missing: KeyError) -> DynamoError:
+def _undefined_placeholder_error(parameter: str, missing: KeyError) -> DynamoError:
     """The error for a placeholder that evaluation looked up in vain; any other KeyError is ours and goes on."""
     key = missing.args[0] if missing.args else None
     if isinstance(key, str) and key[:1] in ("#", ":"):

@@ -35,15 +35,15 @@ from dynamo.expressions.nodes import (
     SetAction,
     UpdateAction,
 )
-from dynamo.expressions.paths import Change, ChangeTree, change_members, compile_path, graft, resolve, select
+from dynamo.expressions.paths import Change, ChangeTree, add_change, change_members, compile_path, resolve, select
 from dynamo.limits import ITEM_BYTES_MAX, NESTING_LEVELS_MAX
 from dynamo.values import AttributeValue, Item, item_size, ordered_elements, value_size
 
 UPDATE = "UpdateExpression"
 
 # Once: an update of AttributeUpdates has thousands of actions.
-_CREATING = SetAction | AddAction
-_WITH_OPERATOR = AddAction | DeleteAction
+_CREATING_ACTION = SetAction | AddAction
+_ADD_OR_DELETE = AddAction | DeleteAction
 
 
 class _Compute(Protocol):
@@ -64,14 +64,14 @@ def compile_update(
     return Update(
         actions=actions,
         flat=all(len(action.elements) == 1 for action in actions),
-        creates_item=any(isinstance(node, _CREATING) for node in nodes),
+        creates_item=any(isinstance(node, _CREATING_ACTION) for node in nodes),
         paths=tuple(node.path for node in nodes),
         placeholders=placeholders,
         calls=calls,
         arithmetic=tuple(
             node.value for node in nodes if isinstance(node, SetAction) and isinstance(node.value, Arithmetic)
         ),
-        operators=tuple([node for node in nodes if isinstance(node, _WITH_OPERATOR)]),
+        operators=tuple([node for node in nodes if isinstance(node, _ADD_OR_DELETE)]),
         nodes=nodes,
         names=frozenset(placeholder for placeholder in placeholders if placeholder[0] == "#"),
         values=frozenset(placeholder for placeholder in placeholders if placeholder[0] == ":"),
@@ -96,7 +96,7 @@ def _apply_flat(update: Update, item: Item, names: Mapping[str, str], values: It
     """The update of top-level attributes only."""
     changed = dict(item)
     # An item's own values fit: only an operand of the request can be too deep for a top-level attribute.
-    may_be_too_deep = any(_levels(operand) > NESTING_LEVELS_MAX for operand in values.values())
+    may_be_too_deep = any(_nesting_depth(operand) > NESTING_LEVELS_MAX for operand in values.values())
     growth_bytes = written_bytes = 0
     for action in update.actions:
         name = names[action.head] if action.head_is_placeholder else action.head
@@ -107,7 +107,7 @@ def _apply_flat(update: Update, item: Item, names: Mapping[str, str], values: It
         if value is None:
             changed.pop(name, None)
             continue
-        if may_be_too_deep and _levels(value) > NESTING_LEVELS_MAX:
+        if may_be_too_deep and _nesting_depth(value) > NESTING_LEVELS_MAX:
             raise validation(NESTING_TOO_DEEP)
         size_bytes = value_size(value)
         written_bytes = _add_written(written_bytes, size_bytes)
@@ -132,10 +132,10 @@ def _apply_nested(update: Update, item: Item, names: Mapping[str, str], values: 
         elements = resolve(action.elements, names)
         value = action.compute(item, names, values)
         if value is not None:
-            if len(elements) - 1 + _levels(value) > NESTING_LEVELS_MAX:
+            if len(elements) - 1 + _nesting_depth(value) > NESTING_LEVELS_MAX:
                 raise validation(NESTING_TOO_DEEP)
             written_bytes = _add_written(written_bytes, value_size(value))
-        graft(tree, elements, Change(value))
+        add_change(tree, elements, Change(value))
     changed = change_members(item, tree)
     if item_size(changed) > ITEM_BYTES_MAX:
         raise validation(ITEM_TOO_LARGE)
@@ -149,13 +149,13 @@ def _add_written(written_bytes: int, size_bytes: int) -> int:
     return written_bytes + size_bytes
 
 
-def _levels(value: AttributeValue) -> int:
+def _nesting_depth(value: AttributeValue) -> int:
     """Nesting levels of a value; 1 for a scalar or a set."""
     ((kind, inner),) = value.items()
     if kind == "M":
-        return 1 + max(map(_levels, inner.values()), default=0)
+        return 1 + max(map(_nesting_depth, inner.values()), default=0)
     if kind == "L":
-        return 1 + max(map(_levels, inner), default=0)
+        return 1 + max(map(_nesting_depth, inner), default=0)
     return 1
 
 
@@ -183,11 +183,11 @@ def _compile_action(node: UpdateAction, rules: _Rules) -> CompiledAction:
     elif isinstance(node, DeleteAction):
         compute = _deletion(compile_path(elements), node.value.placeholder, rules)
     else:
-        compute = _nothing
+        compute = _no_value
     return CompiledAction(elements, head, head[0] == "#", isinstance(node, RemoveAction), compute)
 
 
-def _nothing(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue | None:
+def _no_value(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue | None:
     return None
 
 
@@ -200,7 +200,7 @@ def _operand(operand: Operand) -> _Compute:
             return _if_not_exists(operand)
         if operand.function == "list_append":
             return _list_append(operand)
-        return _refused(function_misused(operand.function))
+        return _invalid_operand(function_misused(operand.function))
     placeholder = operand.placeholder
 
     def bound(_item: Item, _names: Mapping[str, str], values: Item) -> AttributeValue:
@@ -209,7 +209,7 @@ def _operand(operand: Operand) -> _Compute:
     return bound
 
 
-def _refused(detail: str) -> _Compute:
+def _invalid_operand(detail: str) -> _Compute:
     """A right side that the checks refuse; it refuses by itself when it is evaluated without them."""
 
     def refuse(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue:
@@ -234,12 +234,12 @@ def _if_not_exists(call: Call) -> _Compute:
     operand: Operand = call
     while isinstance(operand, Call) and operand.function == "if_not_exists":
         if len(operand.arguments) != 2:
-            return _refused(operand_count("if_not_exists", len(operand.arguments)))
+            return _invalid_operand(operand_count("if_not_exists", len(operand.arguments)))
         path, operand = operand.arguments
         if not isinstance(path, Path):
-            return _refused(document_path_required("if_not_exists"))
+            return _invalid_operand(document_path_required("if_not_exists"))
         paths.append(compile_path(path.elements))
-    default = _refused(function_misused(operand.function)) if isinstance(operand, Call) else _operand(operand)
+    default = _invalid_operand(function_misused(operand.function)) if isinstance(operand, Call) else _operand(operand)
     tried = tuple(paths)
 
     def first_existing(item: Item, names: Mapping[str, str], values: Item) -> AttributeValue:
@@ -254,10 +254,10 @@ def _if_not_exists(call: Call) -> _Compute:
 
 def _list_append(call: Call) -> _Compute:
     if len(call.arguments) != 2:
-        return _refused(operand_count("list_append", len(call.arguments)))
+        return _invalid_operand(operand_count("list_append", len(call.arguments)))
     for argument in call.arguments:
         if isinstance(argument, Call) and argument.function != "if_not_exists":
-            return _refused(function_misused(argument.function))
+            return _invalid_operand(function_misused(argument.function))
     first, second = map(_operand, call.arguments)
 
     def appended(item: Item, names: Mapping[str, str], values: Item) -> AttributeValue:

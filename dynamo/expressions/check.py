@@ -34,7 +34,7 @@ from dynamo.expressions.nodes import (
     PathElement,
     Value,
 )
-from dynamo.expressions.paths import printed, resolve
+from dynamo.expressions.paths import format_path, resolve
 from dynamo.limits import (
     ATTRIBUTE_NAME_BYTES_MAX,
     EXPRESSION_PLACEHOLDER_BYTES_MAX,
@@ -55,7 +55,7 @@ _NO_VALUES: Item = {}
 _ATTRIBUTE_TYPES = frozenset({"S", "N", "B", "SS", "NS", "BS", "BOOL", "NULL", "L", "M"})
 _ORDERED_TYPES = frozenset({"S", "N", "B"})
 _ORDERING = frozenset({"<", "<=", ">", ">="})
-_SIZED_BY_NOTHING = frozenset({"N", "BOOL", "NULL"})
+_TYPES_WITHOUT_SIZE = frozenset({"N", "BOOL", "NULL"})
 # How ADD and DELETE name the types they refuse; they alone use the long names.
 _LONG_TYPE_NAMES = {
     "S": "STRING",
@@ -240,7 +240,7 @@ def _check_distinct(operator: str, first: Operand, second: Operand, parameter: s
         raise invalid_expression(
             parameter,
             "The first operand must be distinct from the remaining operands for this operator or function; "
-            f"operator: {operator}, first operand: {printed(elements)}",
+            f"operator: {operator}, first operand: {format_path(elements)}",
         )
 
 
@@ -274,12 +274,12 @@ def _check_bounds(node: Between, parameter: str, values: Item) -> None:
         return
     raise invalid_expression(
         parameter,
-        f"{rule}; lower bound operand: AttributeValue: {_shown(low)}, "
-        f"upper bound operand: AttributeValue: {_shown(high)}",
+        f"{rule}; lower bound operand: AttributeValue: {_format_scalar(low)}, "
+        f"upper bound operand: AttributeValue: {_format_scalar(high)}",
     )
 
 
-def _shown(value: AttributeValue) -> str:
+def _format_scalar(value: AttributeValue) -> str:
     """A scalar as error texts show it: {N:5}."""
     ((type_name, inner),) = value.items()
     return f"{{{type_name}:{inner}}}"
@@ -315,7 +315,7 @@ def _check_begins_with(call: Call, parameter: str, values: Item) -> None:
 
 def _check_size(call: Call, parameter: str, values: Item) -> None:
     type_name = _type_of(call.arguments[0], values)
-    if type_name in _SIZED_BY_NOTHING:
+    if type_name in _TYPES_WITHOUT_SIZE:
         raise invalid_expression(parameter, operand_type("size", type_name))
 
 
@@ -440,5 +440,5 @@ def _path_error(
     return invalid_expression(
         parameter,
         f"Two document paths {kind} with each other; must remove or rewrite one of these paths; "
-        f"path one: {printed(first)}, path two: {printed(second)}",
+        f"path one: {format_path(first)}, path two: {format_path(second)}",
     )

@@ -25,7 +25,7 @@ _SETS: Final = frozenset({"SS", "NS", "BS"})
 _SHORT_ELEMENTS_MAX: Final = 16
 # Base64 up to so many characters is decoded each time.
 _SHORT_CHARACTERS_MAX: Final = 256
-_ASKED_ONCE: Final = "asked once"
+_SEARCHED_ONCE: Final = "asked once"
 
 
 def equal(first: AttributeValue, second: AttributeValue, memo: Memo) -> bool:
@@ -42,13 +42,13 @@ def equal(first: AttributeValue, second: AttributeValue, memo: Memo) -> bool:
         return bool(inner == other)
     if len(inner) != len(other):
         return False
-    return inner is other or _form(first, memo) == _form(second, memo)
+    return inner is other or _cached_normal_form(first, memo) == _cached_normal_form(second, memo)
 
 
 def comparable(value: AttributeValue, memo: Memo) -> Hashable:
     """What equals the same of another canonical value exactly when the two are equal."""
     ((kind, inner),) = value.items()
-    return (kind, inner if kind in _SCALARS else _form(value, memo))
+    return (kind, inner if kind in _SCALARS else _cached_normal_form(value, memo))
 
 
 def comparable_elements(container: AttributeValue) -> Iterator[Hashable]:
@@ -56,7 +56,7 @@ def comparable_elements(container: AttributeValue) -> Iterator[Hashable]:
     ((kind, inner),) = container.items()
     if kind in _SETS:
         return ((kind[0], member) for member in inner)
-    return (pair if pair[0] in _SCALARS else (pair[0], _document(one)) for one in inner for pair in one.items())
+    return (pair if pair[0] in _SCALARS else (pair[0], _normal_form(one)) for one in inner for pair in one.items())
 
 
 def compare(first: AttributeValue, second: AttributeValue, memo: Memo) -> int | None:
@@ -120,7 +120,7 @@ def _has_member(members: list[str], searched: str, memo: Memo) -> bool:
     key = ("members", id(members))
     known = memo.get(key)
     if known is None:
-        memo[key] = _ASKED_ONCE
+        memo[key] = _SEARCHED_ONCE
         return searched in members
     if not isinstance(known, frozenset):
         known = memo[key] = frozenset(members)
@@ -137,7 +137,7 @@ def _has_element(elements: list[AttributeValue], element: AttributeValue, memo: 
     key = (kind, id(elements))
     known = memo.get(key)
     if known is None:
-        memo[key] = _ASKED_ONCE
+        memo[key] = _SEARCHED_ONCE
         # Scalars are equal exactly when their dictionaries are, which the list finds out by itself.
         return element in elements
     if not isinstance(known, frozenset):
@@ -150,46 +150,48 @@ def _has_document(elements: list[AttributeValue], element: AttributeValue, memo:
     (kind,) = element
     key = (kind, id(elements))
     known = memo.get(key)
-    if known is None and kind not in _SETS and not _holds_sets(_form(element, memo)):
-        memo[key] = _ASKED_ONCE
+    if known is None and kind not in _SETS and not _may_contain_sets(_cached_normal_form(element, memo)):
+        memo[key] = _SEARCHED_ONCE
         return element in elements
     if not isinstance(known, frozenset):
-        known = memo[key] = frozenset([_document(candidate) for candidate in elements if kind in candidate])
-    return bool(known) and _form(element, memo) in known
+        known = memo[key] = frozenset([_normal_form(candidate) for candidate in elements if kind in candidate])
+    return bool(known) and _cached_normal_form(element, memo) in known
 
 
-def _form(value: AttributeValue, memo: Memo) -> Hashable:
+def _cached_normal_form(value: AttributeValue, memo: Memo) -> Hashable:
     """The document of a set, list or map, made once."""
     ((_kind, inner),) = value.items()
     key = ("document", id(inner))
     form = memo.get(key)
     if form is None:
-        form = memo[key] = _document(value)
+        form = memo[key] = _normal_form(value)
     return form
 
 
-def _document(value: AttributeValue) -> Hashable:
+def _normal_form(value: AttributeValue) -> Hashable:
     """The same for what is equal: the elements of a set in order, else JSON with names in order and sets as well."""
     ((kind, inner),) = value.items()
     if kind in _SETS:
         return tuple(sorted(inner))
     document = orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
-    return orjson.dumps(_ordered(value), option=orjson.OPT_SORT_KEYS) if _holds_sets(document) else document
+    return (
+        orjson.dumps(_with_sorted_sets(value), option=orjson.OPT_SORT_KEYS) if _may_contain_sets(document) else document
+    )
 
 
-def _holds_sets(document: Hashable) -> bool:
+def _may_contain_sets(document: Hashable) -> bool:
     """Whether there may be sets in a list or map: a name may look like one, then it is only gone through in vain."""
     return isinstance(document, bytes) and b'S":[' in document
 
 
-def _ordered(value: AttributeValue) -> AttributeValue:
+def _with_sorted_sets(value: AttributeValue) -> AttributeValue:
     ((kind, inner),) = value.items()
     if kind in _SETS:
         return {kind: sorted(inner)}
     if kind == "L":
-        return {kind: [_ordered(element) for element in inner]}
+        return {kind: [_with_sorted_sets(element) for element in inner]}
     if kind == "M":
-        return {kind: {name: _ordered(element) for name, element in inner.items()}}
+        return {kind: {name: _with_sorted_sets(element) for name, element in inner.items()}}
     return value
 
 

@@ -121,16 +121,18 @@ class ConditionParser(Parser):
                     self.count_operator()
                     level.end_alternative()
                 elif self.at_end() and not outer:
-                    self.raise_faults()
+                    self.raise_deferred_error()
                     return level.finish()
                 else:
                     self.fail()
 
-    def note_function(self, function: str) -> None:
+    def check_function(self, function: str) -> None:
         if function in UPDATE_FUNCTIONS:
-            self.note(FUNCTION_NAME, f"The function is not allowed in a condition expression; function: {function}")
+            self.defer_error(
+                FUNCTION_NAME, f"The function is not allowed in a condition expression; function: {function}"
+            )
         elif function not in CONDITION_FUNCTIONS:
-            self.note(FUNCTION_NAME, f"Invalid function name; function: {function}")
+            self.defer_error(FUNCTION_NAME, f"Invalid function name; function: {function}")
 
     def _close_levels(self, operand: Operand, level: _Level, outer: list[_Level]) -> _Level:
         """Complete the condition that begins with `operand` and close every level that ends after it.
@@ -147,7 +149,7 @@ class ConditionParser(Parser):
                 break
             if outer and level.is_empty() and self.take(")"):
                 if grouped:
-                    self.note_redundant_parentheses()
+                    self.defer_parentheses_error()
                 level = outer.pop()
                 continued = self.grouped(operand)
                 grouped = continued is operand
@@ -162,7 +164,7 @@ class ConditionParser(Parser):
             if not (outer and self.take(")")):
                 return level
             if level.group_only:
-                self.note_redundant_parentheses()
+                self.defer_parentheses_error()
             node = level.finish()
             level = outer.pop()
             grouped = True
@@ -191,7 +193,7 @@ class ConditionParser(Parser):
             return None
         for operand in operands:
             if isinstance(operand, Call) and operand.function != "size":
-                self.note(FUNCTION_PLACE, function_misused(operand.function))
+                self.defer_error(FUNCTION_PLACE, function_misused(operand.function))
         self._take_unit(node)
         return node
 
@@ -203,7 +205,7 @@ class ConditionParser(Parser):
             candidates.append(self.operand())
         self.expect(")")
         if len(candidates) > EXPRESSION_IN_OPERANDS_MAX:
-            self.note(
+            self.defer_error(
                 IN_OPERANDS,
                 f"The IN operator is provided with too many operands; number of operands: {len(candidates)}",
             )
@@ -212,7 +214,7 @@ class ConditionParser(Parser):
     def _completed(self, call: Call) -> Call:
         """A call that stands as a condition of its own."""
         if call.function == "size":
-            self.note(FUNCTION_PLACE, function_misused(call.function))
+            self.defer_error(FUNCTION_PLACE, function_misused(call.function))
         self._take_unit(call)
         return call
 

@@ -51,7 +51,7 @@ FUNCTION_OPERANDS: Mapping[str, int] = {
 }
 
 # Candidates of an IN that are compared one by one: a set costs as much as so many comparisons of one item.
-_CANDIDATES_TRIED_MAX = 8
+_LINEAR_CANDIDATES_MAX = 8
 
 _ORDERED: Mapping[str, Callable[[int], bool]] = {
     "<": lambda order: order < 0,
@@ -98,17 +98,17 @@ def compile_operand(operand: Operand, parameter: str) -> Lookup:
 
         return bound
     if operand.function != "size":
-        return _refused(parameter, function_misused(operand.function))
+        return _invalid_operand(parameter, function_misused(operand.function))
     if len(operand.arguments) != FUNCTION_OPERANDS["size"]:
-        return _refused(parameter, operand_count("size", len(operand.arguments)))
+        return _invalid_operand(parameter, operand_count("size", len(operand.arguments)))
     argument = operand.arguments[0]
     if isinstance(argument, Call):
         # A size is a number, which has no size; not followed further down, however deep the text nests it.
-        return _refused(parameter, operand_type("size", "N"))
+        return _invalid_operand(parameter, operand_type("size", "N"))
     return _size(compile_operand(argument, parameter))
 
 
-def _refused(parameter: str, detail: str) -> Lookup:
+def _invalid_operand(parameter: str, detail: str) -> Lookup:
     """An operand that the checks refuse; it refuses by itself when it is evaluated without them."""
 
     def refuse(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue | None:
@@ -148,20 +148,20 @@ def _compile_comparison(node: Comparison, parameter: str) -> Test:
     left = compile_operand(node.left, parameter)
     right = compile_operand(node.right, parameter)
     if node.operator == "=":
-        return _of_two(equal, left, right)
+        return _binary_test(equal, left, right)
     if node.operator == "<>":
         # Also true when an attribute, or both, are missing.
-        return _negated(_of_two(equal, left, right))
+        return _negated(_binary_test(equal, left, right))
     decide = _ORDERED[node.operator]
 
     def ordered(first: AttributeValue, second: AttributeValue, memo: Memo) -> bool:
         order = compare(first, second, memo)
         return order is not None and decide(order)
 
-    return _of_two(ordered, left, right)
+    return _binary_test(ordered, left, right)
 
 
-def _of_two(decide: Callable[[AttributeValue, AttributeValue, Memo], bool], first: Lookup, second: Lookup) -> Test:
+def _binary_test(decide: Callable[[AttributeValue, AttributeValue, Memo], bool], first: Lookup, second: Lookup) -> Test:
     """False without both: what is missing equals nothing, not even something else that is missing."""
 
     def test(item: Item, bindings: Bindings) -> bool:
@@ -192,19 +192,19 @@ def _compile_in(node: In, parameter: str) -> Test:
     """More than a few candidates that the request gives are looked up in a set of them, made once for the request."""
     subject = compile_operand(node.subject, parameter)
     if node.is_listed:
-        return _among_listed(subject, compile_operand(node.candidates[0], parameter))
-    given_ones = [candidate for candidate in node.candidates if isinstance(candidate, Value)]
-    is_set = len(given_ones) > _CANDIDATES_TRIED_MAX
-    placeholders = tuple(candidate.placeholder for candidate in given_ones) if is_set else ()
+        return _legacy_in(subject, compile_operand(node.candidates[0], parameter))
+    constants = [candidate for candidate in node.candidates if isinstance(candidate, Value)]
+    is_set = len(constants) > _LINEAR_CANDIDATES_MAX
+    placeholders = tuple(candidate.placeholder for candidate in constants) if is_set else ()
     others = tuple(
         compile_operand(candidate, parameter)
         for candidate in node.candidates
         if not (is_set and isinstance(candidate, Value))
     )
-    owner = object()
+    cache_key = object()
 
     def given(bindings: Bindings) -> frozenset[Hashable]:
-        return frozenset().union(*[_value_of(placeholder, bindings) for placeholder in placeholders])
+        return frozenset().union(*[_singleton_set(placeholder, bindings) for placeholder in placeholders])
 
     def found(item: Item, bindings: Bindings) -> bool:
         names, values, memo = bindings.names, bindings.values, bindings.memo
@@ -212,9 +212,9 @@ def _compile_in(node: In, parameter: str) -> Test:
         if value is None:
             return False
         if is_set:
-            candidates = bindings.sets.get(owner)
+            candidates = bindings.sets.get(cache_key)
             if candidates is None:
-                candidates = bindings.sets[owner] = given(bindings)
+                candidates = bindings.sets[cache_key] = given(bindings)
             if comparable(value, memo) in candidates:
                 return True
         for candidate in others:
@@ -226,9 +226,9 @@ def _compile_in(node: In, parameter: str) -> Test:
     return found
 
 
-def _among_listed(subject: Lookup, listed: Lookup) -> Test:
+def _legacy_in(subject: Lookup, listed: Lookup) -> Test:
     """IN of a legacy parameter. Its candidates are scalars of one type, so the set holds just their texts."""
-    owner = object()
+    cache_key = object()
 
     def found(item: Item, bindings: Bindings) -> bool:
         value, candidates = (
@@ -240,9 +240,9 @@ def _among_listed(subject: Lookup, listed: Lookup) -> Test:
         (kind,) = candidates["L"][0]
         if kind not in value:
             return False
-        texts = bindings.sets.get(owner)
+        texts = bindings.sets.get(cache_key)
         if texts is None:
-            texts = bindings.sets[owner] = frozenset([candidate[kind] for candidate in candidates["L"]])
+            texts = bindings.sets[cache_key] = frozenset([candidate[kind] for candidate in candidates["L"]])
         return value[kind] in texts
 
     return found
@@ -260,19 +260,19 @@ def _size(argument: Lookup) -> Lookup:
 def _compile_call(call: Call, parameter: str) -> Test:
     function = call.function
     if len(call.arguments) != FUNCTION_OPERANDS[function]:
-        return _as_test(_refused(parameter, operand_count(function, len(call.arguments))))
+        return _as_test(_invalid_operand(parameter, operand_count(function, len(call.arguments))))
     first = compile_operand(call.arguments[0], parameter)
     if function == "attribute_exists":
         return _exists(first)
     if function == "attribute_not_exists":
         return _negated(_exists(first))
     if function == "size":
-        return _as_test(_refused(parameter, function_misused(function)))
+        return _as_test(_invalid_operand(parameter, function_misused(function)))
     second = compile_operand(call.arguments[1], parameter)
     container = call.arguments[0]
     if function == "contains" and isinstance(container, Value):
         return _request_contains(container.placeholder, second)
-    return _of_two(_FUNCTIONS_OF_TWO[function], first, second)
+    return _binary_test(_BINARY_FUNCTIONS[function], first, second)
 
 
 def _request_contains(placeholder: str, element: Lookup) -> Test:
@@ -300,7 +300,7 @@ def _elements_of(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
     return elements
 
 
-def _value_of(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
+def _singleton_set(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
     """A value of the request as a set of one; built once in the same way."""
     key = ("value", placeholder)
     value = bindings.sets.get(key)
@@ -331,7 +331,7 @@ def _begins_with(value: AttributeValue, prefix: AttributeValue, _memo: Memo) -> 
     return begins_with(value, prefix)
 
 
-_FUNCTIONS_OF_TWO: Mapping[str, Callable[[AttributeValue, AttributeValue, Memo], bool]] = {
+_BINARY_FUNCTIONS: Mapping[str, Callable[[AttributeValue, AttributeValue, Memo], bool]] = {
     "attribute_type": _has_type,
     "begins_with": _begins_with,
     "contains": contains,

@@ -74,7 +74,7 @@ class Parser:
         self._tokens = tokenize(text)
         self._at = 0
         self._operators = 0
-        self._faults: dict[str, str] = {}
+        self._deferred_errors: dict[str, str] = {}
         # Placeholders in reading order and calls in closing order, for the checks made with a request at hand.
         self.placeholders: list[str] = []
         self.calls: list[Call] = []
@@ -134,15 +134,15 @@ class Parser:
 
     # -- faults
 
-    def note(self, kind: str, detail: str) -> None:
+    def defer_error(self, kind: str, detail: str) -> None:
         """Keep the first fault of a kind."""
-        self._faults.setdefault(kind, detail)
+        self._deferred_errors.setdefault(kind, detail)
 
-    def raise_faults(self) -> None:
+    def raise_deferred_error(self) -> None:
         """Raise the fault the service would report first, if there is one. Called when the whole text has parsed."""
         for kind in self.fault_order:
-            if kind in self._faults:
-                raise invalid_expression(self.parameter, self._faults[kind])
+            if kind in self._deferred_errors:
+                raise invalid_expression(self.parameter, self._deferred_errors[kind])
 
     def count_operator(self) -> None:
         """Count an operator or a function against the limit."""
@@ -172,7 +172,7 @@ class Parser:
             else:
                 break
         if len(elements) > NESTING_LEVELS_MAX:
-            self.note(NESTING, f"The document path has too many nesting levels; nesting levels: {len(elements)}")
+            self.defer_error(NESTING, f"The document path has too many nesting levels; nesting levels: {len(elements)}")
         return Path(tuple(elements))
 
     def value(self) -> Value:
@@ -206,11 +206,11 @@ class Parser:
             return self.path_from(operand.elements)
         return operand
 
-    def note_redundant_parentheses(self) -> None:
+    def defer_parentheses_error(self) -> None:
         """Note parentheses directly inside parentheses."""
-        self.note(PARENTHESES, "The expression has redundant parentheses;")
+        self.defer_error(PARENTHESES, "The expression has redundant parentheses;")
 
-    def note_function(self, function: str) -> None:
+    def check_function(self, function: str) -> None:
         """Note a function that this grammar does not have. Each grammar answers."""
         raise NotImplementedError
 
@@ -224,7 +224,7 @@ class Parser:
             if innermost is None:
                 self.expect(")")
                 if just_grouped:
-                    self.note_redundant_parentheses()
+                    self.defer_parentheses_error()
                 continued = self.grouped(operand)
                 just_grouped = continued is operand
                 operand = continued
@@ -242,7 +242,7 @@ class Parser:
         """The finished call; functions that may not stand inside another one are noted."""
         for argument in closing.arguments:
             if isinstance(argument, Call) and argument.function not in self.nestable_functions:
-                self.note(FUNCTION_PLACE, function_misused(argument.function))
+                self.defer_error(FUNCTION_PLACE, function_misused(argument.function))
         call = Call(closing.function, tuple(closing.arguments))
         self.calls.append(call)
         return call
@@ -260,7 +260,7 @@ class Parser:
         function = self.advance().text
         self._at += 1
         self.count_operator()
-        self.note_function(function)
+        self.check_function(function)
         return function
 
     def _path_name(self) -> str:
@@ -274,7 +274,7 @@ class Parser:
             self.fail()
         self._at += 1
         if is_reserved(token.text):
-            self.note(RESERVED, f"Attribute name is a reserved keyword; reserved keyword: {token.text}")
+            self.defer_error(RESERVED, f"Attribute name is a reserved keyword; reserved keyword: {token.text}")
         return token.text
 
     def _list_index(self) -> int:
@@ -285,5 +285,5 @@ class Parser:
         self._at += 1
         if len(token.text) <= _LIST_INDEX_DIGITS_MAX and int(token.text) <= LIST_INDEX_MAX:
             return int(token.text)
-        self.note(INDEX, f"List index is not within the allowable range; index: [{token.text}]")
+        self.defer_error(INDEX, f"List index is not within the allowable range; index: [{token.text}]")
         return LIST_INDEX_MAX

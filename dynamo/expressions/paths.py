@@ -76,12 +76,12 @@ def resolve(elements: tuple[PathElement, ...], names: Mapping[str, str]) -> tupl
     )
 
 
-def printed(elements: tuple[PathElement, ...]) -> str:
+def format_path(elements: tuple[PathElement, ...]) -> str:
     """A resolved path as error texts show it: a.b[3] is [a, b, [3]]."""
     return f"[{', '.join(f'[{element}]' if isinstance(element, int) else element for element in elements)}]"
 
 
-def graft(tree: ChangeTree, elements: tuple[PathElement, ...], change: Change) -> None:
+def add_change(tree: ChangeTree, elements: tuple[PathElement, ...], change: Change) -> None:
     """Add one path to a tree.
 
     Raises ValidationException when it overlaps a path that is there: the checks refuse that with the exact text before
@@ -169,7 +169,7 @@ def select(item: Item, paths: Iterable[tuple[PathElement, ...]]) -> Item:
     """
     tree: ChangeTree = {}
     for elements in paths:
-        graft(tree, elements, _CHOSEN)
+        add_change(tree, elements, _CHOSEN)
     return _select_members(item, tree)
 
 

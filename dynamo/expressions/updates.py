@@ -59,19 +59,21 @@ class UpdateParser(Parser):
                 self.fail()
             self.advance()
             if section in seen:
-                self.note(SECTION, f'The "{section}" section can only be used once in an update expression;')
+                self.defer_error(SECTION, f'The "{section}" section can only be used once in an update expression;')
             seen.add(section)
             actions.append(self._action(section))
             while self.take(","):
                 actions.append(self._action(section))
-        self.raise_faults()
+        self.raise_deferred_error()
         return tuple(actions)
 
-    def note_function(self, function: str) -> None:
+    def check_function(self, function: str) -> None:
         if function in CONDITION_FUNCTIONS:
-            self.note(FUNCTION_NAME, f"The function is not allowed in an update expression; function: {function}")
+            self.defer_error(
+                FUNCTION_NAME, f"The function is not allowed in an update expression; function: {function}"
+            )
         elif function not in UPDATE_FUNCTIONS:
-            self.note(FUNCTION_NAME, f"Invalid function name; function: {function}")
+            self.defer_error(FUNCTION_NAME, f"Invalid function name; function: {function}")
 
     def _action(self, section: str) -> UpdateAction:
         path = self.path()
@@ -101,7 +103,7 @@ class UpdateParser(Parser):
         node = Arithmetic(operator, left, self.operand())
         for operand in (node.left, node.right):
             if isinstance(operand, Call) and operand.function not in self.nestable_functions:
-                self.note(FUNCTION_PLACE, function_misused(operand.function))
+                self.defer_error(FUNCTION_PLACE, function_misused(operand.function))
         if self._closing(unclosed) < unclosed:
             self.fail()
         return node
@@ -112,7 +114,7 @@ class UpdateParser(Parser):
         while closed < unclosed and self.take(")"):
             closed += 1
         if closed > 1:
-            self.note_redundant_parentheses()
+            self.defer_parentheses_error()
         return closed
 
 
@@ -128,5 +130,5 @@ class ProjectionParser(Parser):
             paths.append(self.path())
         if not self.at_end():
             self.fail()
-        self.raise_faults()
+        self.raise_deferred_error()
         return tuple(paths)

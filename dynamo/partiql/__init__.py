@@ -14,15 +14,14 @@ from dynamo.expressions import check_expressions
 from dynamo.partiql.compiler import StatementCompiler, unprefixed
 from dynamo.partiql.error_texts import PARAMETER_COUNT, TOO_DEEP, malformed
 from dynamo.partiql.parser import StatementParser
-from dynamo.partiql.reads import Read, SelectPlan, cut, plan_get, plan_select
-from dynamo.partiql.statements import Change, Delete, Exists, Insert, Select, Statement, parameter_placeholder
+from dynamo.partiql.reads import Read, SelectPlan, plan_get, plan_select, select_columns
+from dynamo.partiql.statements import Delete, Exists, Insert, Select, Statement, UpdateStatement, parameter_placeholder
 from dynamo.partiql.tokens import Position, decode_token, encode_token
 from dynamo.partiql.writes import Write, plan_action, plan_write
 from dynamo.values import AttributeValue, Item, canonical_value
 
 __all__ = [
     "CACHED_STATEMENTS_MAX",
-    "Change",
     "Delete",
     "Exists",
     "Insert",
@@ -31,9 +30,9 @@ __all__ = [
     "Select",
     "SelectPlan",
     "Statement",
+    "UpdateStatement",
     "Write",
     "bind",
-    "cut",
     "decode_token",
     "encode_token",
     "parse_statement",
@@ -41,6 +40,7 @@ __all__ = [
     "plan_get",
     "plan_select",
     "plan_write",
+    "select_columns",
     "unprefixed",
 ]
 
@@ -87,7 +87,7 @@ def bind(statement: Statement, parameters: list[Any]) -> Item:
 
 def _check(statement: Statement, values: Item) -> None:
     """What the checks of expressions say of the statement with these values."""
-    if isinstance(statement, Change):
+    if isinstance(statement, UpdateStatement):
         for parameter in statement.set_parameters:
             if _SET_TYPES.isdisjoint(values[parameter.placeholder]):
                 raise validation(parameter.fault)
@@ -96,7 +96,7 @@ def _check(statement: Statement, values: Item) -> None:
             update=statement.update,
             projection=None,
             names=statement.names or None,
-            values=_chosen(values, statement.placeholders),
+            values=_used_values(values, statement.placeholders),
             key_names=(),
         )
     where = statement.where
@@ -106,10 +106,10 @@ def _check(statement: Statement, values: Item) -> None:
             update=None,
             projection=None,
             names=where.names or None,
-            values=_chosen(values, where.placeholders),
+            values=_used_values(values, where.placeholders),
             key_names=(),
         )
 
 
-def _chosen(values: Item, placeholders: tuple[str, ...]) -> dict[str, AttributeValue] | None:
+def _used_values(values: Item, placeholders: tuple[str, ...]) -> dict[str, AttributeValue] | None:
     return {placeholder: values[placeholder] for placeholder in placeholders} or None

@@ -87,22 +87,22 @@ class BranchFinder:
         if isinstance(node, And):
             return prod(map(self._count, node.parts))
         if isinstance(node, Or):
-            return sum(map(self._count, node.parts)) if self._chooses_keys(node) else 1
+            return sum(map(self._count, node.parts)) if self._constrains_key(node) else 1
         return max(1, len(self._partition_values(node)), len(self._sort_ranges(node)))
 
     def _alternatives(self, node: ConditionNode) -> list[tuple[ConditionNode, ...]]:
         """The node as alternatives of conjunctions; an OR that says nothing of the key stays whole."""
         if isinstance(node, And):
             return [sum(choice, ()) for choice in product(*map(self._alternatives, node.parts))]
-        if isinstance(node, Or) and self._chooses_keys(node):
+        if isinstance(node, Or) and self._constrains_key(node):
             return [alternative for part in node.parts for alternative in self._alternatives(part)]
         if isinstance(node, In) and (self._partition_values(node) or self._sort_ranges(node)):
             return [(Comparison("=", node.subject, candidate),) for candidate in node.candidates]
         return [(node,)]
 
-    def _chooses_keys(self, node: ConditionNode) -> bool:
+    def _constrains_key(self, node: ConditionNode) -> bool:
         if isinstance(node, And | Or):
-            return any(map(self._chooses_keys, node.parts))
+            return any(map(self._constrains_key, node.parts))
         return bool(self._partition_values(node) or self._sort_ranges(node))
 
     # Conditions on keys.
@@ -211,8 +211,8 @@ class BranchFinder:
             return False
         name = self._sort.name
         for node in branch.filters:
-            denies = isinstance(node, Not) or (isinstance(node, Comparison) and node.operator == "<>")
-            if denies and name in attributes_of(node):
+            negates = isinstance(node, Not) or (isinstance(node, Comparison) and node.operator == "<>")
+            if negates and name in attributes_of(node):
                 return True
         return False
 

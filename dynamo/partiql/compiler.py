@@ -19,7 +19,6 @@ from dynamo.partiql.error_texts import INCOMPLETE_KEY, INVALID_TABLE_NAME, WRITE
 from dynamo.partiql.literals import literal_value, struct_items
 from dynamo.partiql.rendering import Renderer
 from dynamo.partiql.statements import (
-    Change,
     Column,
     Delete,
     Exists,
@@ -28,6 +27,7 @@ from dynamo.partiql.statements import (
     Order,
     Select,
     Statement,
+    UpdateStatement,
     parameter_placeholder,
 )
 from dynamo.partiql.updates import UpdateCompiler
@@ -135,21 +135,21 @@ class StatementCompiler:
             text=self._text, table=table, parameters=self._parameters, literals={}, attributes=tuple(attributes)
         )
 
-    def _update(self, statement: tree.UpdateTree, table: str) -> Change:
+    def _update(self, statement: tree.UpdateTree, table: str) -> UpdateStatement:
         where = self._write_where(statement.source, statement.where)
         compiler = UpdateCompiler(self._conditions)
         actions = tuple(compiler.action(assignment) for assignment in statement.assignments)
         renderer = Renderer()
         text = renderer.update(actions)
         returning = statement.returning
-        return Change(
+        return UpdateStatement(
             text=self._text,
             table=table,
             parameters=self._parameters,
             where=where,
             literals=self._conditions.literals,
             actions=actions,
-            update=_told_plainly(lambda: parse_update(text)),
+            update=_with_unprefixed_errors(lambda: parse_update(text)),
             names=renderer.names,
             placeholders=renderer.placeholders,
             set_parameters=tuple(compiler.set_parameters),
@@ -185,7 +185,7 @@ class StatementCompiler:
         node = self._conditions.where(where)
         renderer = Renderer()
         text = renderer.condition(node)
-        condition = _told_plainly(lambda: parse_condition(text))
+        condition = _with_unprefixed_errors(lambda: parse_condition(text))
         return Filter(node, condition, renderer.names, renderer.placeholders)
 
 
@@ -194,7 +194,7 @@ def path_elements(path: tree.Path) -> tuple[native.PathElement, ...]:
     return tuple([element for element in path.elements if element is not None])
 
 
-def _told_plainly(work: Callable[[], _Result]) -> _Result:
+def _with_unprefixed_errors(work: Callable[[], _Result]) -> _Result:
     try:
         return work()
     except DynamoError as error:

@@ -88,8 +88,8 @@ class ConditionCompiler:
         """The error for a function that is not known, or not at this place."""
         return located(f"Unrecognized function: {call.name}", self.text, call.start, call.length)
 
-    def _condition(self, expression: tree.Expression, fault: str) -> ConditionNode:
-        """A condition; `fault` is the text for an expression that is none."""
+    def _condition(self, expression: tree.Expression, error_message: str) -> ConditionNode:
+        """A condition; `error_message` is the text for an expression that is none."""
         match expression:
             case tree.Operation("and" | "or" as operator, operands):
                 message = "The arguments to AND/OR must be Expressions"
@@ -110,7 +110,7 @@ class ConditionCompiler:
                 return self.call(expression)
             case tree.Call():
                 raise self.unrecognized(expression)
-        raise validation(fault)
+        raise validation(error_message)
 
     def _comparison(self, operator: str, left: tree.Expression, right: tree.Expression) -> ConditionNode:
         if _is_condition(left):

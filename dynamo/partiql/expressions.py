@@ -32,7 +32,7 @@ _LIST_INDEX_MAX = 2**31 - 1
 # int() refuses a text of thousands of digits.
 _LIST_INDEX_DIGITS_MAX = len(str(_LIST_INDEX_MAX))
 
-_BINDING = {
+_PRECEDENCE = {
     "or": 1,
     "and": 2,
     "=": 4,
@@ -53,9 +53,9 @@ _BINDING = {
     "/": 7,
     "%": 7,
 }
-_NOT_BINDING = 3
-_COMPARISON_BINDING = 5
-_PREFIX_BINDING = 8
+_NOT_PRECEDENCE = 3
+_COMPARISON_PRECEDENCE = 5
+_PREFIX_PRECEDENCE = 8
 _NEGATABLE = frozenset({"in", "between", "like"})
 
 
@@ -66,7 +66,7 @@ class ExpressionParser:
         self.text = text
         self.parameters = 0
         # The first fault that is not of the grammar: it is told only of a statement that parses.
-        self.fault: DynamoError | None = None
+        self.deferred_error: DynamoError | None = None
         self._tokens = tokenize(text)
         self._at = 0
         self._depth = 0
@@ -113,31 +113,31 @@ class ExpressionParser:
         if not self.take(symbol):
             raise malformed(f"Expected {name}")
 
-    def note(self, error: DynamoError) -> None:
+    def defer_error(self, error: DynamoError) -> None:
         """Remember a fault that is told once the statement has parsed."""
-        if self.fault is None:
-            self.fault = error
+        if self.deferred_error is None:
+            self.deferred_error = error
 
     # Expressions.
 
-    def expression(self, binding: int = 0) -> Expression:
-        """One expression whose operators bind tighter than `binding`. Raises ValidationException."""
+    def expression(self, precedence: int = 0) -> Expression:
+        """One expression whose operators bind tighter than `precedence`. Raises ValidationException."""
         self._depth += 1
         if self._depth > NESTING_EXPRESSIONS_MAX:
             raise malformed(TOO_DEEP)
         left = self._prefix()
         while True:
             operator, tokens = self._infix()
-            if operator is None or _BINDING[operator] <= binding:
+            if operator is None or _PRECEDENCE[operator] <= precedence:
                 break
-            left = self._continued(left, operator, tokens)
+            left = self._infix_operation(left, operator, tokens)
         self._depth -= 1
         return left
 
     def _infix(self) -> tuple[str | None, int]:
         """The operator that comes, with how many tokens it takes: NOT before IN, BETWEEN and LIKE is part of it."""
         token = self.peek()
-        if token.kind is TokenKind.OPERATOR and token.text in _BINDING:
+        if token.kind is TokenKind.OPERATOR and token.text in _PRECEDENCE:
             return token.text, 1
         if self.at_word("not"):
             for operator in _NEGATABLE:
@@ -145,7 +145,7 @@ class ExpressionParser:
                     return operator, 2
         return None, 0
 
-    def _continued(self, left: Expression, operator: str, tokens: int) -> Expression:
+    def _infix_operation(self, left: Expression, operator: str, tokens: int) -> Expression:
         negated = tokens == 2
         if negated:
             self.advance()
@@ -156,22 +156,22 @@ class ExpressionParser:
             depth = _depth_above((left,))
             node = IsType(left, self._type_name(), start=token.start, length=token.end - token.start, depth=depth)
         elif operator == "between":
-            low = self._right(_COMPARISON_BINDING)
+            low = self._right(_COMPARISON_PRECEDENCE)
             if not self.take_word("and"):
                 raise malformed("Expected AND after BETWEEN")
-            node = _operation(token, operator, left, low, self._right(_COMPARISON_BINDING))
+            node = _operation(token, operator, left, low, self._right(_COMPARISON_PRECEDENCE))
         elif operator == "in":
             node = _operation(token, operator, left, self._in_list())
         elif operator in ("and", "or") and isinstance(left, Operation) and left.operator == operator:
-            node = _with_operand(left, token, self._right(_BINDING[operator]))
+            node = _with_operand(left, token, self._right(_PRECEDENCE[operator]))
         else:
-            node = _operation(token, operator, left, self._right(_BINDING[operator]))
+            node = _operation(token, operator, left, self._right(_PRECEDENCE[operator]))
         return _operation(token, "not", node) if negated else node
 
-    def _right(self, binding: int) -> Expression:
+    def _right(self, precedence: int) -> Expression:
         if self._ends_here():
             raise malformed("Missing right-hand side expression of infix operator")
-        return self.expression(binding)
+        return self.expression(precedence)
 
     def _ends_here(self) -> bool:
         return self.peek().kind is TokenKind.END or self.at_symbol(";")
@@ -194,7 +194,7 @@ class ExpressionParser:
         if self.take("("):
             items = self._items(")", "right parenthesis")
             return Sequence("list", items, start=token.start, length=1, depth=_depth_above(items))
-        return self._right(_BINDING["in"])
+        return self._right(_PRECEDENCE["in"])
 
     def _items(self, closing: str, name: str) -> tuple[Expression, ...]:
         if self.take(closing):
@@ -211,9 +211,9 @@ class ExpressionParser:
             if token.text not in ("+", "-"):
                 raise malformed("Unexpected term" if token.text == "*" else "Unexpected operator")
             self.advance()
-            return _signed(token, self.expression(_PREFIX_BINDING))
+            return _signed(token, self.expression(_PREFIX_PRECEDENCE))
         if self.take_word("not"):
-            return _operation(token, "not", self.expression(_NOT_BINDING))
+            return _operation(token, "not", self.expression(_NOT_PRECEDENCE))
         return self._term()
 
     def _term(self) -> Expression:
@@ -306,7 +306,7 @@ class ExpressionParser:
             else:
                 break
         if "" in elements:
-            self.note(validation("Path component cannot be an empty string"))
+            self.defer_error(validation("Path component cannot be an empty string"))
         return Path(tuple(elements), start=token.start, length=token.end - token.start)
 
     def _member(self) -> str | None:
@@ -314,13 +314,13 @@ class ExpressionParser:
         if token.kind in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
             return token.text
         if token.kind is TokenKind.OPERATOR and token.text == "*":
-            self.note(validation("Unpivot path component like a.*.b are not supported"))
+            self.defer_error(validation("Unpivot path component like a.*.b are not supported"))
             return None
         raise malformed("Invalid path dot component")
 
     def _index(self) -> str | int | None:
         if self.take("*"):
-            self.note(validation("Wildcard path component like a[*].b are not supported"))
+            self.defer_error(validation("Wildcard path component like a[*].b are not supported"))
             return None
         inner = self.expression()
         if isinstance(inner, Literal):
@@ -330,9 +330,9 @@ class ExpressionParser:
                 digits = inner.text.lstrip("0") or "0"
                 if len(digits) <= _LIST_INDEX_DIGITS_MAX and int(digits) <= _LIST_INDEX_MAX:
                     return int(digits)
-                self.note(validation(f"List index is not within the allowable range; index: [{inner.text}]"))
+                self.defer_error(validation(f"List index is not within the allowable range; index: [{inner.text}]"))
                 return None
-        self.note(validation("Unexpected path component"))
+        self.defer_error(validation("Unexpected path component"))
         return None
 
 

@@ -71,8 +71,8 @@ class StatementParser(ExpressionParser):
         self.take(";")
         if self.peek().kind is not TokenKind.END:
             raise malformed(_LEFTOVER)
-        if self.fault is not None:
-            raise self.fault
+        if self.deferred_error is not None:
+            raise self.deferred_error
         assert tree is not None, "what is no statement has noted a fault"
         return tree
 
@@ -91,7 +91,7 @@ class StatementParser(ExpressionParser):
             return self._exists()
         expression = self.expression()
         name = _EXPRESSION_NAMES.get(type(expression), "NAry")
-        self.note(validation(f"Unsupported operation: {name}"))
+        self.defer_error(validation(f"Unsupported operation: {name}"))
         return None
 
     def from_first(self) -> NoReturn:
@@ -107,14 +107,14 @@ class StatementParser(ExpressionParser):
         self.expect(")", "right parenthesis")
         if self._in_transaction:
             return ExistsTree(select)
-        self.note(validation(EXISTS_OUTSIDE_TRANSACTION))
+        self.defer_error(validation(EXISTS_OUTSIDE_TRANSACTION))
         return None
 
     # SELECT.
 
     def _select(self) -> SelectTree:
         if self.at_word("distinct"):
-            self.note(validation("Unsupported clause: DISTINCT"))
+            self.defer_error(validation("Unsupported clause: DISTINCT"))
         if not self.take_word("distinct"):
             self.take_word("all")
         projection = self._projection()
@@ -131,7 +131,7 @@ class StatementParser(ExpressionParser):
     def _projection(self) -> tuple[Expression, ...] | None:
         if self.at_word("value") or self.at_word("pivot"):
             self.advance()
-            self.note(validation("Select projection doesn't support value or pivot keywords"))
+            self.defer_error(validation("Select projection doesn't support value or pivot keywords"))
         items: list[Expression] = []
         star = False
         while True:
@@ -139,28 +139,28 @@ class StatementParser(ExpressionParser):
                 star = True
             else:
                 items.append(self.expression())
-                self._refuse_alias()
+                self._reject_alias()
             if not self.take(","):
                 break
         if not star:
             return tuple(items)
         if items:
-            self.note(validation("Other attributes should not be present in the projection when '*' is used."))
+            self.defer_error(validation("Other attributes should not be present in the projection when '*' is used."))
         return None
 
     def _select_source(self) -> Source:
         token = self.peek()
         if token.kind not in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
             self.expression()
-            self.note(validation("Unexpected from source"))
+            self.defer_error(validation("Unexpected from source"))
             return Source(("",))
         source = self._source()
-        self._refuse_alias()
+        self._reject_alias()
         if self.at_symbol(","):
             self.advance()
             self._source()
-            self._refuse_alias()
-            self.note(validation("Only select from a single table or index is supported."))
+            self._reject_alias()
+            self.defer_error(validation("Only select from a single table or index is supported."))
         return source
 
     def _order(self) -> tuple[OrderTerm, ...]:
@@ -187,7 +187,7 @@ class StatementParser(ExpressionParser):
         self.expression()
         while by and self.take(","):
             self.expression()
-        self.note(located(f"Unsupported clause: {name}", self.text, token.start, token.end - token.start))
+        self.defer_error(located(f"Unsupported clause: {name}", self.text, token.start, token.end - token.start))
 
     # INSERT, UPDATE, DELETE.
 
@@ -196,28 +196,28 @@ class StatementParser(ExpressionParser):
             raise malformed("Expected INTO")
         source = self._simple_source()
         if len(source.names) > 1:
-            self.note(validation(_DML_SOURCE))
+            self.defer_error(validation(_DML_SOURCE))
         if self.take_word("value"):
             value = self.expression()
         elif self.peek().kind in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
             raise malformed(_LEFTOVER)
         else:
             value = self.expression()
-            self.note(validation(_MULTIPLE_INSERT))
+            self.defer_error(validation(_MULTIPLE_INSERT))
         if self._returning() is not None:
-            self.note(validation("RETURNING is not supported in INSERT"))
+            self.defer_error(validation("RETURNING is not supported in INSERT"))
         return InsertTree(source, value)
 
     def _update(self) -> UpdateTree:
         source = self._simple_source()
-        self._refuse_alias()
+        self._reject_alias()
         assignments = self._assignments()
         where = self.expression() if self.take_word("where") else None
         return UpdateTree(source, assignments, where, self._returning())
 
     def _from_first_update(self) -> UpdateTree:
         source = self._simple_source()
-        self._refuse_alias()
+        self._reject_alias()
         where = self.expression() if self.take_word("where") else None
         return UpdateTree(source, self._assignments(), where, self._returning())
 
@@ -225,7 +225,7 @@ class StatementParser(ExpressionParser):
         if not self.take_word("from"):
             raise malformed("Expected FROM")
         source = self._simple_source()
-        self._refuse_alias()
+        self._reject_alias()
         where = self.expression() if self.take_word("where") else None
         return DeleteTree(source, where, self._returning())
 
@@ -260,7 +260,7 @@ class StatementParser(ExpressionParser):
         returning = self._returning_element()
         while self.take(","):
             self._returning_element()
-            self.note(validation("Invalid syntax with multiple returning elements in RETURNING clause"))
+            self.defer_error(validation("Invalid syntax with multiple returning elements in RETURNING clause"))
         return returning
 
     def _returning_element(self) -> Returning:
@@ -272,7 +272,7 @@ class StatementParser(ExpressionParser):
             raise malformed("Expected NEW or OLD in a RETURNING clause")
         if not self.take("*"):
             self.expression()
-            self.note(validation("Expected '*' after ( MODIFIED | ALL ) ( NEW | OLD ) in RETURNING clause"))
+            self.defer_error(validation("Expected '*' after ( MODIFIED | ALL ) ( NEW | OLD ) in RETURNING clause"))
         return Returning(everything, new)
 
     # Tables.
@@ -290,17 +290,17 @@ class StatementParser(ExpressionParser):
                 raise malformed("Invalid path dot component")
             names.append(token.text)
         if self.at_symbol("["):
-            self.note(validation("Invalid list expression in source."))
+            self.defer_error(validation("Invalid list expression in source."))
             self.advance()
             self.expression()
             self.expect("]", "right bracket")
         if len(names) > _SOURCE_NAMES_MAX:
-            self.note(validation("A path may contain at most 2 components in the FROM clause"))
+            self.defer_error(validation("A path may contain at most 2 components in the FROM clause"))
         if "" in names:
-            self.note(validation(EMPTY_PATH_COMPONENT))
+            self.defer_error(validation(EMPTY_PATH_COMPONENT))
         return Source(tuple(names))
 
-    def _refuse_alias(self) -> None:
+    def _reject_alias(self) -> None:
         """`AS name`, or just a name, after a table or a projected path."""
         if self.take_word("as"):
             if self.peek().kind not in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
@@ -308,4 +308,4 @@ class StatementParser(ExpressionParser):
         elif self.peek().kind not in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
             return
         self.advance()
-        self.note(validation(ALIASING))
+        self.defer_error(validation(ALIASING))

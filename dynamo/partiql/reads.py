@@ -183,11 +183,11 @@ class _SelectPlanner:
             if self._select.order:
                 raise validation(ORDER_BY_WITHOUT_WHERE if where is None else ORDER_BY_WITHOUT_PARTITION)
             scan = (self._scan(),)
-            return SelectPlan(scan, self._shape(scan))
+            return SelectPlan(scan, self._output_columns(scan))
         self._check_filters(branches)
         forward = self._direction(branches)
         reads = tuple([self._read(branch, forward) for branch in branches])
-        return SelectPlan(reads, self._shape(reads))
+        return SelectPlan(reads, self._output_columns(reads))
 
     # What the statement may ask for.
 
@@ -260,7 +260,7 @@ class _SelectPlanner:
         """The top-level attributes of the projection, in the order of the statement."""
         return tuple(dict.fromkeys(column.attribute for column in self._select.columns or ()))
 
-    def _shape(self, reads: tuple[Read, ...]) -> tuple[Column, ...] | None:
+    def _output_columns(self, reads: tuple[Read, ...]) -> tuple[Column, ...] | None:
         """How to cut columns out of items; None when the native projection gives just them."""
         columns = self._select.columns
         if columns is None:
@@ -327,8 +327,8 @@ class _SelectPlanner:
         """Ask for the attributes of the projection, and those a residual condition looks at."""
         if self._select.columns is None:
             return
-        looked_at = [name for node in residual for name in attributes_of(node)]
-        names = dict.fromkeys([*self._attributes, *looked_at])
+        residual_names = [name for node in residual for name in attributes_of(node)]
+        names = dict.fromkeys([*self._attributes, *residual_names])
         request["ProjectionExpression"] = ", ".join([renderer.name(name) for name in names])
 
     def _residual(self, nodes: tuple[ConditionNode, ...]) -> Residual | None:
@@ -340,7 +340,7 @@ class _SelectPlanner:
         return Residual(condition, Bindings(renderer.names, values))
 
 
-def cut(item: Item, columns: tuple[Column, ...]) -> Item:
+def select_columns(item: Item, columns: tuple[Column, ...]) -> Item:
     """The answer's form of an item: each column under its name, those that are not there left out."""
     row: Item = {}
     for column in columns:

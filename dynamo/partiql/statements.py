@@ -95,7 +95,7 @@ class SetParameter:
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class Change(Statement):
+class UpdateStatement(Statement):
     """UPDATE; `return_values` is the ReturnValues of UpdateItem."""
 
     actions: tuple[UpdateAction, ...]

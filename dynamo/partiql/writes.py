@@ -16,10 +16,10 @@ from dynamo.keys import KeyAttribute, KeySchema, schema_mismatch
 from dynamo.partiql.branches import check_key_type, conjunction, equal_values_of
 from dynamo.partiql.error_texts import EXISTS_NEEDS_CONDITION, INCOMPLETE_KEY
 from dynamo.partiql.rendering import Renderer
-from dynamo.partiql.statements import Change, Delete, Exists, Insert
+from dynamo.partiql.statements import Delete, Exists, Insert, UpdateStatement
 from dynamo.values import Item
 
-_OPERATIONS: Final = {Change: "UpdateItem", Delete: "DeleteItem", Exists: "ConditionCheck"}
+_OPERATIONS: Final = {UpdateStatement: "UpdateItem", Delete: "DeleteItem", Exists: "ConditionCheck"}
 # Templates kept: one for each statement and key schema in use.
 CACHED_TEMPLATES_MAX = 512
 
@@ -33,7 +33,7 @@ class Write:
     duplicate: bool = False
 
 
-def plan_write(statement: Insert | Change | Delete, values: Item, table_key: KeySchema) -> Write:
+def plan_write(statement: Insert | UpdateStatement | Delete, values: Item, table_key: KeySchema) -> Write:
     """The native write of a statement. Raises ValidationException."""
     if isinstance(statement, Insert):
         write = _plan_insert(statement, values, table_key)
@@ -58,7 +58,7 @@ def plan_write(statement: Insert | Change | Delete, values: Item, table_key: Key
     return template.fill(statement, values, key)
 
 
-def plan_action(statement: Insert | Change | Delete | Exists, values: Item, table_key: KeySchema) -> Write:
+def plan_action(statement: Insert | UpdateStatement | Delete | Exists, values: Item, table_key: KeySchema) -> Write:
     """The native write of a statement in a transaction; for EXISTS its operation is ConditionCheck.
 
     The types of its keys are judged with those of native actions, in their words. Raises ValidationException.
@@ -67,17 +67,17 @@ def plan_action(statement: Insert | Change | Delete | Exists, values: Item, tabl
         return _plan_insert(statement, values, table_key)
     template = _template(statement, table_key)
     if template is None:
-        raise _unfit(statement)
+        raise _single_item_error(statement)
     key: Item = {}
     for attribute, placeholders in template.key:
         first = values[placeholders[0]]
         if any(values[other] != first for other in placeholders[1:]):
-            raise _unfit(statement)
+            raise _single_item_error(statement)
         key[attribute.name] = first
     return template.fill(statement, values, key)
 
 
-def _unfit(statement: Change | Delete | Exists) -> DynamoError:
+def _single_item_error(statement: UpdateStatement | Delete | Exists) -> DynamoError:
     return validation(EXISTS_NEEDS_CONDITION) if isinstance(statement, Exists) else schema_mismatch()
 
 
@@ -100,7 +100,7 @@ class _Template:
     members: dict[str, Any]
     placeholders: tuple[str, ...]
 
-    def fill(self, statement: Change | Delete | Exists, values: Item, key: Item) -> Write:
+    def fill(self, statement: UpdateStatement | Delete | Exists, values: Item, key: Item) -> Write:
         """The write of the item with this key."""
         request: dict[str, Any] = {"TableName": statement.table, "Key": key, **self.members}
         if self.placeholders:
@@ -109,7 +109,7 @@ class _Template:
 
 
 @lru_cache(CACHED_TEMPLATES_MAX)
-def _template(statement: Change | Delete | Exists, table_key: KeySchema) -> _Template | None:
+def _template(statement: UpdateStatement | Delete | Exists, table_key: KeySchema) -> _Template | None:
     """None when the WHERE does not name one item; an EXISTS must ask something else of it besides."""
     if statement.where is None:
         return None
@@ -136,7 +136,10 @@ def _template(statement: Change | Delete | Exists, table_key: KeySchema) -> _Tem
 
 
 def _members(
-    statement: Change | Delete | Exists, table_key: KeySchema, renderer: Renderer, rest: tuple[ConditionNode, ...]
+    statement: UpdateStatement | Delete | Exists,
+    table_key: KeySchema,
+    renderer: Renderer,
+    rest: tuple[ConditionNode, ...],
 ) -> dict[str, Any]:
     """Those of the native request that say what is done to the item, and on which condition."""
     members: dict[str, Any] = {}
@@ -146,7 +149,7 @@ def _members(
             members["ExpressionAttributeNames"] = renderer.names
         return members
     partition = renderer.name(table_key.partition.name)
-    if isinstance(statement, Change):
+    if isinstance(statement, UpdateStatement):
         # Nothing is created: what the service says of a missing item is that the condition failed.
         condition = f"attribute_exists({partition})"
         if rest:

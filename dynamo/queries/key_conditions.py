@@ -42,7 +42,7 @@ SortOperator = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
 _RANGES: Final = frozenset({"<", "<=", ">", ">=", "BETWEEN", "begins_with"})
 _INDEXABLE: Final = _RANGES | {"="}
 # `:v < a` says `a > :v`.
-_TURNED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 # The service's older limit; since indexes have several key attributes it holds for the number of those.
 _CONDITIONS_MAX: Final = 2
@@ -105,7 +105,7 @@ def bind_key_conditions(conditions: KeyConditions, layout: KeyLayout, start_key:
     Of the start key only the attributes of `layout` are judged here, attribute by attribute together with the
     conditions, as the service does (dynamo.queries.start_keys does the rest). Raises ValidationException.
     """
-    _check_number(conditions, layout)
+    _check_condition_count(conditions, layout)
     if start_key is not None and len(start_key) != len(layout.key_names):
         raise validation("The provided starting key is invalid")
     if len(layout.partition) > 1:
@@ -117,22 +117,22 @@ def bind_key_conditions(conditions: KeyConditions, layout: KeyLayout, start_key:
             raise validation("Query key condition not supported")
         condition = conditions.get(attribute.name)
         if condition is None:
-            raise _missed(attribute)
-        _check_fits(attribute, condition)
+            raise _missing_key_error(attribute)
+        _check_operator_and_types(attribute, condition)
         if condition.operator != "=":
             raise validation("Query key condition not supported")
         partition.append(condition.values[0])
     sort = []
-    foreign = _has_foreign(conditions, layout)
+    has_non_key = _has_non_key_condition(conditions, layout)
     for attribute in layout.sort:
         _check_start_attribute(attribute, start_key)
         condition = conditions.get(attribute.name)
         if condition is not None:
-            _check_fits(attribute, condition)
-        elif foreign:
-            raise _missed(attribute)
+            _check_operator_and_types(attribute, condition)
+        elif has_non_key:
+            raise _missing_key_error(attribute)
         sort.append(condition)
-    return _bound(tuple(partition), sort, layout)
+    return _bind_sort_conditions(tuple(partition), sort, layout)
 
 
 def _check_start_attribute(attribute: KeyAttribute, start_key: Item | None) -> None:
@@ -154,7 +154,7 @@ def _check_partition_equalities(conditions: KeyConditions, layout: KeyLayout) ->
         )
 
 
-def _check_number(conditions: KeyConditions, layout: KeyLayout) -> None:
+def _check_condition_count(conditions: KeyConditions, layout: KeyLayout) -> None:
     defined = len(layout.attributes)
     if len(conditions) > max(defined, _CONDITIONS_MAX):
         raise validation(
@@ -163,12 +163,12 @@ def _check_number(conditions: KeyConditions, layout: KeyLayout) -> None:
         )
 
 
-def _has_foreign(conditions: KeyConditions, layout: KeyLayout) -> bool:
+def _has_non_key_condition(conditions: KeyConditions, layout: KeyLayout) -> bool:
     """Whether there is a condition on an attribute that is no key attribute."""
     return len(conditions) > sum(attribute.name in conditions for attribute in layout.attributes)
 
 
-def _check_fits(attribute: KeyAttribute, condition: AttributeCondition) -> None:
+def _check_operator_and_types(attribute: KeyAttribute, condition: AttributeCondition) -> None:
     if condition.operator not in _INDEXABLE:
         raise validation("Attempted conditional constraint is not an indexable operation")
     for value in condition.values:
@@ -176,7 +176,7 @@ def _check_fits(attribute: KeyAttribute, condition: AttributeCondition) -> None:
             raise invalid_parameter("Condition parameter type does not match schema type")
 
 
-def _bound(
+def _bind_sort_conditions(
     partition: tuple[AttributeValue, ...], sort: list[AttributeCondition | None], layout: KeyLayout
 ) -> KeyCondition:
     """Sort conditions must be without gaps, all but the last equalities (developer guide, multi-attribute keys)."""
@@ -204,7 +204,7 @@ def _bound(
     )
 
 
-def _missed(attribute: KeyAttribute) -> DynamoError:
+def _missing_key_error(attribute: KeyAttribute) -> DynamoError:
     return validation(f"Query condition missed key schema element: {attribute.name}")
 
 
@@ -227,7 +227,7 @@ class _Template(NamedTuple):
     fault: str
 
 
-class _FaultyError(Exception):
+class _KeyConditionError(Exception):
     """A text that is no key condition; the argument is the error text."""
 
 
@@ -236,7 +236,7 @@ def _template(text: str) -> _Template:
     clauses: list[_Clause] = []
     try:
         _collect(parse_condition(text, KEY_CONDITION), clauses)
-    except _FaultyError as fault:
+    except _KeyConditionError as fault:
         return _Template(tuple(clauses), str(fault))
     return _Template(tuple(clauses), "")
 
@@ -246,11 +246,11 @@ def _collect(condition: Condition, clauses: list[_Clause]) -> None:
     for part in node.parts if isinstance(node, And) else (node,):
         # An AND holds no AND: the parser merges them.
         if isinstance(part, Or | Not):
-            raise _operator_fault("OR" if isinstance(part, Or) else "NOT")
+            raise _operator_error("OR" if isinstance(part, Or) else "NOT")
         assert not isinstance(part, And), "conditions under an AND are flat"
         clauses.append(_clause(part))
     if condition.negates:
-        raise _operator_fault("NOT")
+        raise _operator_error("NOT")
 
 
 def _clause(node: SimpleCondition) -> _Clause:
@@ -261,46 +261,48 @@ def _clause(node: SimpleCondition) -> _Clause:
     for operand in operands:
         if isinstance(operand, Path):
             if path is not None:
-                raise _condition_fault("Multiple attribute names used in one condition")
+                raise _condition_error("Multiple attribute names used in one condition")
             if len(operand.elements) > 1:
-                raise _FaultyError(f"{_INVALID}KeyConditionExpressions cannot have conditions on nested attributes")
+                raise _KeyConditionError(
+                    f"{_INVALID}KeyConditionExpressions cannot have conditions on nested attributes"
+                )
             path = operand
         elif isinstance(operand, Value):
             placeholders.append(operand.placeholder)
         else:
-            raise _FaultyError(f"{_INVALID}KeyConditionExpressions cannot contain nested operations")
+            raise _KeyConditionError(f"{_INVALID}KeyConditionExpressions cannot contain nested operations")
     if path is None:
-        raise _condition_fault("No key attribute specified")
-    turned = operator in _TURNED and operands[0] is not path
-    return _Clause(str(path.elements[0]), _TURNED[operator] if turned else operator, tuple(placeholders))
+        raise _condition_error("No key attribute specified")
+    mirrored = operator in _MIRRORED and operands[0] is not path
+    return _Clause(str(path.elements[0]), _MIRRORED[operator] if mirrored else operator, tuple(placeholders))
 
 
 def _operator(node: SimpleCondition) -> str:
     """The operator of a condition that may be one on a key."""
     if isinstance(node, Comparison):
         if node.operator == "<>":
-            raise _operator_fault("<>")
+            raise _operator_error("<>")
         return node.operator
     if isinstance(node, In):
-        raise _operator_fault("IN")
+        raise _operator_error("IN")
     if isinstance(node, Between):
         _require_path_first("BETWEEN", node.subject)
         return "BETWEEN"
     assert isinstance(node, Call), "every simple condition is handled"
     if node.function != "begins_with":
-        raise _operator_fault(node.function)
+        raise _operator_error(node.function)
     _require_path_first("begins_with", node.arguments[0])
     return "begins_with"
 
 
 def _require_path_first(operator: str, operand: Operand) -> None:
     if not isinstance(operand, Path):
-        raise _condition_fault(f"{operator} operator must have the key attribute as its first operand")
+        raise _condition_error(f"{operator} operator must have the key attribute as its first operand")
 
 
-def _operator_fault(operator: str) -> _FaultyError:
-    return _FaultyError(f"Invalid operator used in KeyConditionExpression: {operator}")
+def _operator_error(operator: str) -> _KeyConditionError:
+    return _KeyConditionError(f"Invalid operator used in KeyConditionExpression: {operator}")
 
 
-def _condition_fault(detail: str) -> _FaultyError:
-    return _FaultyError(f"Invalid condition in KeyConditionExpression: {detail}")
+def _condition_error(detail: str) -> _KeyConditionError:
+    return _KeyConditionError(f"Invalid condition in KeyConditionExpression: {detail}")

@@ -11,7 +11,7 @@ from binascii import a2b_base64
 from typing import Final, NamedTuple
 
 from dynamo.errors import invalid_parameter, validation
-from dynamo.indexes import Fault, key_fault
+from dynamo.indexes import KeyFault, key_fault
 from dynamo.keys import PARTITION_HASH_BYTES, KeyAttribute, KeySchema, delimited, escape
 from dynamo.limits import PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
 from dynamo.numbers import sort_bytes
@@ -80,18 +80,18 @@ def segment_range(segment: int, total: int) -> KeyRange:
 def require_key_value(attribute: KeyAttribute, value: AttributeValue, *, partition: bool) -> None:
     """Refuse a value of the right type that no key can have; raises ValidationException as PutItem does for keys."""
     fault = key_fault(attribute, value, PARTITION_KEY_BYTES_MAX if partition else SORT_KEY_BYTES_MAX)
-    if fault is Fault.EMPTY:
+    if fault is KeyFault.EMPTY:
         kind = "string" if attribute.type == "S" else "binary"
         raise validation(
             "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an "
             f"empty {kind} value. Key: {attribute.name}"
         )
-    if fault is Fault.TOO_LONG and partition:
+    if fault is KeyFault.TOO_LONG and partition:
         # The missing space is the service's.
         raise invalid_parameter(
             f"Size of hashkey has exceeded the maximum size limit of{PARTITION_KEY_BYTES_MAX} bytes"
         )
-    if fault is Fault.TOO_LONG:
+    if fault is KeyFault.TOO_LONG:
         raise invalid_parameter(
             f"Aggregated size of all range keys has exceeded the size limit of {SORT_KEY_BYTES_MAX} bytes"
         )
@@ -129,7 +129,7 @@ def _raw_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> K
     if sort.operator == "begins_with":
         return KeyRange(low, prefix_end(low))
     high = prefix + _raw(attribute, sort.values[-1])
-    return _compared(prefix, sort.operator, low, low + b"\x00", high + b"\x00")
+    return _comparison_range(prefix, sort.operator, low, low + b"\x00", high + b"\x00")
 
 
 def _delimited_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> KeyRange:
@@ -140,10 +140,10 @@ def _delimited_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition
         return KeyRange(begin, prefix_end(begin))
     low = prefix + _delimited_sort(attribute, sort.values[0])
     high = prefix + _delimited_sort(attribute, sort.values[-1])
-    return _compared(prefix, sort.operator, low, prefix_end(low), prefix_end(high))
+    return _comparison_range(prefix, sort.operator, low, prefix_end(low), prefix_end(high))
 
 
-def _compared(prefix: bytes, operator: str, low: bytes, after_low: bytes, after_high: bytes) -> KeyRange:
+def _comparison_range(prefix: bytes, operator: str, low: bytes, after_low: bytes, after_high: bytes) -> KeyRange:
     """`low` is where the keys of the first value begin, `after_low` where they end, `after_high` those of the last."""
     if operator == "<":
         return KeyRange(prefix, low)

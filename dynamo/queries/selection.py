@@ -32,12 +32,12 @@ def check_select(request: Mapping[str, Any], *, is_query: bool) -> None:
 
     Source: recorded answers of the service, which says "Querying" to a Scan too, and counts errors for a Query only.
     """
-    fault = _select_fault(request) if "Select" in request else ""
-    if fault:
-        raise validation(f"1 validation error detected: {fault}" if is_query else fault)
+    message = _select_error_message(request) if "Select" in request else ""
+    if message:
+        raise validation(f"1 validation error detected: {message}" if is_query else message)
 
 
-def _select_fault(request: Mapping[str, Any]) -> str:
+def _select_error_message(request: Mapping[str, Any]) -> str:
     """What is wrong with a Select; empty when it fits."""
     select = request["Select"]
     projection = next((name for name in ("ProjectionExpression", "AttributesToGet") if name in request), None)

@@ -33,7 +33,7 @@ _ONE_ROW: Final = "The query can return at most one row and cannot be restarted"
 _NOTHING_FOLLOWS: Final = "The provided exclusive start key is invalid"
 
 # What the order of a value and that of a condition must be.
-_DECIDE: Final[Mapping[str, Callable[[int], bool]]] = {
+_ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     "=": lambda order: order == 0,
     "<": lambda order: order < 0,
     "<=": lambda order: order <= 0,
@@ -217,7 +217,7 @@ def _matches(value: AttributeValue, sort: SortCondition) -> bool:
     if sort.operator == "BETWEEN":
         to_last = compare_values(value, sort.values[1])
         return order >= 0 and to_last is not None and to_last <= 0
-    return _DECIDE[sort.operator](order)
+    return _ORDER_TESTS[sort.operator](order)
 
 
 def _invalid(detail: str) -> DynamoError:

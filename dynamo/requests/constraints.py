@@ -24,7 +24,7 @@ def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
     The search of a collection ends soon after the reported number is reached, or a body of a million nulls would become
     a million texts.
     """
-    found = _own(shape, value, path)
+    found = _own_violations(shape, value, path)
     if shape.kind == "Structure":
         for member in shape.members:
             found += _member(member, value.get(member.name), path)
@@ -67,12 +67,12 @@ def _member(member: Member, value: Any, path: str) -> list[str]:
     return violations(member.shape, value, where)
 
 
-def _own(shape: Shape, value: Any, path: str) -> list[str]:
+def _own_violations(shape: Shape, value: Any, path: str) -> list[str]:
     """The constraints of this value alone."""
     rules = _broken_rules(shape, value)
     if rules and not shape.echoes_value:
         return [f"Value at '{path}' failed to satisfy constraint: {rule}" for rule in rules]
-    return [_violation(f"'{_text(shape, value)}'", path, rule) for rule in rules]
+    return [_violation(f"'{_format_value(shape, value)}'", path, rule) for rule in rules]
 
 
 def _broken_rules(shape: Shape, value: Any) -> list[str]:
@@ -107,7 +107,7 @@ def _map_rules(shape: Shape, value: dict[str, Any], path: str) -> list[str]:
         if has_null or any(_broken_rules(rules_of, element) for element in elements):
             rules = [*_rules(rules_of), *(["Member must not be null"] if has_null else [])]
             rule = f"Map {noun} must satisfy constraint: [{', '.join(rules)}]"
-            text = _json(value) if rules_of.is_table_reference else _text(shape, value)
+            text = _json(value) if rules_of.is_table_reference else _format_value(shape, value)
             found.append(_violation(f"'{text}'", path, rule))
     return found
 
@@ -139,7 +139,7 @@ def _without_rules(shape: Shape) -> Shape:
     return Shape(shape.name, shape.kind, shape.members, shape.element, shape.key)
 
 
-def _text(shape: Shape, value: Any) -> str:
+def _format_value(shape: Shape, value: Any) -> str:
     """`value` as the service prints it: `[a, b]`, `{k=v}`, `KeySchemaElement(attributeName=pk, keyType=HASH)`."""
     if value is None:
         return "null"
@@ -147,11 +147,13 @@ def _text(shape: Shape, value: Any) -> str:
         return "true" if value else "false"
     if shape.kind == "List" and shape.element is not None:
         element_shape = shape.element
-        return f"[{', '.join(_text(element_shape, element) for element in value)}]"
+        return f"[{', '.join(_format_value(element_shape, element) for element in value)}]"
     if shape.kind == "Map" and shape.element is not None:
         element_shape = shape.element
-        return f"{{{', '.join(f'{name}={_text(element_shape, element)}' for name, element in value.items())}}}"
+        return f"{{{', '.join(f'{name}={_format_value(element_shape, element)}' for name, element in value.items())}}}"
     if shape.kind == "Structure":
-        members = (f"{member.path_name}={_text(member.shape, value.get(member.name))}" for member in shape.members)
+        members = (
+            f"{member.path_name}={_format_value(member.shape, value.get(member.name))}" for member in shape.members
+        )
         return f"{shape.name}({', '.join(members)})"
     return str(value)

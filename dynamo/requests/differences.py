@@ -90,7 +90,7 @@ LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
 
 # A violation that, when it is the only one, is told without its value and with the member's own name: by operation,
 # what finds it, its place and the rule.
-TOLD_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
+REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
     "Query": re.compile("Value '.*' at '(limit|indexName)' (failed to satisfy constraint: Member must have .*)"),
     "BatchGetItem": re.compile(
         r"Value '.*' at '(requestItems(?:\..*\.member\.keys)?)' (failed to satisfy constraint: Member must have .*)",

@@ -12,14 +12,14 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from dynamo.errors import DynamoError, invalid_parameter, validation
-from dynamo.indexes import Fault, IndexDefinition, IndexState
+from dynamo.indexes import IndexDefinition, IndexState, KeyFault
 from dynamo.keys import KeyAttribute
 from dynamo.limits import PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
 from dynamo.values import Item
 
-_Found = tuple[IndexDefinition, KeyAttribute, Fault]
+_InvalidKey = tuple[IndexDefinition, KeyAttribute, KeyFault]
 
-_RANK: Final = {Fault.TYPE: 0, Fault.EMPTY: 1, Fault.TOO_LONG: 2}
+_RANK: Final = {KeyFault.TYPE: 0, KeyFault.EMPTY: 1, KeyFault.TOO_LONG: 2}
 _EMPTY_NOUN: Final = {"S": "string", "B": "binary", "N": "number"}
 
 
@@ -48,8 +48,8 @@ def check_updated_index_keys(
         raise _update_error(found, changed, literal_names)
 
 
-def _first_fault(indexes: Iterable[IndexDefinition], item: Item) -> _Found | None:
-    found: list[_Found] = []
+def _first_fault(indexes: Iterable[IndexDefinition], item: Item) -> _InvalidKey | None:
+    found: list[_InvalidKey] = []
     for index in indexes:
         if index.state is IndexState.DELETING:
             continue
@@ -59,15 +59,15 @@ def _first_fault(indexes: Iterable[IndexDefinition], item: Item) -> _Found | Non
     return min(found, key=lambda each: (_RANK[each[2]], each[0].name)) if found else None
 
 
-def _put_error(found: _Found, item: Item) -> DynamoError:
+def _put_error(found: _InvalidKey, item: Item) -> DynamoError:
     index, attribute, fault = found
-    if fault is Fault.EMPTY:
+    if fault is KeyFault.EMPTY:
         return validation(
             "One or more parameter values are not valid. A value specified for a secondary index key is not supported. "
             f"The AttributeValue for a key attribute cannot contain an empty {_EMPTY_NOUN[attribute.type]} value. "
             f"IndexName: {index.name}, IndexKey: {attribute.name}"
         )
-    if fault is Fault.TYPE:
+    if fault is KeyFault.TYPE:
         return _type_error(index, attribute, item)
     if attribute in index.partition:
         # The missing space is the service's.
@@ -79,15 +79,15 @@ def _put_error(found: _Found, item: Item) -> DynamoError:
     )
 
 
-def _update_error(found: _Found, changed: Item, literal_names: Collection[str]) -> DynamoError:
+def _update_error(found: _InvalidKey, changed: Item, literal_names: Collection[str]) -> DynamoError:
     index, attribute, fault = found
-    if fault is Fault.EMPTY:
+    if fault is KeyFault.EMPTY:
         return validation(
             "One or more parameter values are not valid. The update expression attempted to update a secondary index "
             "key to a value that is not supported. The AttributeValue for a key attribute cannot contain an empty "
             f"{_EMPTY_NOUN[attribute.type]} value."
         )
-    if fault is Fault.TOO_LONG:
+    if fault is KeyFault.TOO_LONG:
         return invalid_parameter(
             "The update expression attempted to update the secondary index key beyond allowed size limits."
         )

@@ -12,7 +12,7 @@ from typing import Any, Final
 from dynamo.errors import DynamoError, validation
 
 # Beside the table's own.
-_STRONG_REGIONS: Final = 2
+_STRONG_OTHER_REGIONS: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,15 +29,19 @@ class ReplicaUpdates:
     @property
     def key_ids(self) -> dict[str, str]:
         """The KMS keys that the actions name, by region."""
-        return {region: said["KMSMasterKeyId"] for region, said in self.replicas.items() if said.get("KMSMasterKeyId")}
+        return {
+            region: details["KMSMasterKeyId"]
+            for region, details in self.replicas.items()
+            if details.get("KMSMasterKeyId")
+        }
 
 
-def strong_refusal(what: str) -> DynamoError:
+def strong_consistency_error(what: str) -> DynamoError:
     """ValidationException of a table that is strongly consistent over regions."""
     return validation(f"{what} for global tables with MultiRegionConsistency set to STRONG.")
 
 
-def one_at_a_time() -> DynamoError:
+def multiple_replica_actions_error() -> DynamoError:
     """For all but strong tables."""
     return validation("Update table operation with more than one create or delete replica actions not allowed")
 
@@ -55,28 +59,28 @@ def parse_replica_updates(body: Mapping[str, Any]) -> ReplicaUpdates:
     both = replicas + witnesses
     if len({action for action, _ in both}) > 1:
         raise validation("Update table operation with more than one type of replica actions not allowed.")
-    if len({said["RegionName"] for _, said in both}) < len(both):
+    if len({details["RegionName"] for _, details in both}) < len(both):
         raise validation("Cannot target multiple regions with the same action")
     action, consistency = both[0][0], body.get("MultiRegionConsistency", "")
     if consistency and action != "Create":
         raise validation("Only Replica Create actions are supported when MultiRegionConsistency parameter is provided.")
     if consistency == "STRONG":
-        if len(both) != _STRONG_REGIONS:
-            raise strong_refusal("Unsupported replica count")
+        if len(both) != _STRONG_OTHER_REGIONS:
+            raise strong_consistency_error("Unsupported replica count")
     elif action == "Create" and witnesses:
         raise validation(
             "MultiRegionConsistency must be set as STRONG when GlobalTableWitnessUpdates parameter is present."
         )
     elif action == "Create" and len(replicas) > 1:
-        raise one_at_a_time()
-    for _, said in replicas:
-        _check_action(action, said)
-    by_region = {said["RegionName"]: said for _, said in replicas}
-    return ReplicaUpdates(action, by_region, [said["RegionName"] for _, said in witnesses], consistency)
+        raise multiple_replica_actions_error()
+    for _, details in replicas:
+        _check_action(action, details)
+    by_region = {details["RegionName"]: details for _, details in replicas}
+    return ReplicaUpdates(action, by_region, [details["RegionName"] for _, details in witnesses], consistency)
 
 
-def _check_action(action: str, said: Mapping[str, Any]) -> None:
-    if action == "Update" and len(said) == 1:
+def _check_action(action: str, details: Mapping[str, Any]) -> None:
+    if action == "Update" and len(details) == 1:
         raise _no_actions()
 
 

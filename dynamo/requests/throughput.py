@@ -23,7 +23,7 @@ _WARM_UNITS: Final = {"ReadUnitsPerSecond": "ReadCapacityUnits", "WriteUnitsPerS
 _ON_DEMAND_WARM: Final = {"ReadUnitsPerSecond": WARM_READ_UNITS, "WriteUnitsPerSecond": WARM_WRITE_UNITS}
 
 
-def neither_units() -> DynamoError:
+def units_not_allowed_error() -> DynamoError:
     """ProvisionedThroughput for an on-demand table."""
     return invalid_parameter(
         "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST"
@@ -34,7 +34,7 @@ def check_table_throughput(throughput: Throughput | None, billing_mode: str) -> 
     """ProvisionedThroughput of a new table. Raises ValidationException."""
     if billing_mode == PAY_PER_REQUEST:
         if throughput is not None:
-            raise neither_units()
+            raise units_not_allowed_error()
         return
     if throughput is None:
         raise invalid_parameter(

@@ -25,7 +25,7 @@ _CHANGES: Final = (
     *("ReplicaUpdates", "DisassociationProtectionEnabled", SETTINGS_REPLICATION, "VectorIndexUpdates"),
 )
 # These stand alone; the noun of the complaint.
-_ALONE: Final = {
+_EXCLUSIVE_CHANGES: Final = {
     "ReplicaUpdates": "Replica modification",
     "SSESpecification": "Server-Side Encryption modification",
     "TableClass": "TableClass modification",
@@ -50,7 +50,7 @@ def check_update_table(body: Mapping[str, Any]) -> None:
     provisioned = body.get("ProvisionedThroughput")
     if provisioned is not None:
         if body.get("BillingMode") == throughput.PAY_PER_REQUEST:
-            raise throughput.neither_units()
+            raise throughput.units_not_allowed_error()
         throughput.check_bounds(provisioned)
     _check_index_updates(body.get("GlobalSecondaryIndexUpdates", ()))
     _check_combination(given, online_actions(body))
@@ -114,7 +114,7 @@ def _check_index_updates(updates: Sequence[Mapping[str, Any]]) -> None:
 
 
 def _check_combination(given: Sequence[str], online: int) -> None:
-    for name, noun in _ALONE.items():
+    for name, noun in _EXCLUSIVE_CHANGES.items():
         if name in given and len(given) > 1:
             raise invalid_parameter(f"{noun} must be the only operation in the request")
     if "WarmThroughput" in given and len(given) > 1:

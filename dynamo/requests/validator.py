@@ -19,9 +19,9 @@ from dynamo.requests.constraints import violation_error, violations
 from dynamo.requests.create_table import refuse_unsupported
 from dynamo.requests.differences import (
     NAMING_OPERATIONS,
+    REPORTED_WITHOUT_VALUE,
     RESOURCE_ARN_FIRST_OPERATIONS,
     TABLE_NAME_FIRST_OPERATIONS,
-    TOLD_WITHOUT_VALUE,
 )
 from dynamo.requests.model import Service, Shape, input_shape, load_service_model
 from dynamo.requests.reading import INTEGER_BOUNDS, read
@@ -30,7 +30,7 @@ _Accepts = Callable[[Any], Any]
 # The Python type a member must have, and a test of its value (None: the type is enough).
 _Rule = tuple[type, _Accepts | None]
 
-_REMEMBERED_MAX: Final = 256
+_CACHED_VALUES_MAX: Final = 256
 
 _TYPE_BY_KIND: Final[dict[str, type]] = {
     "String": str,
@@ -104,7 +104,7 @@ class RequestValidator:
 
     def _without_value(self, violation: str) -> str:
         """The only violation of a request, in the words that the service has for it."""
-        pattern = TOLD_WITHOUT_VALUE.get(self.operation)
+        pattern = REPORTED_WITHOUT_VALUE.get(self.operation)
         matched = pattern.fullmatch(violation) if pattern is not None else None
         if matched is None:
             return violation
@@ -173,7 +173,7 @@ def _scalar_test(shape: Shape) -> _Accepts | None:
     least = shape.minimum if shape.minimum is not None else 0
     most = shape.maximum
     if shape.is_table_reference:
-        return _remembering(lambda value: not violations(shape, value))
+        return _with_cache(lambda value: not violations(shape, value))
     if shape.pattern is not None:
         matches = shape.pattern.fullmatch
 
@@ -194,7 +194,7 @@ def _scalar_test(shape: Shape) -> _Accepts | None:
     return lambda value: least <= len(value) and (most is None or len(value) <= most)
 
 
-def _remembering(accepts: _Accepts) -> _Accepts:
+def _with_cache(accepts: _Accepts) -> _Accepts:
     """`accepts` for values of which few come again and again."""
     accepted: set[str] = set()
 
@@ -203,7 +203,7 @@ def _remembering(accepts: _Accepts) -> _Accepts:
             return True
         if not accepts(value):
             return False
-        if len(accepted) >= _REMEMBERED_MAX:
+        if len(accepted) >= _CACHED_VALUES_MAX:
             accepted.clear()
         accepted.add(value)
         return True

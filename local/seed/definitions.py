@@ -12,7 +12,7 @@ from dynamo.errors import DynamoError
 from dynamo.indexes import IndexKind
 from dynamo.requests import CreateTableRequest, parse_create_table, validator_for
 from dynamo.requests.model import Shape, input_shape
-from dynamo.requests.replica_updates import parse_replica_updates, strong_refusal
+from dynamo.requests.replica_updates import parse_replica_updates, strong_consistency_error
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED, UNITS
 from local.seed.model import Replicas, SeedTable
 from local.seed.nodes import Node
@@ -61,11 +61,11 @@ def _check_replicas(replicas: Replicas, table: CreateTableRequest, ttl_attribute
     if not replicas.is_strong:
         return
     if ttl_attribute:
-        raise strong_refusal("Time To Live is not supported")
+        raise strong_consistency_error("Time To Live is not supported")
     if any(index.kind is IndexKind.LOCAL for index in table.indexes):
-        raise strong_refusal("Local secondary indexes are not supported")
+        raise strong_consistency_error("Local secondary indexes are not supported")
     if len(replicas.regions) < 2:
-        raise strong_refusal("Unsupported replica count")
+        raise strong_consistency_error("Unsupported replica count")
     parse_replica_updates(replica_updates(replicas, replicas.regions[1:]))
 
 

@@ -16,7 +16,7 @@ from access.evaluation import Decision, denial_message, evaluate
 from access.keys import SYMMETRIC_KEY, VIA_DYNAMODB, clock_keys, route_keys
 from access.policy import InvalidPolicy, Policy
 from dynamo.arns import own_account, table_arn
-from dynamo.errors import DynamoError, invalid_parameter, kms_refusal, service_unavailable
+from dynamo.errors import DynamoError, invalid_parameter, kms_error, service_unavailable
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.wording import reworded
 from router.access.key_labels import KeyLabels, labels_in
@@ -306,7 +306,7 @@ class Authorizer:
         decision = evaluate(caller.principal, need, self._context(caller, ResourceFacts(tags=labels), region))
         if decision.is_allowed:
             return None, decision.is_conditional
-        return kms_refusal("AccessDeniedException", denial_message(caller.principal, need, decision)), True
+        return kms_error("AccessDeniedException", denial_message(caller.principal, need, decision)), True
 
     def _context(self, caller: Caller, facts: ResourceFacts, region: str) -> Context:
         context = {**caller.context, **facts.tags}

@@ -8,7 +8,18 @@ from itertools import chain
 from typing import Final
 
 from dynamo.errors import DynamoError, transaction_canceled, validation
-from dynamo.partiql import Change, Delete, Exists, Insert, Read, Select, Statement, bind, decode_token, parse_statement
+from dynamo.partiql import (
+    Delete,
+    Exists,
+    Insert,
+    Read,
+    Select,
+    Statement,
+    UpdateStatement,
+    bind,
+    decode_token,
+    parse_statement,
+)
 from dynamo.partiql import plan_action as plan_write
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN
 from router.access import item_keys
@@ -26,7 +37,7 @@ _STATEMENT_ACTIONS: Final[dict[type[Statement], str]] = {
     Select: "dynamodb:PartiQLSelect",
     Exists: "dynamodb:PartiQLSelect",
     Insert: "dynamodb:PartiQLInsert",
-    Change: "dynamodb:PartiQLUpdate",
+    UpdateStatement: "dynamodb:PartiQLUpdate",
     Delete: "dynamodb:PartiQLDelete",
 }
 
@@ -139,7 +150,7 @@ def _statement(scope: Scope, statement: Statement, request: Json, shared: Keys) 
     if isinstance(statement, Select):
         has_projection = statement.columns is not None
         variants = [item_keys.select_keys(None, has_projection=has_projection, is_index=index_name is not None)]
-    elif isinstance(statement, Change | Delete):
+    elif isinstance(statement, UpdateStatement | Delete):
         variants = item_keys.return_keys(statement.return_values, request)
     for variant in variants:
         keys = partial(_statement_keys, target.table, statement, request, shared | variant)
@@ -159,7 +170,7 @@ def _statement_keys(table: TableInfo | None, statement: Statement, request: Json
         if "dynamodb:enclosingoperation" not in keys:
             keys["dynamodb:fulltablescan"] = ("true" if read.operation == "Scan" else "false",)
     else:
-        assert isinstance(statement, Insert | Change | Delete | Exists), "there are five kinds of statements"
+        assert isinstance(statement, Insert | UpdateStatement | Delete | Exists), "there are five kinds of statements"
         write = plan_write(statement, bind(statement, request.get("Parameters", [])), table.key_schema)
         items = _addressed_items(write.operation, write.request)
     return keys | item_keys.partition_keys(table, index_name, items)
@@ -181,7 +192,7 @@ def _attributes_of(statement: Statement) -> Iterator[str]:
         yield from (term.attribute for term in statement.order if term.attribute is not None)
     elif isinstance(statement, Insert):
         yield from (name for name, _ in statement.attributes)
-    elif isinstance(statement, Change):
+    elif isinstance(statement, UpdateStatement):
         yield from item_keys.top_level_names(item_keys.paths_in(statement.update), statement.names)
     if statement.where is not None:
         yield from item_keys.top_level_names(statement.where.condition.paths, statement.where.names)

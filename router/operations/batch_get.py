@@ -15,7 +15,7 @@ import orjson
 from dynamo.capacity import read_units
 from dynamo.errors import DynamoError, validation
 from dynamo.expressions import Bindings, Projection, project
-from dynamo.limits import BATCH_GET_ANSWER_BYTES_MAX, BATCH_GET_BYTES_MAX, BATCH_GET_KEYS_MAX
+from dynamo.limits import BATCH_GET_BYTES_MAX, BATCH_GET_KEYS_MAX, BATCH_GET_RESPONSE_BYTES_MAX
 from dynamo.records import record_json, record_size
 from dynamo.values import Item, canonical_item, decode_item, encode_item
 from dynamo.wording import reworded
@@ -185,7 +185,7 @@ class _Answer:
         self._request = request
         self._asked = asked
         self._bytes_left = BATCH_GET_BYTES_MAX
-        self._answer_bytes_left = BATCH_GET_ANSWER_BYTES_MAX
+        self._answer_bytes_left = BATCH_GET_RESPONSE_BYTES_MAX
         self._items: dict[str, list[bytes]] = {name: [] for name in asked}
         self._unprocessed: dict[str, list[int]] = {}
         self._consumed = {name: Consumed() for name in asked}

@@ -7,7 +7,7 @@ did; an ARN of another account never names a table of ours.
 from __future__ import annotations
 
 from dynamo.arns import account_of, canonical_arn, own_account, root_arn
-from dynamo.errors import DynamoError, kms_refusal, resource_not_found, validation
+from dynamo.errors import DynamoError, kms_error, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services, operation_of
 from topology.tables import SYSTEM_REGION as SYSTEM_REGION
 from topology.tables import TableInfo
@@ -83,7 +83,7 @@ def key_error(table: TableInfo) -> DynamoError | None:
         return resource_not_found(
             f"Requested resource not found: Table: {table.name} is archived, because its KMS key was inaccessible"
         )
-    return kms_refusal(problem.code, problem.message)
+    return kms_error(problem.code, problem.message)
 
 
 def check_key(table: TableInfo) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from dynamo.errors import DynamoError, validation
-from dynamo.requests.replica_updates import strong_refusal
+from dynamo.requests.replica_updates import strong_consistency_error
 from router.operations.call import Call, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.tables import check_key, denied, find_any
@@ -30,7 +30,7 @@ def update_time_to_live(services: Services, call: Call, request: dict[str, Any])
     def plan(table: TableInfo) -> TableChange:
         check_key(table)
         if table.global_table is not None and table.global_table.is_strong:
-            raise strong_refusal("Time To Live is not supported")
+            raise strong_consistency_error("Time To Live is not supported")
         _check(table.settings.get(SETTING, {}), wanted)
         changed = {**wanted, "ChangedAtMs": services.clock.wall_ms()}
         return TableChange(settings={**table.settings, SETTING: changed})

@@ -116,7 +116,7 @@ def _with_billing(
     wanted = request.get("ProvisionedThroughput")
     if mode == throughput.PAY_PER_REQUEST:
         if wanted is not None:
-            raise throughput.neither_units()
+            raise throughput.units_not_allowed_error()
         if was_on_demand:
             return settings
         return with_other_mode(settings, None) | {"BillingMode": mode, LAST_ON_DEMAND_MS: now_ms}

@@ -11,7 +11,7 @@ from typing import Final
 
 from access.callers import Caller
 from dynamo.errors import DynamoError, validation
-from dynamo.requests.replica_updates import ReplicaUpdates, parse_replica_updates, strong_refusal
+from dynamo.requests.replica_updates import ReplicaUpdates, parse_replica_updates, strong_consistency_error
 from router.operations.call import Call
 from router.operations.change_table import Plan, TableChange, still_in_use
 from router.operations.replicas import rules
@@ -92,7 +92,7 @@ async def _create(caller: Caller, cluster: Cluster, table: TableInfo, wanted: Re
     if not planned.is_strong:
         return await change_same_table(cluster, table, plan)
     if await has_items(cluster, table):
-        raise strong_refusal("Tables that have items are not supported")
+        raise strong_consistency_error("Tables that have items are not supported")
     return await _create_strong(cluster, table, planned, plan)
 
 

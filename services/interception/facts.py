@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from dynamo.errors import DynamoError
-from dynamo.partiql import Change, Delete, Exists, Insert, Select, bind, plan_action, plan_get
+from dynamo.partiql import Delete, Exists, Insert, Select, UpdateStatement, bind, plan_action, plan_get
 from dynamo.partiql.lexer import TokenKind, tokenize
 from dynamo.values import Item
 from services.interception.parts import TEXT_CHARACTERS_MAX, Json, Part, as_list, as_object, as_text, parts_of
@@ -71,7 +71,9 @@ def facts_of(operation: str, request: Json) -> Facts:
     parts = parts_of(operation, request)
     tables = tuple(dict.fromkeys(part.table for part in parts if part.table))
     index = next((part.index for part in parts if part.index), "")
-    is_write = operation in _WRITES or any(isinstance(part.statement, Insert | Change | Delete) for part in parts)
+    is_write = operation in _WRITES or any(
+        isinstance(part.statement, Insert | UpdateStatement | Delete) for part in parts
+    )
     consistent = None
     if operation in _READS or (not is_write and any(isinstance(part.statement, Select) for part in parts)):
         consistent = operation in _TRANSACTIONS or all(part.members.get("ConsistentRead") is True for part in parts)
@@ -145,7 +147,7 @@ def native_members(part: Part, table: TableInfo) -> Json:
         return part.members
     with suppress(DynamoError):
         values = bind(statement, as_list(part.members.get("Parameters")))
-        if isinstance(statement, Insert | Change | Delete | Exists):
+        if isinstance(statement, Insert | UpdateStatement | Delete | Exists):
             return plan_action(statement, values, table.key_schema).request
         if isinstance(statement, Select) and statement.index is None:
             return plan_get(statement, values, table.key_schema) or {}

@@ -13,7 +13,7 @@ from typing import Any, Final
 from access.callers import Caller
 from archive.encryption import WrappedKey
 from dynamo.arns import own_account
-from dynamo.errors import DynamoError, kms_refusal, service_unavailable
+from dynamo.errors import DynamoError, kms_error, service_unavailable
 from dynamo.requests.encryption import AWS_MANAGED_ALIAS, requested_key, specification_of
 from router import limits
 from router.operations.change_table import info_of
@@ -42,7 +42,7 @@ def _as_dynamo_errors(replica_region: str = "") -> Iterator[None]:
     try:
         yield
     except KmsRefused as error:
-        raise kms_refusal(error.code, error.message, replica_region) from error
+        raise kms_error(error.code, error.message, replica_region) from error
     except KmsUnavailable as error:
         raise service_unavailable(f"The KMS is unavailable: {error}") from error
 

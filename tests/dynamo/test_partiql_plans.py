@@ -20,7 +20,6 @@ from dynamo.partiql import (
     SelectPlan,
     Write,
     bind,
-    cut,
     decode_token,
     encode_token,
     parse_statement,
@@ -28,6 +27,7 @@ from dynamo.partiql import (
     plan_get,
     plan_select,
     plan_write,
+    select_columns,
 )
 from dynamo.values import Item
 
@@ -290,7 +290,7 @@ def test_nested_columns_are_cut_out_under_their_last_name() -> None:
         "l": {"L": [{"BOOL": True}]},
         "plain": {"S": "p"},
     }
-    assert cut(item, plan.columns) == {
+    assert select_columns(item, plan.columns) == {
         "k[1]": {"S": "b"},
         "sub": {"N": "1"},
         "l[0]": {"BOOL": True},

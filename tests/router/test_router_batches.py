@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from dynamo.limits import BATCH_GET_ANSWER_BYTES_MAX
+from dynamo.limits import BATCH_GET_RESPONSE_BYTES_MAX
 from router.routing.pending import Failure
 from wire import catalog_pb2, data_pb2
 
@@ -178,7 +178,7 @@ def test_get_answers_no_more_json_than_a_message_carries(bench: Any) -> None:
         bench.store("things", {**key(str(number)), "v": {"S": "\x01" * 400_000}})
     keys = [key(str(number)) for number in range(16)]
     answer = bench.call("BatchGetItem", {"RequestItems": {"things": {"Keys": keys}}}).answer
-    assert len(answer["Responses"]["things"]) == BATCH_GET_ANSWER_BYTES_MAX // 2_400_000
+    assert len(answer["Responses"]["things"]) == BATCH_GET_RESPONSE_BYTES_MAX // 2_400_000
     assert answer["UnprocessedKeys"]["things"]["Keys"] == keys[len(answer["Responses"]["things"]) :]
 
 

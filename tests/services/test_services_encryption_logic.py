@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 import pytest
 
-from dynamo.errors import DynamoError, kms_refusal
+from dynamo.errors import DynamoError, kms_error
 from dynamo.requests.encryption import requested_key, specification_of
 from node.background.expiry import expiring_tables
 from node.background.lifecycle import going_ids
@@ -64,7 +64,7 @@ def test_an_unusable_key_pauses_time_to_live() -> None:
 
 
 def test_denied_access_has_its_own_error() -> None:
-    error = kms_refusal("AccessDeniedException", "no")
+    error = kms_error("AccessDeniedException", "no")
     assert (error.code, error.message.partition(":")[0]) == ("AccessDeniedException", "KMS key access denied error")
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from dynamo.errors import DynamoError, invalid_parameter, limit_exceeded, resource_in_use, validation
 from dynamo.requests import throughput
-from dynamo.requests.replica_updates import ReplicaUpdates, one_at_a_time, strong_refusal
+from dynamo.requests.replica_updates import ReplicaUpdates, multiple_replica_actions_error, strong_consistency_error
 from router.operations.index_updates import IN_USE
 from router.operations.replicas.descriptions import DISASSOCIATION_PROTECTION, OVERRIDES
 from router.operations.replicas.shared_settings import Key, settings_for
@@ -62,9 +62,9 @@ def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) ->
         )
     if group is None:
         if wanted.consistency == "STRONG" and table.local_indexes:
-            raise strong_refusal("Local secondary indexes are not supported")
+            raise strong_consistency_error("Local secondary indexes are not supported")
         if wanted.consistency == "STRONG" and table.settings.get("TimeToLive", {}).get("Enabled"):
-            raise strong_refusal("Time To Live is not supported")
+            raise strong_consistency_error("Time To Live is not supported")
         return
     if wanted.consistency == "STRONG" or (wanted.consistency and group.is_strong):
         raise validation("MultiRegionConsistency parameter is unsupported on existing global table")
@@ -106,7 +106,7 @@ def check_removal(table: TableInfo, group: pb.GlobalTable, wanted: ReplicaUpdate
             raise validation("Update table delete operation does not include all witnesses.")
         return
     if len(wanted.replicas) > 1:
-        raise one_at_a_time()
+        raise multiple_replica_actions_error()
     check_staying(table, own_member(group))
     if any(_is_protected_source(group, replicas_of(group)[region].id, now_ms) for region in wanted.replicas):
         raise _is_source()
@@ -128,7 +128,7 @@ def check_separable(table: TableInfo) -> None:
     if table.global_table is None or table.global_table.is_legacy:
         raise invalid_parameter(f"Table {table.name} is not a replica of a global table of version 2019.11.21")
     if table.global_table.is_strong:
-        raise strong_refusal("Disassociation is not supported")
+        raise strong_consistency_error("Disassociation is not supported")
 
 
 def check_disassociation(table: TableInfo, wanted: ReplicaUpdates) -> None:
@@ -154,7 +154,7 @@ def overrides_of(group: pb.GlobalTable, member_id: int, action: Mapping[str, Any
         if index_name not in shared:
             raise invalid_parameter(f"The table has no global secondary index {index_name}")
         if units and mode == throughput.PAY_PER_REQUEST:
-            raise throughput.neither_units()
+            raise throughput.units_not_allowed_error()
         throughput.check_bounds(units, index_name)
         throughput.check_on_demand(said.get("OnDemandThroughputOverride"), mode, index_name, may_clear=True)
         for structure, name in OVERRIDES.items():
@@ -179,4 +179,4 @@ def _is_source() -> DynamoError:
 
 
 def _only_one_deleted() -> DynamoError:
-    return strong_refusal("Deletion of only one table replica is not supported")
+    return strong_consistency_error("Deletion of only one table replica is not supported")

@@ -10,7 +10,17 @@ from typing import Any
 
 import orjson
 
-from dynamo.partiql import Change, Delete, Insert, Position, Read, Select, SelectPlan, decode_token, encode_token
+from dynamo.partiql import (
+    Delete,
+    Insert,
+    Position,
+    Read,
+    Select,
+    SelectPlan,
+    UpdateStatement,
+    decode_token,
+    encode_token,
+)
 from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES
 from router.operations.statements.preparation import Bound, Permit, bind_request, find_table, plan_select, plan_write
@@ -21,7 +31,7 @@ _ITEM = b'{"Item":'
 _VERBS = {
     Select: " Verb=PartiQLSelect",
     Insert: " Verb=PartiQLInsert",
-    Change: " Verb=PartiQLUpdate",
+    UpdateStatement: " Verb=PartiQLUpdate",
     Delete: " Verb=PartiQLDelete",
 }
 

@@ -12,11 +12,11 @@ from typing import Any, Final, NamedTuple, assert_never
 
 from dynamo.errors import DynamoError, resource_not_found, transaction_canceled, validation
 from dynamo.partiql import (
-    Change,
     Delete,
     Exists,
     Insert,
     Select,
+    UpdateStatement,
     bind,
     parse_statement,
     plan_action,
@@ -54,7 +54,7 @@ _ACTIONS: Final = {"PutItem": "Put", "UpdateItem": "Update", "DeleteItem": "Dele
 class _Member(NamedTuple):
     """One statement; without a table when there is none of its name."""
 
-    statement: Select | Insert | Change | Delete | Exists
+    statement: Select | Insert | UpdateStatement | Delete | Exists
     values: Item
     table: TableInfo | None
     # ReturnValuesOnConditionCheckFailure.
@@ -97,7 +97,9 @@ def execute_transaction(services: Services, call: Call, request: dict[str, Any])
 def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Member:
     """Raises ValidationException for what a transaction cannot ask for."""
     statement = parse_statement(given["Statement"], in_transaction=True)
-    assert isinstance(statement, Select | Insert | Change | Delete | Exists), "there are five kinds of statements"
+    assert isinstance(statement, Select | Insert | UpdateStatement | Delete | Exists), (
+        "there are five kinds of statements"
+    )
     values = bind(statement, given.get("Parameters", []))
     if isinstance(statement, Exists) and statement.index is not None:
         raise validation(EXISTS_ON_INDEX)
@@ -117,7 +119,7 @@ def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Memb
             return _Member(statement, values, table, get=read_action(call, "Get", get))
         case Exists():
             plan_action(statement, values, table.key_schema)
-        case Change() | Delete():
+        case UpdateStatement() | Delete():
             if statement.return_values != "NONE":
                 raise validation(TRANSACTION_RETURNING)
         case Insert():
@@ -153,6 +155,10 @@ def _read_write(call: Call, member: _Member, table: TableInfo) -> Action:
     assert not isinstance(statement, Select), "its action is read already"
     planned = plan_action(statement, member.values, table.key_schema)
     request = planned.request
-    if member.returned is not None and isinstance(statement, Change | Delete) and "ConditionExpression" in request:
+    if (
+        member.returned is not None
+        and isinstance(statement, UpdateStatement | Delete)
+        and "ConditionExpression" in request
+    ):
         request["ReturnValuesOnConditionCheckFailure"] = member.returned
     return read_action(call, _ACTIONS[planned.operation], request)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from access.callers import UNRESTRICTED
 from dynamo.errors import validation
-from dynamo.partiql import Change, Delete, Insert, Read, Select, SelectPlan, Write, bind, parse_statement
+from dynamo.partiql import Delete, Insert, Read, Select, SelectPlan, UpdateStatement, Write, bind, parse_statement
 from dynamo.partiql import plan_select as plan_reads
 from dynamo.partiql import plan_write as plan_one_write
 from dynamo.partiql.error_texts import NO_SUCH_INDEX
@@ -28,7 +28,7 @@ CURRENT_READ: Final = "CurrentRead"
 class Bound:
     """A statement with its values. `request` is the structure that has Statement and Parameters."""
 
-    statement: Select | Insert | Change | Delete
+    statement: Select | Insert | UpdateStatement | Delete
     values: Item
     request: dict[str, Any]
 
@@ -62,7 +62,7 @@ class Permit:
 def bind_request(request: dict[str, Any]) -> Bound:
     """Parse and bind. Raises ValidationException or SerializationException."""
     statement = parse_statement(request["Statement"])
-    assert isinstance(statement, Select | Insert | Change | Delete), "there are four kinds of statements"
+    assert isinstance(statement, Select | Insert | UpdateStatement | Delete), "there are four kinds of statements"
     return Bound(statement, bind(statement, request.get("Parameters", [])), request)
 
 
@@ -91,7 +91,9 @@ def plan_select(bound: Bound, select: Select, table: TableInfo, *, single_item: 
     )
 
 
-def plan_write(bound: Bound, statement: Insert | Change | Delete, table: TableInfo, capacity: str | None) -> Write:
+def plan_write(
+    bound: Bound, statement: Insert | UpdateStatement | Delete, table: TableInfo, capacity: str | None
+) -> Write:
     """The native write, with what its answer is to show. Raises ValidationException."""
     write = plan_one_write(statement, bound.values, table.key_schema)
     returned = bound.request.get("ReturnValuesOnConditionCheckFailure")

@@ -14,7 +14,7 @@ import orjson
 
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import PAGE_BYTES_MAX
-from dynamo.partiql import Position, Read, SelectPlan, Write, cut
+from dynamo.partiql import Position, Read, SelectPlan, Write, select_columns
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN, duplicate_item
 from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
@@ -182,7 +182,7 @@ class SelectRun:
         if residual is not None:
             items = [item for item in items if residual.holds(item)]
         columns = self._plan.columns
-        return items if columns is None else [cut(item, columns) for item in items]
+        return items if columns is None else [select_columns(item, columns) for item in items]
 
 
 def run_write(
