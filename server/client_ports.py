@@ -20,7 +20,7 @@ from router.http.answers import AnswerWriter
 from router.http.listener import HttpListener
 from router.http.refusals import wrong_port
 from router.http.server import HttpServer
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from router.rpc.region_streams import RegionStreams
 from router.rpc.server import RpcServer
 from router.rpc.standard_services import Health
@@ -61,7 +61,7 @@ def interception_of(
     if not cluster.settings.fault_injection.enabled:
         return None, None
     injector = Injector(cluster, core.operations, holdback, tasks)
-    operations = for_clients(core.operations, cluster.settings.regions)
+    operations = reject_remote_regions(core.operations, cluster.settings.regions)
     return RequestLog(injector.dispatch, operations, lambda: core.copy.tables, SystemClock()), injector
 
 
@@ -96,7 +96,7 @@ class PortBuilder:
             warnings = core.authorizer.warnings
             gate = Gate(self.access, clock, is_tls=is_tls, link=name, recording_of=recordings.find, warnings=warnings)
         rate_limit = RateLimit(link.requests_per_s, clock.monotonic) if link and link.requests_per_s else None
-        operations = self.request_log or for_clients(core.operations, settings.regions)
+        operations = self.request_log or reject_remote_regions(core.operations, settings.regions)
         http = HttpServer(
             operations=operations,
             counts=counts,

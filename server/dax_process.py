@@ -27,7 +27,7 @@ from router import limits
 from router.access.files import AccessFiles
 from router.capacity.metrics import CapacityCollector
 from router.operations.large import LargeCalls
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from router.routing.discovery import NodeSources
 from runtime import compiled
 from runtime.clock import SystemClock
@@ -109,7 +109,7 @@ async def _start(
         own,
         node,
         cluster=cluster,
-        operations=for_clients(core.operations, settings.regions),
+        operations=reject_remote_regions(core.operations, settings.regions),
         reaches_majority=lambda: core.dispatcher.reaches_majority,
         memory=core.memory,
         access=access,

@@ -17,7 +17,7 @@ from dynamo.records import record_json
 from histories.transactions import Transaction, check_transactions
 from node.storage import keyspace
 from router.routing.pending import Failure, Pending
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import regroup
 from simulation.protocol_parts import Partition, Router
 from simulation.transactions import TransactionChecks, held_items
@@ -234,7 +234,7 @@ class Run:
             self.calls.append(call)
         asked.in_doubt += 1
 
-        def ended(outcome: Outcome) -> None:
+        def ended(outcome: TransactionOutcome) -> None:
             if not router.is_alive:
                 return
             self._check_not_moved(call, outcome.failure)
@@ -290,7 +290,7 @@ class Run:
         call = self._call("get together")
         keys = self.draw.sample(self._hot, min(len(self._hot), self.draw.randint(1, 4)))
 
-        def ended(outcome: Outcome) -> None:
+        def ended(outcome: TransactionOutcome) -> None:
             self._check_not_moved(call, outcome.failure)
             if router.is_alive and outcome.ending is Ending.COMMITTED:
                 call.returned_at = self._step

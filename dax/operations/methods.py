@@ -170,7 +170,7 @@ def methods_of(
     tasks: TaskOwner,
     memory: Budget,
 ) -> Methods:
-    """The methods of a cache node. `operations` is its router core as clients see it (`for_clients`)."""
+    """The methods of a cache node. `operations` is its router core as clients see it (`reject_remote_regions`)."""
     settings, offload = cluster.settings, cluster.offload
     tables = RouterTables(cluster.services, operations, cluster.confirm, reaches_majority, settings.regions, offload)
     lists = AttributeLists(StoredLists(cluster.jobs, cluster.client), settings.dax.attribute_lists_max)

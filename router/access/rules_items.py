@@ -27,7 +27,7 @@ from router.access.item_keys import Keys
 from router.access.needs import Json, Requirement, Rule, Scope, Target
 from router.operations.call import operation_of
 from router.operations.cancellation import NO_REASON
-from router.operations.statements.preparation import CURRENT_READ, Bound, plan_select
+from router.operations.statements.preparation import CURRENT_READ, BoundStatement, plan_select
 from topology.tables import TableInfo
 
 _READS: Final = ("GetItem", "Query", "Scan")
@@ -180,7 +180,7 @@ def _first_read(table: TableInfo, select: Select, request: Json) -> Read:
     """The read that the page begins with. The operation authorizes each further one before it runs."""
     values = bind(select, request.get("Parameters", []))
     position = decode_token(select, values, request["NextToken"]).read if "NextToken" in request else 0
-    reads = plan_select(Bound(select, values, request), select, table).reads
+    reads = plan_select(BoundStatement(select, values, request), select, table).reads
     if position >= len(reads):
         raise validation(INVALID_NEXT_TOKEN)
     return reads[position]

@@ -20,10 +20,10 @@ from router.capacity.gate import Access, Gate
 from router.capacity.tickets import Ticket
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
-Ended = Callable[[Outcome], None]
+Ended = Callable[[TransactionOutcome], None]
 Actions = Sequence[data_pb2.Operation]
 # By the place of the action; only for throttled tables.
 Tickets = dict[int, Ticket]
@@ -100,7 +100,7 @@ class MeteredTransactions:
             ended(self._refused("TransactWriteItems", actions, tickets))
             return
 
-        def token_checked(outcome: Outcome) -> None:
+        def token_checked(outcome: TransactionOutcome) -> None:
             is_new = outcome.ending is Ending.CANCELLED
             ended(self._refused("TransactWriteItems", actions, tickets) if is_new else outcome)
 
@@ -115,30 +115,30 @@ class MeteredTransactions:
         )
         self._write([check], token, token_checked)
 
-    def _refused(self, operation: str, actions: Actions, tickets: Tickets) -> Outcome:
+    def _refused(self, operation: str, actions: Actions, tickets: Tickets) -> TransactionOutcome:
         _release(tickets)
         if not any(ticket.refusals for ticket in tickets.values()):
-            return Outcome(Ending.FAILED, {}, Failure.NOT_DONE)
+            return TransactionOutcome(Ending.FAILED, {}, Failure.NOT_DONE)
         for position, ticket in tickets.items():
             self._gate.count_throttled(ticket, _access(actions[position]))
         return self._cancelled(operation, tickets, {})
 
-    def _cancelled(self, operation: str, tickets: Tickets, others: dict[int, data_pb2.Result]) -> Outcome:
+    def _cancelled(self, operation: str, tickets: Tickets, others: dict[int, data_pb2.Result]) -> TransactionOutcome:
         self._gate.count_throttled_request(operation, list(tickets.values()))
         for position, ticket in tickets.items():
             if ticket.refusals:
                 reason = orjson.dumps(cancellation_reason(ticket.reasons[0]))
                 others[position] = data_pb2.Result(id=position, status=data_pb2.THROTTLED, item=reason)
-        return Outcome(Ending.CANCELLED, others)
+        return TransactionOutcome(Ending.CANCELLED, others)
 
-    def _count_conflicts(self, actions: Actions, outcome: Outcome) -> None:
+    def _count_conflicts(self, actions: Actions, outcome: TransactionOutcome) -> None:
         if outcome.ending is Ending.CANCELLED:
             positions = [
                 position for position, one in outcome.results.items() if one.status == data_pb2.TRANSACTION_CONFLICT
             ]
             self._gate.count_conflicts([actions[position].table_id for position in positions])
 
-    def _was_read(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: Outcome) -> None:
+    def _was_read(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: TransactionOutcome) -> None:
         self._count_conflicts(actions, outcome)
         if outcome.failure is not None:
             _release(tickets)
@@ -150,7 +150,7 @@ class MeteredTransactions:
                 outcome.units += units
         ended(outcome)
 
-    def _written(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: Outcome) -> None:
+    def _written(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: TransactionOutcome) -> None:
         self._count_conflicts(actions, outcome)
         throttled = [result for result in outcome.results.values() if result.status == data_pb2.THROTTLED]
         if throttled:
@@ -170,7 +170,7 @@ class MeteredTransactions:
                 outcome.units += units
         ended(outcome)
 
-    def _count_write(self, action: data_pb2.Operation, outcome: Outcome, ticket: Ticket | None) -> None:
+    def _count_write(self, action: data_pb2.Operation, outcome: TransactionOutcome, ticket: Ticket | None) -> None:
         if (table := self._copy.tables.by_id.get(action.table_id)) is None:
             return
         result = outcome.results.get(action.id, _NO_RESULT)

@@ -19,7 +19,7 @@ from dynamo.records import encode_record
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, encode_item, item_size
 from router.operations.call import Call, Services, owner_of
-from router.operations.cancellation import NO_REASON, is_told_at_once, reason_of
+from router.operations.cancellation import NO_REASON, fails_whole_request, reason_of
 from router.operations.items import common_flags
 from router.operations.parameters import Expressions, ParameterNames
 from router.operations.tables import denied, find_active
@@ -97,10 +97,10 @@ class Part:
         self.partition_key = partition_key
 
 
-def claim_token(call: Call, request: dict[str, Any], asked: object, resets: int = 0) -> data_pb2.TokenClaim | None:
+def claim_token(call: Call, request: dict[str, Any], actions: object, resets: int = 0) -> data_pb2.TokenClaim | None:
     """The claim for a request's ClientRequestToken, scoped to its operation and its caller; None without a token.
 
-    `asked`, its actions, and what the answer is to tell must be the same in a repeat.
+    `actions`, its actions, and what the answer is to tell must be the same in a repeat.
     """
     token = request.get("ClientRequestToken")
     if token is None:
@@ -115,7 +115,7 @@ def claim_token(call: Call, request: dict[str, Any], asked: object, resets: int 
         key = b"%d\1%b" % (resets, key)
     return data_pb2.TokenClaim(
         key=_digest(key),
-        digest=_digest(orjson.dumps([asked, options], option=orjson.OPT_SORT_KEYS)),
+        digest=_digest(orjson.dumps([actions, options], option=orjson.OPT_SORT_KEYS)),
     )
 
 
@@ -146,12 +146,12 @@ def find_tables(services: Services, call: Call, actions: Sequence[Action]) -> li
         table = find_active(services, call, action.table_name)
         if table is None:
             raise denied(call)
-        check_takes_transactions(table)
+        check_supports_transactions(table)
         tables.append(table)
     return tables
 
 
-def check_takes_transactions(table: TableInfo) -> None:
+def check_supports_transactions(table: TableInfo) -> None:
     """Raises ValidationException for a replica of a strongly consistent global table."""
     if table.global_table is not None and table.global_table.is_strong:
         raise validation("Transactions are not supported for global tables with MultiRegionConsistency set to STRONG")
@@ -166,20 +166,20 @@ def make_parts(
     ValidationException for two actions on one item.
     """
     parts: list[Part] = []
-    for place, action in enumerate(actions):
+    for position, action in enumerate(actions):
         try:
-            parts.append(make_part(services, action, tables[place], place, flags))
+            parts.append(make_part(services, action, tables[position], position, flags))
         except DynamoError as error:
-            if is_told_at_once(error):
+            if fails_whole_request(error):
                 raise
             reasons = [NO_REASON] * len(actions)
-            reasons[place] = reason_of(error)
+            reasons[position] = reason_of(error)
             raise transaction_canceled(reasons) from error
     check_distinct(parts)
     return parts
 
 
-def make_part(services: Services, action: Action, table: TableInfo, place: int, flags: int = 0) -> Part:
+def make_part(services: Services, action: Action, table: TableInfo, position: int, flags: int = 0) -> Part:
     """One action for its partition. Raises ValidationException for what does not fit the table."""
     schema, attributes, expressions = table.key_schema, action.attributes, action.expressions
     record = b""
@@ -198,7 +198,7 @@ def make_part(services: Services, action: Action, table: TableInfo, place: int, 
     partition_map = services.copy.partition_map
     assert partition_map is not None, "a table and the map come from the same catalog"
     operation = data_pb2.Operation(
-        id=place,
+        id=position,
         partition=partition_map.locate(key[:16]),
         kind=action.kind,
         table_id=table.table_id,

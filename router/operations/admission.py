@@ -83,11 +83,11 @@ class CountedCall:
         self._end(0)
         self._inner.fail(error)
 
-    def _end(self, answer_bytes: int) -> None:
+    def _end(self, response_bytes: int) -> None:
         # An operation may fail after it has answered.
         size, self._size = self._size, 0
         if size:
-            self._admission.ended(self._kind, size, answer_bytes)
+            self._admission.ended(self._kind, size, response_bytes)
 
 
 class Admission:
@@ -100,7 +100,7 @@ class Admission:
         self._memory = memory
         self._now_s = now_s
         self._call_later = call_later
-        self._is_called_back = False
+        self._is_scheduled = False
         self._waiting: deque[tuple[float, Call, tuple[str, str], int, _Begin]] = deque()
         # (operation, table) -> how large its answers were lately: the largest, forgotten little by little.
         self._expected: dict[tuple[str, str], int] = {}
@@ -124,13 +124,13 @@ class Admission:
                 call.fail(service_unavailable())
             return
         kind = (name, _table_of(request))
-        size += self._expected.get(kind) or _largest_answer(name, request)
+        size += self._expected.get(kind) or _max_response_bytes(name, request)
         if (size < LARGE_BYTES_MIN and memory.has_room(size)) or (not self._waiting and self._fits(size)):
             self._begin(call, kind, size, begin)
         elif len(self._waiting) < limits.LARGE_READS_WAITING_MAX:
             memory.pushed_back += 1
             self._waiting.append((self._now_s(), call, kind, size, begin))
-            self._call_back(limits.LARGE_READS_POLL_MS)
+            self._schedule(limits.LARGE_READS_POLL_MS)
         else:
             memory.pushed_back += 1
             call.fail(service_unavailable())
@@ -143,24 +143,24 @@ class Admission:
         self._memory.take(size)
         begin(CountedCall(self, call, kind, size))
 
-    def ended(self, kind: tuple[str, str], size: int, answer_bytes: int) -> None:
+    def ended(self, kind: tuple[str, str], size: int, response_bytes: int) -> None:
         """A call that was counted with `size` is answered with so many bytes."""
         self._memory.take(-size)
         if kind[1]:
             if len(self._expected) >= limits.RESPONSE_SIZES_MAX:
                 self._expected.clear()
-            self._expected[kind] = max(answer_bytes, self._expected.get(kind, 0) * 7 // 8, 1)
+            self._expected[kind] = max(response_bytes, self._expected.get(kind, 0) * 7 // 8, 1)
         if self._waiting:
             # Not now: an answer may come while an operation begins.
-            self._call_back(0)
+            self._schedule(0)
 
-    def _call_back(self, delay_ms: int) -> None:
-        if not delay_ms or not self._is_called_back:
-            self._is_called_back = True
+    def _schedule(self, delay_ms: int) -> None:
+        if not delay_ms or not self._is_scheduled:
+            self._is_scheduled = True
             self._call_later(delay_ms, self._run_waiting)
 
     def _run_waiting(self) -> None:
-        self._is_called_back = False
+        self._is_scheduled = False
         oldest_s = self._now_s() - limits.LARGE_READS_WAIT_MS_MAX / 1000
         while self._waiting:
             since_s, call, kind, size, begin = self._waiting[0]
@@ -173,7 +173,7 @@ class Admission:
                 self._waiting.popleft()
                 self._begin(call, kind, size, begin)
             else:
-                self._call_back(limits.LARGE_READS_POLL_MS)
+                self._schedule(limits.LARGE_READS_POLL_MS)
                 return
 
 
@@ -186,11 +186,11 @@ def _table_of(request: dict[str, Any]) -> str:
     return str(request.get("TableName") or next(iter(request.get("RequestItems", ())), "") or "-")
 
 
-def _largest_answer(name: str, request: dict[str, Any]) -> int:
+def _max_response_bytes(name: str, request: dict[str, Any]) -> int:
     """What nobody has asked for yet may have as much as the service allows."""
     if name in _TRANSACTION_READS:
         return min(TRANSACTION_BYTES_MAX, len(request[_TRANSACTION_READS[name]]) * ITEM_BYTES_MAX)
     if name != "BatchGetItem":
         return PAGE_BYTES_MAX
-    keys = sum(len(asked["Keys"]) for asked in request.get("RequestItems", {}).values()) or BATCH_GET_KEYS_MAX
+    keys = sum(len(table_keys["Keys"]) for table_keys in request.get("RequestItems", {}).values()) or BATCH_GET_KEYS_MAX
     return min(BATCH_GET_BYTES_MAX, keys * ITEM_BYTES_MAX)

@@ -88,21 +88,21 @@ class Batch:
         if not self._left:
             # Not kept: they refer to this object, and a cycle of so many items is work for the garbage collector.
             parts, self.parts = self.parts, []
-            self._services.run_guarded(self._call, lambda: self._answer(parts))
+            self._services.run_guarded(self._call, lambda: self._respond(parts))
 
-    def _answer(self, parts: list[BatchPart]) -> None:
+    def _respond(self, parts: list[BatchPart]) -> None:
         note_units(self._call, self.units)
         if all(part.result is not None and part.result.status == data_pb2.THROTTLED for part in parts):
             raise self.capacity.throttled_request(operation_of(self._call), parts)
         self._finish(parts)
 
 
-def raise_refusals(parts: Sequence[BatchPart]) -> None:
+def raise_batch_errors(parts: Sequence[BatchPart]) -> None:
     """Raise what no retry of the client's would mend: a verdict that is an error, or no room for any item."""
     conflicts = (data_pb2.TRANSACTION_CONFLICT, data_pb2.REPLICATED_CONFLICT)
-    mendable = (data_pb2.OK, data_pb2.TABLE_GONE, data_pb2.HISTORY_FULL, data_pb2.THROTTLED, *conflicts)
+    tolerated = (data_pb2.OK, data_pb2.TABLE_GONE, data_pb2.HISTORY_FULL, data_pb2.THROTTLED, *conflicts)
     for part in parts:
-        if part.result is not None and part.result.status not in mendable:
+        if part.result is not None and part.result.status not in tolerated:
             raise result_error(part.result)
     if all(part.failure is Failure.OVERLOADED for part in parts):
         raise service_unavailable()

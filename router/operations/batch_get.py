@@ -19,7 +19,7 @@ from dynamo.limits import BATCH_GET_BYTES_MAX, BATCH_GET_KEYS_MAX, BATCH_GET_RES
 from dynamo.records import record_json, record_size
 from dynamo.values import Item, canonical_item, decode_item, encode_item
 from dynamo.wording import reworded
-from router.operations.batch import Batch, BatchPart, check_distinct, duplicates_error, find_tables, raise_refusals
+from router.operations.batch import Batch, BatchPart, check_distinct, duplicates_error, find_tables, raise_batch_errors
 from router.operations.call import Call, Services
 from router.operations.items import result_error
 from router.operations.metering import CAPACITY_MODES, Consumed
@@ -44,7 +44,7 @@ class _TableKeys(NamedTuple):
         return bool(self.given.get("ConsistentRead"))
 
 
-class _Room:
+class _ResponseBudget:
     """The items of one answer: of more than it can have, those that were asked for last are not kept."""
 
     __slots__ = ("_bytes", "_end", "_kept")
@@ -56,7 +56,7 @@ class _Room:
         # From here on nothing fits.
         self._end = BATCH_GET_KEYS_MAX
 
-    def take(self, read: _KeyRead, size: int) -> None:
+    def add(self, read: _KeyRead, size: int) -> None:
         """An item has come."""
         heapq.heappush(self._kept, (-read.position, size, read))
         self._bytes += size
@@ -75,11 +75,11 @@ class _Room:
 class _KeyRead(BatchPart):
     """`position` is the key's in the whole request, `table_position` that in the list of its table."""
 
-    __slots__ = ("item", "position", "projecting", "room", "size", "table_position")
+    __slots__ = ("budget", "item", "position", "projecting", "size", "table_position")
 
     position: int
     table_position: int
-    room: _Room
+    budget: _ResponseBudget
     # The projection of its table. The keys of a table share the bindings, which resolve it once.
     projecting: tuple[Projection, Bindings] | None
     # Its projected JSON and its whole size. Made when it comes: all of a batch at once would hold everybody up.
@@ -94,7 +94,7 @@ class _KeyRead(BatchPart):
         self.batch.units += self.batch.capacity.count_read(self, result, record)
         if record:
             self.item, self.size = record_json(record), record_size(record)
-            self.room.take(self, self.size)
+            self.budget.add(self, self.size)
             if self.item and self.projecting is not None:
                 projection, bindings = self.projecting
                 self.item = encode_item(project(projection, decode_item(self.item), bindings))
@@ -105,27 +105,27 @@ def batch_get_item(services: Services, call: Call, request: dict[str, Any]) -> N
     """Raises DynamoError; else `call` is answered when the last read ends."""
     requested: dict[str, Any] = request["RequestItems"]
     try:
-        asked = _read_request(requested, len(call.body))
+        wanted = _read_request(requested, len(call.body))
     except DynamoError as error:
         raise reworded(error, call.target) from None
     tables = find_tables(services, call, requested)
     partition_map = services.copy.partition_map
     assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
     reads: list[_KeyRead] = []
-    room = _Room()
-    for name, keys in asked.items():
+    budget = _ResponseBudget()
+    for name, keys in wanted.items():
         reads += _reads(name, tables[name], keys, partition_map)
     for position, read in enumerate(reads):
-        read.position, read.room = position, room
+        read.position, read.budget = position, budget
     check_distinct([(read.table_id, read.key) for read in reads])
 
     def finish(parts: Sequence[BatchPart]) -> None:
-        room.clear()
+        budget.clear()
         if not call.catalog_confirmed and any(_is_gone(part) for part in parts):
             # The name may belong to a newer table by now; reading everything again does no harm.
             services.retry(call)
         else:
-            call.succeed(_Answer(request, asked).render(parts))
+            call.succeed(_Response(request, wanted).render(parts))
 
     Batch(services, call, list(reads), finish).submit()
 
@@ -136,7 +136,7 @@ def _is_gone(part: BatchPart) -> bool:
 
 def _read_request(requested: dict[str, Any], body_bytes: int) -> dict[str, _TableKeys]:
     """Everything that can be said without the tables, table by table in the request's order. Raises DynamoError."""
-    asked = {}
+    wanted = {}
     keys_left = BATCH_GET_KEYS_MAX
     for name, given in requested.items():
         expressions = None
@@ -155,21 +155,21 @@ def _read_request(requested: dict[str, Any], body_bytes: int) -> dict[str, _Tabl
         keys_left -= len(keys)
         if keys_left < 0:
             raise validation("Too many items requested for the BatchGetItem call")
-        asked[name] = _TableKeys(given, keys, expressions)
+        wanted[name] = _TableKeys(given, keys, expressions)
     # The two kinds of projection cannot be mixed across tables either.
     _PARAMETERS.check_combination({member: value for given in requested.values() for member, value in given.items()})
-    return asked
+    return wanted
 
 
-def _reads(table_name: str, table: TableInfo, asked: _TableKeys, partition_map: PartitionMap) -> list[_KeyRead]:
-    kind = data_pb2.GET_STRONG if asked.is_consistent else data_pb2.GET_EVENTUAL
+def _reads(table_name: str, table: TableInfo, wanted: _TableKeys, partition_map: PartitionMap) -> list[_KeyRead]:
+    kind = data_pb2.GET_STRONG if wanted.is_consistent else data_pb2.GET_EVENTUAL
     projecting = None
-    if (expressions := asked.expressions) is not None:
+    if (expressions := wanted.expressions) is not None:
         expressions.check_paths(table)
         if expressions.projection is not None:
             projecting = expressions.projection, Bindings(expressions.names, None)
     reads = []
-    for position, key_attributes in enumerate(asked.keys):
+    for position, key_attributes in enumerate(wanted.keys):
         key = table.key_schema.item_key_of_key(key_attributes)
         read = _KeyRead(kind, partition_map.locate(key[:16]), table.table_id, key)
         read.table_name = table_name
@@ -178,21 +178,21 @@ def _reads(table_name: str, table: TableInfo, asked: _TableKeys, partition_map: 
     return reads
 
 
-class _Answer:
+class _Response:
     """The answer of one batch, built table by table."""
 
-    def __init__(self, request: dict[str, Any], asked: dict[str, _TableKeys]) -> None:
+    def __init__(self, request: dict[str, Any], wanted: dict[str, _TableKeys]) -> None:
         self._request = request
-        self._asked = asked
+        self._wanted = wanted
         self._bytes_left = BATCH_GET_BYTES_MAX
-        self._answer_bytes_left = BATCH_GET_RESPONSE_BYTES_MAX
-        self._items: dict[str, list[bytes]] = {name: [] for name in asked}
+        self._json_bytes_left = BATCH_GET_RESPONSE_BYTES_MAX
+        self._items: dict[str, list[bytes]] = {name: [] for name in wanted}
         self._unprocessed: dict[str, list[int]] = {}
-        self._consumed = {name: Consumed() for name in asked}
+        self._consumed = {name: Consumed() for name in wanted}
 
     def render(self, parts: Sequence[BatchPart]) -> bytes:
         """The body. Raises DynamoError when the batch as a whole has failed."""
-        raise_refusals(parts)
+        raise_batch_errors(parts)
         for part in parts:
             assert isinstance(part, _KeyRead)
             self._add(part)
@@ -217,7 +217,7 @@ class _Answer:
 
     def _add(self, read: _KeyRead) -> None:
         name = read.table_name
-        asked = self._asked[name]
+        wanted = self._wanted[name]
         result = read.result
         if result is None or result.status == data_pb2.THROTTLED:
             self._unprocessed.setdefault(name, []).append(read.table_position)
@@ -226,14 +226,14 @@ class _Answer:
             # Deleted while it was read: the request fails as if it had come a moment later.
             raise result_error(result)
         item, size = read.item, read.size
-        if size > self._bytes_left or len(item) > self._answer_bytes_left:
+        if size > self._bytes_left or len(item) > self._json_bytes_left:
             # A smaller one behind it is not let through either: the client asks again for all of them in order.
             self._bytes_left = 0
             self._unprocessed.setdefault(name, []).append(read.table_position)
             return
         self._bytes_left -= size
-        self._answer_bytes_left -= len(item)
-        self._consumed[name].table_units += read_units(size, asked.is_consistent)
+        self._json_bytes_left -= len(item)
+        self._consumed[name].table_units += read_units(size, wanted.is_consistent)
         if item:
             self._items[name].append(item)
         read.result, read.item = None, b""
@@ -241,6 +241,6 @@ class _Answer:
     def _unprocessed_keys(self) -> dict[str, Any]:
         unprocessed = {}
         for name, positions in self._unprocessed.items():
-            given = self._asked[name].given
+            given = self._wanted[name].given
             unprocessed[name] = {**given, "Keys": [given["Keys"][position] for position in positions]}
         return unprocessed

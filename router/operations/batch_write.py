@@ -22,7 +22,7 @@ from dynamo.requests import validator_for
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, canonical_item
 from router import limits
-from router.operations.batch import Batch, BatchPart, check_distinct, find_tables, raise_refusals
+from router.operations.batch import Batch, BatchPart, check_distinct, find_tables, raise_batch_errors
 from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES, Consumed, collection_metrics_json, wants_collection_metrics
 from router.routing.partition_map import PartitionMap
@@ -90,8 +90,8 @@ class _Target:
         partition_map = self._services.copy.partition_map
         assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
         locate = partition_map.locate
-        is_judged_alone = self._flags or self.table.indexes or self._services.capacity.is_throttled(self.table)
-        may_share = self._services.shares_rows and not is_judged_alone
+        must_send_singly = self._flags or self.table.indexes or self._services.capacity.is_throttled(self.table)
+        may_share = self._services.shares_rows and not must_send_singly
         parts = []
         together: dict[int, list[_Row]] = {}
         for row in rows:
@@ -137,8 +137,8 @@ def batch_write_item(services: Services, call: Call, request: dict[str, Any]) ->
     for name, of_table in writes.items():
         target = _Target(services, name, tables[name], _flags(request, tables[name]))
         parts += target.parts([_Row(at, keys[name][at], write.record) for at, write in enumerate(of_table)])
-    answer = _Answer(call, tables, request.get("ReturnConsumedCapacity"))
-    Batch(services, call, parts, lambda ended: call.succeed(answer.render(ended))).submit()
+    response = _Response(call, tables, request.get("ReturnConsumedCapacity"))
+    Batch(services, call, parts, lambda ended: call.succeed(response.render(ended))).submit()
 
 
 def _read_request(requested: dict[str, Any]) -> dict[str, list[_Write]]:
@@ -192,7 +192,7 @@ def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
     return keys
 
 
-class _Answer:
+class _Response:
     """What the answer of a batch takes."""
 
     __slots__ = ("_call", "_capacity_mode", "_requested", "_tables")
@@ -205,7 +205,7 @@ class _Answer:
 
     def render(self, parts: Sequence[BatchPart]) -> bytes:
         """The body. Raises DynamoError when the batch as a whole has failed."""
-        raise_refusals(parts)
+        raise_batch_errors(parts)
         unprocessed: dict[str, list[_Row]] = {}
         metrics: dict[str, list[dict[str, Any]]] = {}
         consumed: dict[str, Consumed] = {}
@@ -229,11 +229,11 @@ class _Answer:
             members["ItemCollectionMetrics"] = metrics
         # In the client's order, not in that of partitions.
         members["UnprocessedItems"] = {
-            name: [self._given(name, row) for row in sorted(rows)] for name, rows in unprocessed.items()
+            name: [self._original_request(name, row) for row in sorted(rows)] for name, rows in unprocessed.items()
         }
         return orjson.dumps(members)
 
-    def _given(self, table_name: str, row: _Row) -> dict[str, Any]:
+    def _original_request(self, table_name: str, row: _Row) -> dict[str, Any]:
         """A write as the client sent it, read once more."""
         if not self._requested:
             request = validator_for("BatchWriteItem").validate(loads_in_pieces(self._call.body))
@@ -242,7 +242,7 @@ class _Answer:
 
     def _add_metrics(self, listed: list[dict[str, Any]], part: _WritePart, result: data_pb2.Result) -> None:
         """One entry for each collection: a later write of the same one replaces what was said before."""
-        given = self._given(part.table_name, part.rows[0])
+        given = self._original_request(part.table_name, part.rows[0])
         attributes = given["PutRequest"]["Item"] if "PutRequest" in given else given["DeleteRequest"]["Key"]
         table = self._tables[part.table_name]
         found = collection_metrics_json(table, canonical_item(attributes), result.collection_bytes)

@@ -17,7 +17,7 @@ from router.capacity.gate import Gate
 from router.counts import Subject
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.port import SubmitPort
-from router.transactions.outcome import Outcome
+from router.transactions.outcome import TransactionOutcome
 from runtime.clock import Clock
 from topology.tables import TableInfo
 from wire import data_pb2
@@ -94,7 +94,7 @@ def owner_of(call: Call) -> str:
     return (caller.principal.role_arn or caller.principal.arn) if caller.is_checked else ""
 
 
-class Counted(NamedTuple):
+class ItemCounts(NamedTuple):
     """What a table or an index holds."""
 
     items: int
@@ -102,7 +102,7 @@ class Counted(NamedTuple):
 
 
 # By the id of a table and of its indexes; what was never counted is missing.
-Counts = Mapping[int, Counted]
+Counts = Mapping[int, ItemCounts]
 
 
 class CountsPort(Protocol):
@@ -112,15 +112,17 @@ class CountsPort(Protocol):
         """The last count, without asking for another."""
         ...
 
-    def ask(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
+    def refresh(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
         """`answer` gets the newest counts that there are soon."""
         ...
 
 
 # Takes the name of an operation and a validated request. Raises DynamoError, or NeedsCatalog to be asked again.
 Authorize = Callable[[str, Call, dict[str, Any]], None]
-WriteTogether = Callable[[Sequence[data_pb2.Operation], data_pb2.TokenClaim | None, Callable[[Outcome], None]], None]
-ReadTogether = Callable[[Sequence[data_pb2.Operation], Callable[[Outcome], None]], None]
+WriteTogether = Callable[
+    [Sequence[data_pb2.Operation], data_pb2.TokenClaim | None, Callable[[TransactionOutcome], None]], None
+]
+ReadTogether = Callable[[Sequence[data_pb2.Operation], Callable[[TransactionOutcome], None]], None]
 
 
 class WriteIds:
@@ -204,10 +206,12 @@ def note_stored(call: Call, result: data_pb2.Result, flags: int) -> None:
         result.ClearField("item")
 
 
-def guarded(services: Services, call: Call, answer: Callable[[Outcome], None]) -> Callable[[Outcome], None]:
+def guarded(
+    services: Services, call: Call, answer: Callable[[TransactionOutcome], None]
+) -> Callable[[TransactionOutcome], None]:
     """`answer` as a callback whose exceptions become the call's answer."""
 
-    def ended(outcome: Outcome) -> None:
+    def ended(outcome: TransactionOutcome) -> None:
         note_units(call, outcome.units)
         services.run_guarded(call, lambda: answer(outcome))
 

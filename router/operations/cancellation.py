@@ -23,7 +23,7 @@ from dynamo.errors import (
 from dynamo.partiql.error_texts import DUPLICATE_ITEM
 from router.operations.call import Call, Services
 from router.operations.items import failure_error
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
 Reason = dict[str, Any]
@@ -39,12 +39,12 @@ _DUPLICATE: Final[Reason] = {"Code": "DuplicateItem", "Message": DUPLICATE_ITEM}
 # Of an empty value for a key, wherever it is found.
 _EMPTY_KEY: Final = "One or more parameter values are not valid."
 # What the service sees before it looks at tables.
-_TOLD_AT_ONCE: Final = (_EMPTY_KEY, "Item size has exceeded ", "Nesting Levels have exceeded ")
+_WHOLE_REQUEST_ERRORS: Final = (_EMPTY_KEY, "Item size has exceeded ", "Nesting Levels have exceeded ")
 
 
-def is_told_at_once(error: DynamoError) -> bool:
+def fails_whole_request(error: DynamoError) -> bool:
     """Whether what is wrong with one action is the error of the whole request, and no reason to cancel it."""
-    return error.code != "ValidationException" or error.message.startswith(_TOLD_AT_ONCE)
+    return error.code != "ValidationException" or error.message.startswith(_WHOLE_REQUEST_ERRORS)
 
 
 def reason_of(error: DynamoError) -> Reason:
@@ -53,7 +53,9 @@ def reason_of(error: DynamoError) -> Reason:
     return {"Code": code, "Message": error.message}
 
 
-def fail(services: Services, call: Call, outcome: Outcome, actions: int, inserts: Collection[int] = ()) -> None:
+def fail(
+    services: Services, call: Call, outcome: TransactionOutcome, actions: int, inserts: Collection[int] = ()
+) -> None:
     """Answer a transaction of so many actions that was neither committed nor repeated.
 
     `inserts` are the places of those whose failed condition means that there is such an item.
@@ -76,7 +78,7 @@ def fail(services: Services, call: Call, outcome: Outcome, actions: int, inserts
             if result.status == data_pb2.VALIDATION_FAILED and result.message.startswith(_EMPTY_KEY):
                 call.fail(validation(result.message))
                 return
-        reasons = [_reason(outcome.results.get(place), is_insert=place in inserts) for place in range(actions)]
+        reasons = [_reason(outcome.results.get(position), is_insert=position in inserts) for position in range(actions)]
         call.fail(transaction_canceled(reasons))
 
 

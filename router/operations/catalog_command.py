@@ -14,13 +14,13 @@ from router.routing.pending import Failure, Pending
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 
-Answered = Callable[[catalog_pb2.CatalogResult], None]
+OnResult = Callable[[catalog_pb2.CatalogResult], None]
 
 
 class CatalogPending(Pending):
-    """Answers the call's errors itself; `answered` gets the catalog's verdict."""
+    """Answers the call's errors itself; `on_result` gets the catalog's verdict."""
 
-    __slots__ = ("_answered", "_call", "_idempotent", "_may_have_happened", "_services")
+    __slots__ = ("_call", "_idempotent", "_may_have_happened", "_on_result", "_services")
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class CatalogPending(Pending):
         call: Call,
         command: bytes,
         deadline_s: float,
-        answered: Answered,
+        on_result: OnResult,
         *,
         idempotent: bool,
         may_have_happened: bool = False,
@@ -40,7 +40,7 @@ class CatalogPending(Pending):
         self.deadline_s = deadline_s
         self._services = services
         self._call = call
-        self._answered = answered
+        self._on_result = on_result
         self._idempotent = idempotent
         self._may_have_happened = may_have_happened
 
@@ -50,7 +50,7 @@ class CatalogPending(Pending):
             self._call.fail(result_error(result))
             return
         encoded = result.item
-        self._services.run_guarded(self._call, lambda: self._answered(catalog_pb2.CatalogResult.FromString(encoded)))
+        self._services.run_guarded(self._call, lambda: self._on_result(catalog_pb2.CatalogResult.FromString(encoded)))
 
     def give_up(self, failure: Failure) -> None:
         """Repeat while there is time, or answer that there is no verdict."""
@@ -62,7 +62,7 @@ class CatalogPending(Pending):
                     self._call,
                     self.item,
                     self.deadline_s,
-                    self._answered,
+                    self._on_result,
                     idempotent=True,
                     may_have_happened=True,
                 )
@@ -73,9 +73,9 @@ class CatalogPending(Pending):
 
 
 def submit_command(
-    services: Services, call: Call, command: catalog_pb2.CatalogCommand, answered: Answered, *, idempotent: bool
+    services: Services, call: Call, command: catalog_pb2.CatalogCommand, on_result: OnResult, *, idempotent: bool
 ) -> None:
     """Send `command` to the catalog leader."""
     deadline_s = services.port.new_deadline_s()
     encoded = command.SerializeToString()
-    services.port.submit(CatalogPending(services, call, encoded, deadline_s, answered, idempotent=idempotent))
+    services.port.submit(CatalogPending(services, call, encoded, deadline_s, on_result, idempotent=idempotent))

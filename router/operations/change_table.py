@@ -17,7 +17,7 @@ from dynamo.errors import DynamoError, internal_server_error, resource_in_use, r
 from router import limits
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.catalog_command import submit_command
-from router.operations.replicas.table_settings import sharing
+from router.operations.replicas.table_settings import with_shared_change
 from router.operations.tables import check_key, denied, find_any
 from topology.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
@@ -45,20 +45,25 @@ class TableChange:
 
 
 # The change of a table as it is now; None: it is as wanted already. Raises DynamoError.
-Plan = Callable[[TableInfo], TableChange | None]
+ChangePlanner = Callable[[TableInfo], TableChange | None]
 # The answer's JSON from the table before and after the change.
-Answer = Callable[[TableInfo, TableInfo], bytes]
+RenderResponse = Callable[[TableInfo, TableInfo], bytes]
 
 
 def change_table(
-    services: Services, call: Call, given: str, plan: Plan, answer: Answer, not_found: DynamoError | None = None
+    services: Services,
+    call: Call,
+    given: str,
+    plan: ChangePlanner,
+    render: RenderResponse,
+    not_found: DynamoError | None = None,
 ) -> None:
     """Change the table that the request calls `given`; answered when this router's copy shows the change.
 
     Raises ResourceNotFoundException (or `not_found`), ResourceInUseException and whatever `plan` raises.
     """
     table = find_any(services, call, given, not_found)
-    _Changing(services, call, plan, answer).begin(table)
+    _ChangeRun(services, call, plan, render).begin(table)
 
 
 def still_in_use(state: pb.TableState, name: str) -> DynamoError:
@@ -87,14 +92,14 @@ def newer_table(call: Call, table: TableInfo, conflict: pb.CatalogResult) -> Tab
     return newer
 
 
-class _Changing:
+class _ChangeRun:
     """One change on its way."""
 
-    def __init__(self, services: Services, call: Call, plan: Plan, answer: Answer) -> None:
+    def __init__(self, services: Services, call: Call, plan: ChangePlanner, render: RenderResponse) -> None:
         self._services = services
         self._call = call
         self._plan = plan
-        self._answer = answer
+        self._render = render
         self._attempts_left = limits.TABLE_CHANGE_ATTEMPTS_MAX
 
     def begin(self, table: TableInfo) -> None:
@@ -118,7 +123,7 @@ class _Changing:
 
     def _send(self, table: TableInfo, change: TableChange | None) -> None:
         if change is None:
-            self._call.succeed(self._answer(table, table))
+            self._call.succeed(self._render(table, table))
             return
         command = pb.CatalogCommand(
             change_table=pb.ChangeTable(
@@ -139,13 +144,13 @@ class _Changing:
             )
         )
         if change.global_table is None and table.global_table is not None:
-            group = sharing(table, table.global_table, command.change_table, self._services.clock.wall_ms())
+            group = with_shared_change(table, table.global_table, command.change_table, self._services.clock.wall_ms())
             command.change_table.global_table.CopyFrom(group)
         submit_command(
-            self._services, self._call, command, lambda result: self._decided(result, table), idempotent=False
+            self._services, self._call, command, lambda result: self._handle_result(result, table), idempotent=False
         )
 
-    def _decided(self, result: pb.CatalogResult, table: TableInfo) -> None:
+    def _handle_result(self, result: pb.CatalogResult, table: TableInfo) -> None:
         match result.outcome:
             case pb.CATALOG_OK:
                 self._finish(result, table)
@@ -161,13 +166,13 @@ class _Changing:
                 raise internal_server_error()
 
     def _finish(self, result: pb.CatalogResult, table: TableInfo) -> None:
-        body = self._answer(table, info_of(result.table))
+        body = self._render(table, info_of(result.table))
         # In time or not, it is done: the answer is the same.
         deadline_s = self._services.clock.monotonic() + self._services.table_activation_ms / 1000
 
-        def is_shown(tables: TablesByName) -> bool:
+        def is_visible(tables: TablesByName) -> bool:
             # With its stream: a write that follows the answer is expected in it, by who does not wait for ACTIVE too.
             known = tables.by_id.get(table.table_id)
             return tables.version >= result.version and not (known is not None and known.has_unsettled_stream)
 
-        self._services.copy.watch(is_shown, lambda _in_time: self._call.succeed(body), deadline_s)
+        self._services.copy.watch(is_visible, lambda _in_time: self._call.succeed(body), deadline_s)

@@ -45,14 +45,14 @@ def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int
         check_leaving(table.global_table, services.clock.wall_ms())
     command = pb.DeleteTable(name=table.name, region=table.region, table_id=table.table_id, if_revision=table.revision)
 
-    def decided(result: pb.CatalogResult) -> None:
+    def on_result(result: pb.CatalogResult) -> None:
         if result.outcome == pb.CATALOG_CONFLICT and attempts_left:
             # Somebody changed the table meanwhile, or made another of its name: judged again as it is now.
             _delete(services, call, newer_table(call, table, result), attempts_left - 1)
         else:
             _deleted(services, call, result, table)
 
-    submit_command(services, call, pb.CatalogCommand(delete_table=command), decided, idempotent=False)
+    submit_command(services, call, pb.CatalogCommand(delete_table=command), on_result, idempotent=False)
 
 
 def _deleted(services: Services, call: Call, result: pb.CatalogResult, table: TableInfo) -> None:

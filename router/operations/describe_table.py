@@ -28,7 +28,7 @@ def describe_table(services: Services, call: Call, request: dict[str, Any]) -> N
     if table.archival != pb.NOT_ARCHIVED:
         counted({})
     elif table.is_active:
-        services.table_counts.ask(table, lambda counts: services.run_guarded(call, lambda: counted(counts)))
+        services.table_counts.refresh(table, lambda counts: services.run_guarded(call, lambda: counted(counts)))
     else:
         counted(services.table_counts.known(table.table_id))
 
@@ -44,7 +44,7 @@ def list_tables(services: Services, call: Call, request: dict[str, Any]) -> None
     begin = bisect_right(names, start.encode(), key=str.encode) if start is not None else 0
     limit = request.get("Limit", LIST_TABLES_PAGE_MAX)
     page = names[begin : begin + limit]
-    answer: dict[str, Any] = {"TableNames": page}
+    response: dict[str, Any] = {"TableNames": page}
     if page and begin + limit < len(names):
-        answer["LastEvaluatedTableName"] = page[-1]
-    call.succeed(orjson.dumps(answer))
+        response["LastEvaluatedTableName"] = page[-1]
+    call.succeed(orjson.dumps(response))

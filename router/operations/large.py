@@ -128,14 +128,14 @@ def has_long_text(target: bytes, body: bytes) -> bool:
     """Whether a body has a text that is longer than any legal one: read, it would hold the event loop up."""
     operation = target.rpartition(b".")[2]
     bytes_max, _ = _PARTS.get(operation, (_ALL_MARKS, b""))
-    if not _has_text_of(body, bytes_max * _ESCAPED_BYTES_MAX):
+    if not _has_string_longer_than(body, bytes_max * _ESCAPED_BYTES_MAX):
         return False
     if operation == b"PutItem" and _has_condition_values(body):
-        return _has_text_of(body, _ALL_MARKS * _ESCAPED_BYTES_MAX)
+        return _has_string_longer_than(body, _ALL_MARKS * _ESCAPED_BYTES_MAX)
     return True
 
 
-def _has_text_of(body: bytes, size: int) -> bool:
+def _has_string_longer_than(body: bytes, size: int) -> bool:
     begin = 0
     while begin + size <= len(body):
         # From the end: most of a body is never looked at.
@@ -277,17 +277,17 @@ class LargeCalls:
         """Undo the work that is running in the thread: nothing of it has reached the event loop yet."""
         self._effects.clear()
 
-    def take(self, call: Call, dispatch: Callable[[Call], None]) -> None:
+    def submit(self, call: Call, dispatch: Callable[[Call], None]) -> None:
         """Refuse a call, or `dispatch` it in the thread; it is answered in any case."""
 
-        def judged(refusal: Exception | None) -> None:
+        def size_checked(refusal: Exception | None) -> None:
             if refusal is not None:
                 self._refuse(call, refusal)
             else:
                 inner = _LargeCall(call, self.on_loop)
                 self.run(inner, partial(dispatch, inner))
 
-        if not self._counting.run(partial(check_size, call.target, call.body), judged):
+        if not self._counting.run(partial(check_size, call.target, call.body), size_checked):
             call.fail(service_unavailable())
 
     def run(self, call: Call, work: Callable[[], None], *, may_refuse: bool = True) -> None:
@@ -362,6 +362,6 @@ class _ThreadCounts:
         """The last count: replaced and never changed, so any thread may read it."""
         return self._counts.known(table_id)
 
-    def ask(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
+    def refresh(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
         """Ask once the loop has it."""
-        self._on_loop(partial(self._counts.ask, table, answer))
+        self._on_loop(partial(self._counts.refresh, table, answer))

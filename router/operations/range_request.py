@@ -60,7 +60,7 @@ class RangeRequest:
         translated = translate_filter(get(name), get("ConditionalOperator"))
         if translated is not None:
             self.filter = parse_condition(translated.text, FILTER, may_be_translated=True)
-            self._take("filter", translated)
+            self._add_translated("filter", translated)
 
     def read_legacy_projection(self) -> None:
         """AttributesToGet. Raises ValidationException."""
@@ -68,9 +68,9 @@ class RangeRequest:
         if attributes is not None:
             translated = translate_attributes_to_get(attributes)
             self.projection = parse_projection(translated.text, may_be_translated=True)
-            self._take("projection", translated)
+            self._add_translated("projection", translated)
 
-    def _take(self, member: str, translated: Translated) -> None:
+    def _add_translated(self, member: str, translated: Translated) -> None:
         self.texts[member] = translated.text
         self.names = {**(self.names or {}), **translated.names}
         self.values = {**(self.values or {}), **translated.values}

@@ -192,7 +192,7 @@ class Operations:
             for metric, (name, run) in enumerate(served.runs.items(), start=1)
         }
         # Those of a later level wait apart, so that nobody else pays for the question.
-        self._later = {target: entry for target, entry in entries.items() if entry.name in served.levels}
+        self._gated = {target: entry for target, entry in entries.items() if entry.name in served.levels}
         self._entries = {target: entry for target, entry in entries.items() if entry.name not in served.levels}
         self.services = replace(make_services(self), authorize=authorize)
 
@@ -215,7 +215,7 @@ class Operations:
             )
 
         inner = _ThreadOperations(self._served, self._reader, services_of, calls, self._authorize)
-        self._large = lambda call: calls.take(call, lambda large: inner.dispatch(large.target, large))
+        self._large = lambda call: calls.submit(call, lambda large: inner.dispatch(large.target, large))
 
     def variant(self, change: Callable[[Services], Services]) -> Operations:
         """The same operations on changed services, for a request that gets a fault."""
@@ -232,9 +232,9 @@ class Operations:
 
     def dispatch(self, target: bytes, call: Call) -> None:
         """Run one call. Never raises. Hot path."""
-        entry = self._entries.get(target) or self._entry_of_level(target)
+        entry = self._entries.get(target) or self._gated_entry(target)
         if entry is None:
-            if target in self._later and not call.catalog_confirmed:
+            if target in self._gated and not call.catalog_confirmed:
                 # A router that has just started, or missed the last step of an upgrade, does not know the level.
                 self.retry(call)
             else:
@@ -263,9 +263,9 @@ class Operations:
         except Exception as error:
             self.failed(call, self._serialization_first(entry.validator, call.body, error))
 
-    def _entry_of_level(self, target: bytes) -> _Entry | None:
+    def _gated_entry(self, target: bytes) -> _Entry | None:
         """The operation if the cluster's level has it by now; levels never fall."""
-        entry = self._later.get(target)
+        entry = self._gated.get(target)
         if entry is None or self.services.copy.level < self._served.levels[entry.name]:
             return None
         self._entries[target] = entry
@@ -317,8 +317,8 @@ class Operations:
             call.fail(internal_server_error())
 
     def _unknown(self, target: bytes) -> DynamoError:
-        if target in self._later:
-            return DynamoError("UnknownOperationException", needs_finished_upgrade(self._later[target].name))
+        if target in self._gated:
+            return DynamoError("UnknownOperationException", needs_finished_upgrade(self._gated[target].name))
         prefix, dot, name = target.decode("latin-1").rpartition(".")
         # The name is given back only when it is one of the service's.
         known: frozenset[str] = frozenset()

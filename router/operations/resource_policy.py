@@ -38,10 +38,10 @@ def put_resource_policy(services: Services, call: Call, request: dict[str, Any])
         check_expected_revision(current, expected, arn, resource.table.name)
         return resource.change(services, SETTING, new_policy(text, current, services.clock.wall_ms()))
 
-    def answer(_before: Resource, after: Resource) -> bytes:
+    def render(_before: Resource, after: Resource) -> bytes:
         return orjson.dumps({"RevisionId": after.setting(SETTING)["RevisionId"]})
 
-    change_resource(services, call, arn, plan, answer)
+    change_resource(services, call, arn, plan, render)
 
 
 def get_resource_policy(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -67,8 +67,8 @@ def delete_resource_policy(services: Services, call: Call, request: dict[str, An
         check_expected_revision(current, expected, arn, resource.table.name)
         return resource.change(services, SETTING, None)
 
-    def answer(before: Resource, _after: Resource) -> bytes:
+    def render(before: Resource, _after: Resource) -> bytes:
         current = before.setting(SETTING)
         return orjson.dumps({} if current is None else {"RevisionId": current["RevisionId"]})
 
-    change_resource(services, call, arn, plan, answer)
+    change_resource(services, call, arn, plan, render)

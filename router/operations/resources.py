@@ -70,7 +70,7 @@ def change_resource(
     call: Call,
     arn: str,
     plan: Callable[[Resource], TableChange | None],
-    answer: Callable[[Resource, Resource], bytes],
+    render: Callable[[Resource, Resource], bytes],
     not_found: DynamoError | None = None,
 ) -> None:
     """`change_table` for the resource of a checked ARN."""
@@ -80,7 +80,7 @@ def change_resource(
         call,
         split_resource_arn(arn)[0],
         lambda table: plan(Resource(table, label)),
-        lambda before, after: answer(Resource(before, label), Resource(after, label)),
+        lambda before, after: render(Resource(before, label), Resource(after, label)),
         not_found,
     )
 

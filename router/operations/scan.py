@@ -17,7 +17,7 @@ from router.operations.items import failure_error, result_error
 from router.operations.parameters import ParameterNames
 from router.operations.range_pages import Page, RangePlan
 from router.operations.range_request import RangeRequest
-from router.operations.scan_merge import Ask, ScanMerge
+from router.operations.scan_merge import ScanMerge, SliceRead
 from router.operations.tables import denied, find_active
 from router.routing.partition_map import PartitionMap, RangeSlice
 from router.routing.pending import Failure
@@ -31,14 +31,14 @@ _PARAMETERS = ParameterNames(
 class _SlicePending(Metered):
     """The read of one partition's part."""
 
-    __slots__ = ("ask", "run")
+    __slots__ = ("read", "run")
 
-    def __init__(self, run: _ScanRun, ask: Ask, plan: RangePlan, part: RangeSlice) -> None:
+    def __init__(self, run: _ScanRun, read: SliceRead, plan: RangePlan, part: RangeSlice) -> None:
         super().__init__(plan.kind, part.partition, plan.entries_id)
-        self.range = plan.range_read(part, ask.limit, ask.bytes_max)
+        self.range = plan.range_read(part, read.limit, read.bytes_max)
         self.expressions = plan.expressions
         self.run = run
-        self.ask = ask
+        self.read = read
 
     def complete(self, result: data_pb2.Result) -> None:
         """Hand the verdict to the page."""
@@ -67,15 +67,15 @@ class _ScanRun:
 
     def begin(self) -> None:
         """Ask the first partition."""
-        (ask,) = self._merge.begin()
-        self._services.capacity.submit_page(self._read(ask, follows_read=False), self._access)
+        (read,) = self._merge.begin()
+        self._services.capacity.submit_page(self._pending_for(read, follows_read=False), self._access)
 
     def received(self, pending: _SlicePending, result: data_pb2.Result) -> None:
         if self._ended:
             return
         self._ticket = pending.ticket
         if result.status == data_pb2.OK:
-            self._services.run_guarded(self._call, lambda: self._merge_in(pending.ask, result))
+            self._services.run_guarded(self._call, lambda: self._merge_in(pending.read, result))
             return
         self._abandon(pending)
         if result.status == data_pb2.THROTTLED:
@@ -94,7 +94,7 @@ class _ScanRun:
             partition_map = self._services.copy.partition_map
             assert partition_map is not None, "a table and the map come from the same catalog"
             self._ticket = pending.ticket
-            self._submit(self._merge.moved(pending.ask, partition_map.slices))
+            self._submit(self._merge.moved(pending.read, partition_map.slices))
         else:
             self._abandon(pending)
             self._call.fail(failure_error(failure))
@@ -104,9 +104,9 @@ class _ScanRun:
         if pending.ticket is not None:
             pending.ticket.release()
 
-    def _merge_in(self, ask: Ask, result: data_pb2.Result) -> None:
+    def _merge_in(self, read: SliceRead, result: data_pb2.Result) -> None:
         try:
-            asks = self._merge.received(ask, result)
+            reads = self._merge.received(read, result)
             if self._merge.ended:
                 self._ended = True
                 page = self._merge.page
@@ -114,19 +114,19 @@ class _ScanRun:
                 self._services.capacity.count(self._access, units, self._ticket, is_write=False)
                 self._call.succeed(self._plan.render(self._call, page))
             else:
-                self._submit(asks)
+                self._submit(reads)
         except Exception:
             self._ended = True
             raise
 
-    def _read(self, ask: Ask, *, follows_read: bool) -> _SlicePending:
-        pending = _SlicePending(self, ask, self._plan, self._merge.slices[ask.position])
+    def _pending_for(self, read: SliceRead, *, follows_read: bool) -> _SlicePending:
+        pending = _SlicePending(self, read, self._plan, self._merge.slices[read.position])
         pending.deadline_s, pending.follows_read, pending.ticket = self._deadline_s, follows_read, self._ticket
         return pending
 
-    def _submit(self, asks: list[Ask]) -> None:
-        for ask in asks:
-            self._services.port.submit(self._read(ask, follows_read=True))
+    def _submit(self, reads: list[SliceRead]) -> None:
+        for read in reads:
+            self._services.port.submit(self._pending_for(read, follows_read=True))
             if self._ended:
                 # Refused at once: the rest would be read for nobody.
                 return

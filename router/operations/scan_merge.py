@@ -19,7 +19,7 @@ from wire import data_pb2
 _RING_END = 1 << (8 * PARTITION_HASH_BYTES)
 
 
-class Ask(NamedTuple):
+class SliceRead(NamedTuple):
     """A read of slice number `position` with the room that the page had when it was asked."""
 
     position: int
@@ -42,54 +42,54 @@ class ScanMerge:
         self._bytes_max = bytes_max
         self._head = 0
         self._width = 1
-        self._asked: set[int] = set()
-        self._held: dict[int, tuple[Ask, data_pb2.Result]] = {}
+        self._in_flight: set[int] = set()
+        self._held: dict[int, tuple[SliceRead, data_pb2.Result]] = {}
 
-    def begin(self) -> list[Ask]:
+    def begin(self) -> list[SliceRead]:
         """What to ask first."""
-        return [self._ask(0)]
+        return [self._start_read(0)]
 
-    def received(self, ask: Ask, result: data_pb2.Result) -> list[Ask]:
+    def received(self, read: SliceRead, result: data_pb2.Result) -> list[SliceRead]:
         """Take an answer; what to ask now. Once `ended` is true the page is whole and answers are ignored."""
-        if self._is_obsolete(ask):
+        if self._is_obsolete(read):
             return []
-        self._asked.discard(ask.position)
-        self._held[ask.position] = (ask, result)
+        self._in_flight.discard(read.position)
+        self._held[read.position] = (read, result)
         while (held := self._held.pop(self._head, None)) is not None:
             if not self._fits(*held):
                 # It fills the page: what lies behind it is of no use any more.
                 self._held.clear()
-                return [self._ask(self._head)]
+                return [self._start_read(self._head)]
             if self._merge(held[1]):
                 return []
-        return [] if self._asked else self._next_asks()
+        return [] if self._in_flight else self._next_reads()
 
-    def moved(self, ask: Ask, cut: Callable[[bytes, bytes], list[RangeSlice]]) -> list[Ask]:
+    def moved(self, read: SliceRead, cut: Callable[[bytes, bytes], list[RangeSlice]]) -> list[SliceRead]:
         """A partition has split. Use `cut` to slice everything that is not merged yet anew; return what to ask now."""
-        if self._is_obsolete(ask):
+        if self._is_obsolete(read):
             return []
         self.slices = [*self.slices[: self._head], *cut(self.slices[self._head].start, self.slices[-1].end)]
         self._spans = [_span(part) for part in self.slices]
         # Positions have changed, so answers that are held or in flight cannot be used.
         self._recuts += 1
-        self._asked.clear()
+        self._in_flight.clear()
         self._held.clear()
-        return [self._ask(self._head)]
+        return [self._start_read(self._head)]
 
-    def _is_obsolete(self, ask: Ask) -> bool:
-        return self.ended or ask.recuts != self._recuts
+    def _is_obsolete(self, read: SliceRead) -> bool:
+        return self.ended or read.recuts != self._recuts
 
-    def _room(self) -> tuple[int, int]:
+    def _remaining(self) -> tuple[int, int]:
         limit_left = self._limit - self.page.scanned if self._limit else 0
         return limit_left, self._bytes_max - self.page.bytes_read
 
-    def _ask(self, position: int) -> Ask:
-        self._asked.add(position)
-        return Ask(position, *self._room(), self._recuts)
+    def _start_read(self, position: int) -> SliceRead:
+        self._in_flight.add(position)
+        return SliceRead(position, *self._remaining(), self._recuts)
 
-    def _fits(self, ask: Ask, result: data_pb2.Result) -> bool:
-        limit_left, bytes_left = self._room()
-        if (ask.limit, ask.bytes_max) == (limit_left, bytes_left):
+    def _fits(self, read: SliceRead, result: data_pb2.Result) -> bool:
+        limit_left, bytes_left = self._remaining()
+        if (read.limit, read.bytes_max) == (limit_left, bytes_left):
             return True
         within_limit = not limit_left or result.scanned < limit_left
         return not result.last_key and within_limit and result.bytes_read < bytes_left
@@ -103,17 +103,17 @@ class ScanMerge:
             self._held.clear()
         return self.ended
 
-    def _next_asks(self) -> list[Ask]:
+    def _next_reads(self) -> list[SliceRead]:
         """As many slices at once as will fill the page, if the rest of the ring is like what was read of it."""
         left = len(self._spans) - self._head
         self._width = max(1, min(self._estimate(), left, SCAN_PARTITIONS_AT_ONCE_MAX))
-        return [self._ask(position) for position in range(self._head, self._head + self._width)]
+        return [self._start_read(position) for position in range(self._head, self._head + self._width)]
 
     def _estimate(self) -> int:
         page = self.page
         if not page.scanned:
             return 2 * self._width
-        limit_left, bytes_left = self._room()
+        limit_left, bytes_left = self._remaining()
         read_span = sum(self._spans[: self._head])
         spans = [bytes_left * read_span // max(1, page.bytes_read)]
         if limit_left:

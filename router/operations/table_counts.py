@@ -20,7 +20,7 @@ from dynamo.queries.layout import KeyLayout, index_layout, table_layout
 from dynamo.queries.ranges import KeyRange, start_after
 from dynamo.queries.start_keys import entry_key_of
 from router import limits
-from router.operations.call import Counted, Counts
+from router.operations.call import Counts, ItemCounts
 from router.operations.range_pages import RangePlan
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.partition_map import PartitionMap, RangeSlice
@@ -30,11 +30,11 @@ from runtime.clock import Clock
 from topology.tables import TableInfo
 from wire import data_pb2
 
-_NOTHING: Final = Counted(0, 0)
-Answer = Callable[[Counts], None]
+_NOTHING: Final = ItemCounts(0, 0)
+OnCounts = Callable[[Counts], None]
 
 
-class _Known(NamedTuple):
+class _LastCount(NamedTuple):
     """The last count of a table."""
 
     counts: Counts
@@ -58,23 +58,23 @@ class _Part(NamedTuple):
 class _Run:
     """One count of a table and its indexes."""
 
-    __slots__ = ("begun_s", "counts", "failures", "pages", "parts", "table_id", "under_way", "waiters")
+    __slots__ = ("begun_s", "counts", "failures", "in_flight", "pages", "parts", "table_id", "waiters")
 
     def __init__(self, table: TableInfo, partitions: PartitionMap, now_s: float) -> None:
         self.table_id = table.table_id
         self.begun_s = now_s
         # What is still to be asked for, and how many pages are asked for and not there.
         self.parts = deque(_parts_of(table, partitions))
-        self.under_way = 0
+        self.in_flight = 0
         self.pages = 0
         self.failures = 0
-        self.counts: dict[int, Counted] = {}
-        self.waiters: list[Answer] = []
+        self.counts: dict[int, ItemCounts] = {}
+        self.waiters: list[OnCounts] = []
 
     def add(self, part: _Part, result: data_pb2.Result) -> None:
         """A page of `part`; what it leaves is to be asked for."""
         items, size_bytes = self.counts.get(part.counted_id, _NOTHING)
-        self.counts[part.counted_id] = Counted(items + result.scanned, size_bytes + result.bytes_read)
+        self.counts[part.counted_id] = ItemCounts(items + result.scanned, size_bytes + result.bytes_read)
         self.pages += 1
         if result.last_key:
             self.parts.append(_rest_of(part, result.last_key))
@@ -113,7 +113,7 @@ class TableCounts:
         self._copy = copy
         self._clock = clock
         # Oldest first.
-        self._known: dict[int, _Known] = {}
+        self._known: dict[int, _LastCount] = {}
         self._runs: dict[int, _Run] = {}
         # Of the runs those with something to ask for, the next one first.
         self._turns: deque[_Run] = deque()
@@ -125,7 +125,7 @@ class TableCounts:
         known = self._known.get(table_id)
         return {} if known is None else known.counts
 
-    def ask(self, table: TableInfo, answer: Answer) -> None:
+    def refresh(self, table: TableInfo, answer: OnCounts) -> None:
         """`answer` gets the newest counts there are, at the latest after limits.COUNT_WAIT_MS_MAX.
 
         Of a table that was never counted and takes longer, what is counted so far.
@@ -141,7 +141,7 @@ class TableCounts:
         else:
             run.waiters.append(answer)
             self._port.call_later(limits.COUNT_WAIT_MS_MAX, lambda: self._time_up(run, answer))
-        self._ask_for_pages()
+        self._submit_pages()
 
     def received(self, run: _Run, part: _Part, result: data_pb2.Result, submitted_s: float) -> None:
         """The answer to one page."""
@@ -186,26 +186,26 @@ class TableCounts:
         self._turns.append(run)
         return run
 
-    def _ask_for_pages(self) -> None:
+    def _submit_pages(self) -> None:
         while self._turns and self._busy < limits.COUNT_PAGES_AT_ONCE_MAX:
             run = self._turns.popleft()
             part = run.parts.popleft()
             if run.parts:
                 self._turns.append(run)
             self._busy += 1
-            run.under_way += 1
+            run.in_flight += 1
             self._port.submit(_PagePending(self, run, part, self._clock.monotonic()))
 
     def _cooldown_ended(self) -> None:
         self._busy -= 1
-        self._ask_for_pages()
+        self._submit_pages()
 
     def _page_ended(self, run: _Run) -> None:
-        run.under_way -= 1
+        run.in_flight -= 1
         if not run.parts:
             if run in self._turns:
                 self._turns.remove(run)
-            if not run.under_way:
+            if not run.in_flight:
                 self._end(run)
         elif run not in self._turns:
             self._turns.append(run)
@@ -215,10 +215,10 @@ class TableCounts:
         now_s = self._clock.monotonic()
         before = self._known.pop(run.table_id, None)
         if run.failures < limits.COUNT_FAILURES_MAX:
-            known = _Known(run.counts, run.begun_s, now_s - run.begun_s)
+            known = _LastCount(run.counts, run.begun_s, now_s - run.begun_s)
         else:
             # Tried again soon; how long it takes is not known better than before.
-            known = _Known(run.counts, now_s, 0.0) if before is None else before._replace(begun_s=now_s, took_s=0.0)
+            known = _LastCount(run.counts, now_s, 0.0) if before is None else before._replace(begun_s=now_s, took_s=0.0)
         self._known[run.table_id] = known
         if len(self._known) > limits.COUNTED_TABLES_MAX:
             del self._known[next(iter(self._known))]
@@ -226,7 +226,7 @@ class TableCounts:
         for answer in waiters:
             answer(known.counts)
 
-    def _time_up(self, run: _Run, answer: Answer) -> None:
+    def _time_up(self, run: _Run, answer: OnCounts) -> None:
         if answer in run.waiters:
             run.waiters.remove(answer)
             answer(self.known(run.table_id) or dict(run.counts))

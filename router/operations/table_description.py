@@ -14,21 +14,21 @@ from dynamo.indexes import IndexDefinition, IndexKind, IndexState
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED, initial_warm
 from dynamo.requests.update_table import SETTINGS_REPLICATION
 from dynamo.streams.names import stream_arn
-from router.operations.call import Counted, Counts
+from router.operations.call import Counts, ItemCounts
 from router.operations.replicas.descriptions import describe_regions
 from router.operations.throughput_changes import HISTORY, decreases_today
 from topology.table_status import INACCESSIBLE, table_status
 from topology.tables import ACTIVE, CREATING, TableInfo
 from wire import catalog_pb2 as pb
 
-_NOTHING: Final = Counted(0, 0)
+_NOTHING: Final = ItemCounts(0, 0)
 _UNCOUNTED: Final[Counts] = {}
 
 # Members of a table's settings that only this process and its like read: times of changes, in ms since 1970.
 LAST_ON_DEMAND_MS = "LastUpdateToPayPerRequestMs"
 LAST_TABLE_CLASS_MS = "LastTableClassUpdateMs"
 
-_NOT_OF_A_DELETED_TABLE = frozenset(
+_OMITTED_WHEN_DELETED = frozenset(
     {
         "AttributeDefinitions",
         "KeySchema",
@@ -117,7 +117,7 @@ def _describe_encryption(table: TableInfo) -> dict[str, Any]:
 def describe_deleted(table: TableInfo, now_ms: int, counts: Counts) -> dict[str, Any]:
     """What DeleteTable answers: the service leaves out how the table was made."""
     description = describe(table, now_ms, "DELETING", counts=counts)
-    return {name: value for name, value in description.items() if name not in _NOT_OF_A_DELETED_TABLE}
+    return {name: value for name, value in description.items() if name not in _OMITTED_WHEN_DELETED}
 
 
 def _warm_status(status: str | None) -> str:

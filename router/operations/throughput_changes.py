@@ -49,16 +49,16 @@ def with_throughput(settings: Settings, wanted: Mapping[str, int], now_ms: int, 
     if max(differences) > 0:
         history["LastIncreaseMs"] = now_ms
     changed = {**settings, "ProvisionedThroughput": {name: wanted[name] for name in UNITS}, HISTORY: history}
-    return keeping_warmth(settings, changed)
+    return keep_warm_throughput(settings, changed)
 
 
 def with_other_mode(settings: Settings, units: Mapping[str, int] | None) -> Settings:
     """The settings of a table or index after a switch to these provisioned units, or with None to on-demand."""
     kept = {name: one for name, one in settings.items() if name not in ("ProvisionedThroughput", "OnDemandThroughput")}
-    return keeping_warmth(settings, kept if units is None else kept | {"ProvisionedThroughput": units})
+    return keep_warm_throughput(settings, kept if units is None else kept | {"ProvisionedThroughput": units})
 
 
-def keeping_warmth(before: Settings, after: Settings) -> Settings:
+def keep_warm_throughput(before: Settings, after: Settings) -> Settings:
     """`after`, with at least the warm throughput of `before`: no change of units or billing mode lowers it."""
     units = before.get("ProvisionedThroughput")
     warm = {} if units == after.get("ProvisionedThroughput") else initial_warm(units)
@@ -98,12 +98,12 @@ def _check_decrease(history: Mapping[str, Any], count: int, now_ms: int) -> None
             "Subscriber limit exceeded: Provisioned throughput decreases are limited within a given UTC day. "
             f"After the first {THROUGHPUT_DECREASES_MAX} decreases, each subsequent decrease in the same UTC day can "
             f"be performed at most once every {THROUGHPUT_DECREASE_INTERVAL_S} seconds. "
-            f"Number of decreases today: {count}. Last decrease at {_spoken(last_ms)}. "
-            f"Next decrease can be made at {_spoken(next_ms)}"
+            f"Number of decreases today: {count}. Last decrease at {_format_time(last_ms)}. "
+            f"Next decrease can be made at {_format_time(next_ms)}"
         )
 
 
-def _spoken(at_ms: int) -> str:
+def _format_time(at_ms: int) -> str:
     """As in `Thursday, October 8, 2026 at 11:20:48 PM Coordinated Universal Time`."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     hour = at.hour % 12 or 12

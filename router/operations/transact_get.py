@@ -21,7 +21,7 @@ from router.operations.call import Call, Services, guarded
 from router.operations.cancellation import fail
 from router.operations.metering import CAPACITY_MODES, Consumed
 from router.operations.parameters import Expressions
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 
 _NOTHING: Final = b"{}"
 # JSON that is decoded for projections before the event loop gets a turn: some tens of milliseconds at worst.
@@ -50,12 +50,12 @@ def read(
     """
     mode = request.get("ReturnConsumedCapacity")
 
-    def answer(outcome: Outcome) -> None:
+    def respond(outcome: TransactionOutcome) -> None:
         if outcome.ending is not Ending.COMMITTED:
             fail(services, call, outcome, len(parts))
             return
         results = outcome.results
-        records = [results[place].item for place in range(len(parts))]
+        records = [results[position].item for position in range(len(parts))]
         may_be_large = len(records) * ITEM_BYTES_MAX > TRANSACTION_BYTES_MAX
         if may_be_large and sum(record_size(record) for record in records if record) > TRANSACTION_BYTES_MAX:
             raise validation("Payload in response is too large.")
@@ -63,7 +63,7 @@ def read(
         _render(services, call, capacity, list(zip(records, expressions, strict=True)), [], shows_empty)
 
     operations = [part.operation for part in parts]
-    services.read_together(operations, guarded(services, call, answer))
+    services.read_together(operations, guarded(services, call, respond))
 
 
 def _render(

@@ -18,7 +18,7 @@ from router.operations.actions import Action, Part, claim_token, find_tables, ma
 from router.operations.call import Call, Services, guarded, note_stored
 from router.operations.cancellation import fail
 from router.operations.metering import CAPACITY_MODES, Consumed, collection_metrics_json, wants_collection_metrics
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
 _NO_ACTION: Final = (
@@ -63,9 +63,9 @@ def write(
     `inserts` as cancellation.fail has it.
     """
     mode = request.get("ReturnConsumedCapacity")
-    asked = [part.operation.flags for part in parts] if call.subject.notes is not None else []
+    client_flags = [part.operation.flags for part in parts] if call.subject.notes is not None else []
     for part in parts:
-        if asked and part.operation.expressions:
+        if client_flags and part.operation.expressions:
             part.operation.flags |= data_pb2.RETURN_OLD_ON_CONDITION_FAILURE
         if mode in CAPACITY_MODES:
             part.operation.flags |= data_pb2.RETURN_SIZES
@@ -73,21 +73,21 @@ def write(
             part.operation.flags |= data_pb2.RETURN_COLLECTION_SIZE
     shown = members or {}
 
-    def answer(outcome: Outcome) -> None:
+    def respond(outcome: TransactionOutcome) -> None:
         if outcome.ending not in (Ending.COMMITTED, Ending.REPEATED):
-            for place, flags in enumerate(asked):
-                if place in outcome.results:
-                    note_stored(call, outcome.results[place], flags)
+            for position, flags in enumerate(client_flags):
+                if position in outcome.results:
+                    note_stored(call, outcome.results[position], flags)
             fail(services, call, outcome, len(parts), inserts)
             return
-        told = _consumed(parts, mode, outcome) | (_metrics(parts, outcome) if outcome.results else {})
-        call.succeed(orjson.dumps(shown | told))
+        reported = _consumed(parts, mode, outcome) | (_metrics(parts, outcome) if outcome.results else {})
+        call.succeed(orjson.dumps(shown | reported))
 
     operations = [part.operation for part in parts]
-    services.write_together(operations, token, guarded(services, call, answer))
+    services.write_together(operations, token, guarded(services, call, respond))
 
 
-def _consumed(parts: Sequence[Part], mode: str | None, outcome: Outcome) -> dict[str, Any]:
+def _consumed(parts: Sequence[Part], mode: str | None, outcome: TransactionOutcome) -> dict[str, Any]:
     if mode not in CAPACITY_MODES:
         return {}
     consumed: dict[str, Consumed] = {}
@@ -100,7 +100,7 @@ def _consumed(parts: Sequence[Part], mode: str | None, outcome: Outcome) -> dict
     return {"ConsumedCapacity": [of.as_json(mode, name) for name, of in consumed.items()]}
 
 
-def _metrics(parts: Sequence[Part], outcome: Outcome) -> dict[str, Any]:
+def _metrics(parts: Sequence[Part], outcome: TransactionOutcome) -> dict[str, Any]:
     """One entry for each collection: a later write of the same one replaces what was said before."""
     metrics: dict[str, dict[bytes, dict[str, Any]]] = {}
     for part in parts:

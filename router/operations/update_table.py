@@ -71,7 +71,7 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
         call,
         request["TableName"],
         plan,
-        lambda before, after: _answer(
+        lambda before, after: _render(
             before, after, request, clock.wall_ms(), services.table_counts.known(after.table_id)
         ),
     )
@@ -161,7 +161,7 @@ def _with_plain_members(
     return None if settings == table.settings else settings
 
 
-def _answer(before: TableInfo, after: TableInfo, request: dict[str, Any], now_ms: int, counts: Counts) -> bytes:
+def _render(before: TableInfo, after: TableInfo, request: dict[str, Any], now_ms: int, counts: Counts) -> bytes:
     old = describe(before, now_ms)
     shown = describe(after, now_ms, counts=counts)
     _keep_units(shown, old)

@@ -41,7 +41,7 @@ class RegionTransport(Protocol):
         ...
 
 
-class UnderWay:
+class InFlightCalls:
     """Calls and their bytes by region, so that one that hangs takes no room of the others."""
 
     def __init__(self) -> None:

@@ -30,6 +30,6 @@ class _OwnRegionsOnly:
             call.fail(DynamoError("InvalidSignatureException", refusal))
 
 
-def for_clients(operations: Dispatching, settings: RegionSettings) -> Dispatching:
+def reject_remote_regions(operations: Dispatching, settings: RegionSettings) -> Dispatching:
     """The operations behind that check; themselves where no region is elsewhere."""
     return _OwnRegionsOnly(operations, settings) if settings.others else operations

@@ -11,7 +11,7 @@ import math
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from dynamo.errors import DynamoError, internal_server_error, validation
-from router.regions.calls import BODY_BYTES_MAX, RegionCall, RegionTransport, RegionUnreachable, UnderWay
+from router.regions.calls import BODY_BYTES_MAX, InFlightCalls, RegionCall, RegionTransport, RegionUnreachable
 from router.routing.catalog_copy import CatalogCopy
 from runtime.logs import get_logger
 from topology.region_links import link_between
@@ -26,7 +26,7 @@ log = get_logger()
 
 # These methods pass a paused link: they show it and resume it.
 _STATUS_PREFIX = "status."
-_LATE = "it did not answer in time"
+_TIMED_OUT = "it did not answer in time"
 
 
 class Regions:
@@ -53,7 +53,7 @@ class Regions:
         self._reaches_nodes = reaches_nodes
         self._methods = methods
         self._transport = transport
-        self._sent, self._served = UnderWay(), UnderWay()
+        self._sent, self._served = InFlightCalls(), InFlightCalls()
 
     def is_local(self, region: str) -> bool:
         """Whether this cluster serves it."""
@@ -102,10 +102,10 @@ class Regions:
                 if delay_ms:
                     await asyncio.sleep(delay_ms / 1000)
                     await self._require_link(request, source)
-                answer = await self._deliver(request, at_first_router)
+                response = await self._deliver(request, at_first_router)
                 if delay_ms:
                     await asyncio.sleep(delay_ms / 1000)
-            return _body_of(answer)
+            return _body_of(response)
         except RegionUnreachable as error:
             message = f"Region {target} cannot be reached from {source}: {error.message}"
             raise RegionUnreachable(message, may_have_happened=error.may_have_happened) from None
@@ -145,23 +145,23 @@ class Regions:
             return await self._serve_here(request)
         try:
             async with asyncio.timeout(request.timeout_ms / 1000):
-                return await self._ask_routers(request)
+                return await self._try_routers(request)
         except TimeoutError:
-            return pb.RegionAnswer(lost=_LATE)
+            return pb.RegionAnswer(lost=_TIMED_OUT)
 
-    async def _ask_routers(self, request: pb.RegionRequest) -> pb.RegionAnswer:
+    async def _try_routers(self, request: pb.RegionRequest) -> pb.RegionAnswer:
         reasons = []
         for address in self._others.get(request.target, self._own_routers):
             is_self = address == self._address and not request.is_from_elsewhere
             try:
-                answer = await (self.serve(request) if is_self else self._transport(address, request))
+                response = await (self.serve(request) if is_self else self._transport(address, request))
             except RegionUnreachable as error:
                 if error.may_have_happened:
                     return pb.RegionAnswer(lost=f"{address}: {error.message}")
-                answer = pb.RegionAnswer(passed=error.message)
-            if not answer.HasField("passed"):
-                return answer
-            reasons.append(f"{address}: {answer.passed}")
+                response = pb.RegionAnswer(passed=error.message)
+            if not response.HasField("passed"):
+                return response
+            reasons.append(f"{address}: {response.passed}")
         if request.is_from_elsewhere:
             return pb.RegionAnswer(refused="; ".join(reasons))
         return await self._serve_here(request)
@@ -178,16 +178,16 @@ class Regions:
         except RegionUnreachable as error:
             return pb.RegionAnswer(refused=error.message)
         except TimeoutError:
-            return pb.RegionAnswer(lost=_LATE)
+            return pb.RegionAnswer(lost=_TIMED_OUT)
 
     async def _run(self, method: str, call: RegionCall) -> pb.RegionAnswer:
         try:
             return pb.RegionAnswer(body=await self._methods[method](call))
         except DynamoError as error:
-            return _answer_of(error)
+            return _error_response(error)
         except Exception as error:
             log.error("region_call_failed", method=method, source=call.source, exc_info=error)
-            return _answer_of(internal_server_error())
+            return _error_response(internal_server_error())
 
 
 def _check_names(*regions: str) -> None:
@@ -196,7 +196,7 @@ def _check_names(*regions: str) -> None:
             raise validation(f"Invalid region {region[:64]!r}; expected {REGION_NAME_RULE}")
 
 
-def _answer_of(error: DynamoError) -> pb.RegionAnswer:
+def _error_response(error: DynamoError) -> pb.RegionAnswer:
     if isinstance(error, RegionUnreachable) and error.may_have_happened:
         # Of a call that the method made itself. As a plain ServiceUnavailable it would say that nothing has happened.
         return pb.RegionAnswer(lost=error.message)
@@ -205,14 +205,14 @@ def _answer_of(error: DynamoError) -> pb.RegionAnswer:
     )
 
 
-def _body_of(answer: pb.RegionAnswer) -> bytes:
-    match answer.WhichOneof("outcome"):
+def _body_of(response: pb.RegionAnswer) -> bytes:
+    match response.WhichOneof("outcome"):
         case "body":
-            return answer.body
+            return response.body
         case "error":
-            error = answer.error
+            error = response.error
             raise DynamoError(error.code, error.message, status=error.status, members=dict(error.members))
         case "refused":
-            raise RegionUnreachable(answer.refused)
+            raise RegionUnreachable(response.refused)
         case _:
-            raise RegionUnreachable(answer.lost, may_have_happened=True)
+            raise RegionUnreachable(response.lost, may_have_happened=True)

@@ -37,18 +37,18 @@ class PipeTransport:
         self._hello = hello
         self._tasks = tasks
         # Addresses come from the settings only.
-        self._lines: dict[str, _Line] = {}
+        self._connections: dict[str, _Connection] = {}
 
     async def __call__(self, address: str, request: pb.RegionRequest, /) -> pb.RegionAnswer:
         """Ask the router at `address`; sets the request's id."""
-        line = self._lines.get(address)
-        if line is None:
-            line = self._lines[address] = _Line(address, self._hello, self._certificates)
-            self._tasks.start(f"region:{address}", line.run())
-        return await line.ask(request)
+        connection = self._connections.get(address)
+        if connection is None:
+            connection = self._connections[address] = _Connection(address, self._hello, self._certificates)
+            self._tasks.start(f"region:{address}", connection.run())
+        return await connection.call(request)
 
 
-class _Line:
+class _Connection:
     """The calls to one router."""
 
     def __init__(self, address: str, hello: pb.RegionHello, certificates: Certificates | None) -> None:
@@ -62,7 +62,7 @@ class _Line:
         # Why the router is away; empty: it is connected, or dialled for the first time.
         self._problem = ""
 
-    async def ask(self, request: pb.RegionRequest) -> pb.RegionAnswer:
+    async def call(self, request: pb.RegionRequest) -> pb.RegionAnswer:
         if self._problem:
             raise RegionUnreachable(self._problem)
         number = request.id = next(self._ids)
@@ -78,10 +78,10 @@ class _Line:
     async def run(self) -> None:
         while True:
             async with PipeChannel(self._address, certificates=self._certificates, server_role=ROUTER) as channel:
-                self._lose(await self._converse(services.region_pipe(channel)))
+                self._fail_calls(await self._run_stream(services.region_pipe(channel)))
             await asyncio.sleep(REDIAL_PAUSE_S)
 
-    async def _converse(self, pipe: PipeCall) -> str:
+    async def _run_stream(self, pipe: PipeCall) -> str:
         """Use one stream; why it ended. The connection's keep-alive ends that of a router that hangs."""
         try:
             async with asyncio.timeout(HELLO_S_MAX):
@@ -104,10 +104,10 @@ class _Line:
     async def _exchange(self, pipe: PipeCall) -> None:
         writer = asyncio.create_task(self._write(pipe), name=f"requests:{self._address}")
         try:
-            while (answer := await pipe.read()) is not grpc.aio.EOF:
-                awaited = self._awaited.get(answer.id)
+            while (response := await pipe.read()) is not grpc.aio.EOF:
+                awaited = self._awaited.get(response.id)
                 if awaited is not None and not awaited.done():
-                    awaited.set_result(answer)
+                    awaited.set_result(response)
         finally:
             writer.cancel()
             # It fails only for what has ended the reading too.
@@ -120,7 +120,7 @@ class _Line:
             while self._unsent:
                 await pipe.write(self._unsent.pop(next(iter(self._unsent))))
 
-    def _lose(self, problem: str) -> None:
+    def _fail_calls(self, problem: str) -> None:
         if problem != self._problem:
             log.warning("region_router_away", address=self._address, reason=problem)
         self._problem = problem

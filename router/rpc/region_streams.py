@@ -53,7 +53,7 @@ class RegionStreams:
 
     def add_to(self, server: PipeServer) -> None:
         """Be served there, whatever the limit of clients' requests is."""
-        handler: Any = self._take
+        handler: Any = self._serve_stream
         server.add_generic_rpc_handlers((stream_handler(REGION_PIPE, pb.RegionRequest.FromString, handler),))
         server.limit_messages(REGION_PIPE, MESSAGE_BYTES_MAX)
 
@@ -63,7 +63,7 @@ class RegionStreams:
         for stream in self._streams:
             stream.leave()
 
-    async def _take(self, requests: AsyncIterator[pb.RegionRequest], context: PipeContext) -> None:
+    async def _serve_stream(self, requests: AsyncIterator[pb.RegionRequest], context: PipeContext) -> None:
         """Serve one stream until it ends."""
         if self._is_leaving or len(self._streams) >= STREAMS_MAX:
             raise CallAborted(grpc.StatusCode.UNAVAILABLE, "the router is not accepting more connections")
@@ -85,10 +85,10 @@ class _Stream:
 
     def __init__(self, serve: Serve) -> None:
         self._serve = serve
-        self._room = asyncio.Semaphore(CALLS_MAX)
+        self._call_slots = asyncio.Semaphore(CALLS_MAX)
         self._unanswered = 0
-        self._answers: deque[tuple[pb.RegionAnswer, int]] = deque()
-        self._answer_bytes = 0
+        self._responses: deque[tuple[pb.RegionAnswer, int]] = deque()
+        self._response_bytes = 0
         self._has_changed = asyncio.Event()
         self._is_leaving = False
 
@@ -108,29 +108,29 @@ class _Stream:
 
     async def _read(self, requests: AsyncIterator[pb.RegionRequest], tasks: asyncio.TaskGroup) -> None:
         async for request in requests:
-            await self._room.acquire()
+            await self._call_slots.acquire()
             self._unanswered += 1
-            tasks.create_task(self._answer(request))
+            tasks.create_task(self._respond(request))
         self.leave()
 
-    async def _answer(self, request: pb.RegionRequest) -> None:
-        answer = pb.RegionAnswer(passed="the router is stopping") if self._is_leaving else await self._serve(request)
-        size_bytes = answer.ByteSize()
-        if size_bytes > min(MESSAGE_BYTES_MAX, BYTES_MAX - self._answer_bytes):
-            answer, size_bytes = pb.RegionAnswer(lost="the router has no buffer space for the response"), 0
-        answer.id = request.id
-        self._answers.append((answer, size_bytes))
-        self._answer_bytes += size_bytes
+    async def _respond(self, request: pb.RegionRequest) -> None:
+        response = pb.RegionAnswer(passed="the router is stopping") if self._is_leaving else await self._serve(request)
+        size_bytes = response.ByteSize()
+        if size_bytes > min(MESSAGE_BYTES_MAX, BYTES_MAX - self._response_bytes):
+            response, size_bytes = pb.RegionAnswer(lost="the router has no buffer space for the response"), 0
+        response.id = request.id
+        self._responses.append((response, size_bytes))
+        self._response_bytes += size_bytes
         self._has_changed.set()
 
     async def _write(self, context: PipeContext) -> None:
         while self._unanswered or not self._is_leaving:
             await self._has_changed.wait()
             self._has_changed.clear()
-            while self._answers:
-                answer, size_bytes = self._answers.popleft()
+            while self._responses:
+                response, size_bytes = self._responses.popleft()
                 async with asyncio.timeout(limits.WRITE_STALL_MS_MAX / 1000):
-                    await context.write(answer)
-                self._answer_bytes -= size_bytes
+                    await context.write(response)
+                self._response_bytes -= size_bytes
                 self._unanswered -= 1
-                self._room.release()
+                self._call_slots.release()

@@ -137,7 +137,7 @@ class RpcServer:
             with suppress(CallAborted):
                 await _first_frame(frames)
             raise
-        self._require_room(self._opening)
+        self._require_capacity(self._opening)
         self._opening += 1
         try:
             first = await _first_frame(frames)
@@ -149,10 +149,10 @@ class RpcServer:
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, f"{SYSTEM_REGION} is not a region")
         if signed_region and signed_region != (first.hello.region or DEFAULT_REGION):
             raise self._refusal(wrong_region())
-        self._require_room(len(self._sessions))
+        self._require_capacity(len(self._sessions))
         await self._serve_session(first, frames, context, identify)
 
-    def _require_room(self, count: int) -> None:
+    def _require_capacity(self, count: int) -> None:
         if self._is_leaving or count >= self._sessions_max:
             self._counts.connections_refused += 1
             raise CallAborted(grpc.StatusCode.UNAVAILABLE, "this router is not accepting more sessions")
@@ -225,12 +225,12 @@ class RpcServer:
         identify: Callable[[], Caller],
     ) -> None:
         _update_caller(session, identify)
-        session.take(first)
+        session.handle_frame(first)
         async for frame in frames:
             _update_caller(session, identify)
-            session.take(frame)
+            session.handle_frame(frame)
             # Back-pressure: gRPC's window fills, and the client has to wait.
-            await session.has_room.wait()
+            await session.has_capacity.wait()
 
     async def _write(self, session: Session, context: PipeContext) -> None:
         frame = api_pb2.AnswerFrame(greeting=self._greeting)
@@ -241,7 +241,7 @@ class RpcServer:
                     await context.write(frame)
             if session.is_over:
                 return
-            await session.has_answers.wait()
+            await session.has_responses.wait()
             frame = session.next_frame()
 
 

@@ -28,7 +28,7 @@ REQUEST_ID_BYTES = 16
 # Nodes set their hybrid clocks by what writes are dated: no router ever told a client a time that is a day ahead.
 ISSUED_AHEAD_MAX = (24 * 3600 * 1000) << 16
 # Of an encoded answer beyond its body.
-_ANSWER_OVERHEAD_BYTES = 16
+_RESPONSE_OVERHEAD_BYTES = 16
 
 _TARGETS = {name: target_of(name) for name in NAMED_WRITES | {"GetItem", "Query", "Scan"}}
 
@@ -90,7 +90,7 @@ class RpcCall:
         """Answer an error."""
         if not self.is_answered:
             self.is_answered = True
-            self.session.refuse(self, error)
+            self.session.add_error(self, error)
 
 
 class Session:
@@ -115,9 +115,9 @@ class Session:
         self.in_flight = 0
         self.is_leaving = False
         # Set while there is something to write, and while there is room for more calls.
-        self.has_answers = asyncio.Event()
-        self.has_room = asyncio.Event()
-        self.has_room.set()
+        self.has_responses = asyncio.Event()
+        self.has_capacity = asyncio.Event()
+        self.has_capacity.set()
         self._operations = operations
         self._counts = counts
         self._now_s = now_s
@@ -182,7 +182,7 @@ class Session:
 
         Never called by an answer, which may come while an operation begins: the writer calls it after each frame.
         """
-        while self._held and self._large_reads < limits.SESSION_LARGE_READS_MAX and self.has_room.is_set():
+        while self._held and self._large_reads < limits.SESSION_LARGE_READS_MAX and self.has_capacity.is_set():
             call = self._held.popleft()
             # A client that reads slowly can make a call wait for hours.
             call.caller = self.caller
@@ -200,12 +200,12 @@ class Session:
     def finish(self) -> None:
         """No more calls come: the session is over when those that it has taken are answered."""
         self._is_finishing = True
-        self.has_answers.set()
+        self.has_responses.set()
 
     def end(self) -> None:
         """Nothing more is read: what has not begun never will, and the writer ends."""
         self._is_ended = True
-        self.has_answers.set()
+        self.has_responses.set()
         self.in_flight -= len(self._held)
         self._counts.in_flight -= len(self._held)
         self._held.clear()
@@ -215,64 +215,64 @@ class Session:
     def answer(self, call: RpcCall, body: bytes) -> None:
         """Put a success into the next frame. Hot path."""
         if len(body) > limits.SDK_RESPONSE_BYTES_MAX:
-            self.refuse(call, _answer_too_large(len(body)))
+            self.add_error(call, _response_too_large(len(body)))
             return
         self._frame.answers.add(id=call.id, body=body)
-        self._answered(call, "", len(body))
+        self._record_response(call, "", len(body))
 
-    def refuse(self, call: RpcCall, error: DynamoError) -> None:
+    def add_error(self, call: RpcCall, error: DynamoError) -> None:
         """Put an error into the next frame."""
         # A message may quote what the client sent, with what is no text.
         message = error.message.encode("utf-8", "replace").decode()
         failure = api_pb2.Failure(code=error.code, message=message, members=error.members, status=error.status)
         self._frame.answers.add(id=call.id, failure=failure)
         call.subject.region = self.region
-        self._answered(call, error.code, failure.ByteSize())
+        self._record_response(call, error.code, failure.ByteSize())
 
-    def _answered(self, call: RpcCall, error_code: str, size: int) -> None:
+    def _record_response(self, call: RpcCall, error_code: str, size: int) -> None:
         self.in_flight -= 1
         self._counts.in_flight -= 1
         self._large_reads -= call.is_large
         self._counts.observe(call.metric, error_code, self._now_s() - call.received_at, call.subject)
-        size += _ANSWER_OVERHEAD_BYTES
+        size += _RESPONSE_OVERHEAD_BYTES
         self._frame_bytes += size
         self._waiting_bytes += size
         if self._frame_bytes >= limits.ANSWER_FRAME_BYTES_MAX:
             self._full_frames.append((self._frame, self._frame_bytes))
             self._frame, self._frame_bytes = api_pb2.AnswerFrame(), 0
         if self._waiting_bytes >= limits.SESSION_RESPONSE_BYTES_MAX:
-            self.has_room.clear()
-        self.has_answers.set()
+            self.has_capacity.clear()
+        self.has_responses.set()
 
     def leave(self) -> None:
         """Tell the client that this router is about to stop."""
         self.is_leaving = True
-        self.has_answers.set()
+        self.has_responses.set()
 
     @property
     def is_over(self) -> bool:
         """Whether it has ended, or is to end and every answer has left."""
         is_closing = self.is_leaving or self._is_finishing
-        return self._is_ended or (is_closing and not self.in_flight and not self.has_answers.is_set())
+        return self._is_ended or (is_closing and not self.in_flight and not self.has_responses.is_set())
 
     def next_frame(self) -> api_pb2.AnswerFrame:
-        """The oldest answers; `has_answers` stays set while there are more."""
+        """The oldest answers; `has_responses` stays set while there are more."""
         if self._full_frames:
             frame, size = self._full_frames.popleft()
         else:
             frame, size = self._frame, self._frame_bytes
             self._frame, self._frame_bytes = api_pb2.AnswerFrame(), 0
-            self.has_answers.clear()
+            self.has_responses.clear()
         self._waiting_bytes -= size
         if self._waiting_bytes < limits.SESSION_RESPONSE_BYTES_MAX:
-            self.has_room.set()
+            self.has_capacity.set()
         self._run_held()
         if self.is_leaving:
             frame.is_leaving = True
         return frame
 
 
-def _answer_too_large(size: int) -> DynamoError:
+def _response_too_large(size: int) -> DynamoError:
     message = (
         f"The response is {size} bytes, over the SDK limit of {limits.SDK_RESPONSE_BYTES_MAX}; request fewer items"
     )

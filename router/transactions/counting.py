@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import count
 
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
-Ended = Callable[[Outcome], None]
+Ended = Callable[[TransactionOutcome], None]
 
 
 class TransactionCounts:
@@ -33,7 +33,7 @@ class TransactionCounts:
         number = next(self._numbers)
         self._began_s[number] = self._now_s()
 
-        def note_end(outcome: Outcome) -> None:
+        def note_end(outcome: TransactionOutcome) -> None:
             del self._began_s[number]
             if outcome.ending is Ending.COMMITTED:
                 self.endings["committed"] += 1

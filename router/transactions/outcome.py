@@ -20,7 +20,7 @@ class Ending(Enum):
     FAILED = auto()  # see `failure`
 
 
-class Outcome:
+class TransactionOutcome:
     """The end of one transaction."""
 
     __slots__ = ("ending", "failure", "results", "units")

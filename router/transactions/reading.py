@@ -11,39 +11,39 @@ from collections.abc import Callable, Sequence
 
 from router import limits
 from router.routing.pending import Failure, Pending
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import Locate, partitions_of, parts_of, regroup, serialized
 from router.transactions.writing import Ended, TransactionPort
 from topology.transactions import new_id
 from wire import data_pb2
 
 
-class _Look(Pending):
+class _Read(Pending):
     """Reads and watches the items of one partition."""
 
-    __slots__ = ("reading",)
+    __slots__ = ("transaction",)
 
-    reading: _Reading
+    transaction: _ReadTransaction
 
     def complete(self, result: data_pb2.Result) -> None:
-        self.reading.seen(self.key, self.partition, data_pb2.TransactionAnswer.FromString(result.item))
+        self.transaction.handle_read(self.key, self.partition, data_pb2.TransactionAnswer.FromString(result.item))
 
     def give_up(self, failure: Failure) -> None:
-        self.reading.failed(self.key, failure)
+        self.transaction.failed(self.key, failure)
 
 
-class _LookAgain(Pending):
+class _Validate(Pending):
     """Asks one partition whether they are unchanged."""
 
-    __slots__ = ("reading",)
+    __slots__ = ("transaction",)
 
-    reading: _Reading
+    transaction: _ReadTransaction
 
     def complete(self, result: data_pb2.Result) -> None:
-        self.reading.confirmed(self.key, self.partition, is_unchanged=result.status == data_pb2.OK)
+        self.transaction.handle_validation(self.key, self.partition, is_unchanged=result.status == data_pb2.OK)
 
     def give_up(self, failure: Failure) -> None:
-        self.reading.failed(self.key, failure)
+        self.transaction.failed(self.key, failure)
 
 
 class _Colocated(Pending):
@@ -58,12 +58,12 @@ class _Colocated(Pending):
     def complete(self, result: data_pb2.Result) -> None:
         if result.status == data_pb2.OK:
             found = data_pb2.TransactionAnswer.FromString(result.item).actions[:]
-            self.ended(Outcome(Ending.COMMITTED, dict(enumerate(found))))
+            self.ended(TransactionOutcome(Ending.COMMITTED, dict(enumerate(found))))
         else:
-            _Reading(self.reader, self.actions, self.ended, self.deadline_s).begin()
+            _ReadTransaction(self.reader, self.actions, self.ended, self.deadline_s).begin()
 
     def give_up(self, failure: Failure) -> None:
-        self.ended(Outcome(Ending.FAILED, {}, failure))
+        self.ended(TransactionOutcome(Ending.FAILED, {}, failure))
 
 
 class TransactionReader:
@@ -88,7 +88,7 @@ class TransactionReader:
         """
         partitions = [action.partition for action in actions]
         if not self._have_one_leader(partitions):
-            _Reading(self, actions, ended, self.port.new_deadline_s()).begin()
+            _ReadTransaction(self, actions, ended, self.port.new_deadline_s()).begin()
             return
         pending = _Colocated(data_pb2.READ_COLOCATED, partitions[0])
         pending.item = serialized(actions)
@@ -100,7 +100,7 @@ class TransactionReader:
         return new_id(self.port.cluster_time, self._random_bytes(8))
 
 
-class _Reading:
+class _ReadTransaction:
     """One of them, until its client is answered."""
 
     __slots__ = (
@@ -113,8 +113,8 @@ class _Reading:
         "_partitions",
         "_reader",
         "_results",
-        "_times",
         "_waiting",
+        "_watch_times",
     )
 
     def __init__(
@@ -128,7 +128,7 @@ class _Reading:
         self._id = b""
         self._results: dict[int, data_pb2.Result] = {}
         # By partition since when it watches what was read there.
-        self._times: dict[int, int] = {}
+        self._watch_times: dict[int, int] = {}
         self._waiting: set[int] = set()
         self._conflicts = 0
         self._is_over = False
@@ -139,36 +139,36 @@ class _Reading:
         self._results = {}
         self._waiting = set(self._partitions)
         for partition, item in parts_of(self._id, self._partitions, self._actions).items():
-            look = _Look(data_pb2.READ_TOGETHER, partition, 0, self._id)
-            look.item = item
-            self._submit(look)
+            read = _Read(data_pb2.READ_TOGETHER, partition, 0, self._id)
+            read.item = item
+            self._submit(read)
 
-    def _submit(self, pending: _Look | _LookAgain) -> None:
+    def _submit(self, pending: _Read | _Validate) -> None:
         pending.deadline_s = self._deadline_s
-        pending.reading = self
+        pending.transaction = self
         self._reader.port.submit(pending)
 
-    def seen(self, read_id: bytes, partition: int, answer: data_pb2.TransactionAnswer) -> None:
+    def handle_read(self, read_id: bytes, partition: int, response: data_pb2.TransactionAnswer) -> None:
         """What one partition has."""
         if self._is_over or read_id != self._id:
             return
-        self._results.update({result.id: result for result in answer.actions[:]})
-        self._times[partition] = answer.time
+        self._results.update({result.id: result for result in response.actions[:]})
+        self._watch_times[partition] = response.time
         self._waiting.discard(partition)
         if self._waiting:
             return
         if any(result.status != data_pb2.OK for result in self._results.values()):
             self._try_again()
         elif len(self._partitions) == 1:
-            self._finish(Outcome(Ending.COMMITTED, self._results))
+            self._finish(TransactionOutcome(Ending.COMMITTED, self._results))
         else:
             self._waiting = set(self._partitions)
             for other in self._partitions:
-                again = _LookAgain(data_pb2.READ_UNCHANGED, other, 0, self._id)
-                again.issued_at = self._times[other]
+                again = _Validate(data_pb2.READ_UNCHANGED, other, 0, self._id)
+                again.issued_at = self._watch_times[other]
                 self._submit(again)
 
-    def confirmed(self, read_id: bytes, partition: int, *, is_unchanged: bool) -> None:
+    def handle_validation(self, read_id: bytes, partition: int, *, is_unchanged: bool) -> None:
         """Whether one partition still has what was read."""
         if self._is_over or read_id != self._id:
             return
@@ -180,7 +180,7 @@ class _Reading:
         if self._waiting:
             return
         if all(result.status == data_pb2.OK for result in self._results.values()):
-            self._finish(Outcome(Ending.COMMITTED, self._results))
+            self._finish(TransactionOutcome(Ending.COMMITTED, self._results))
         else:
             self._try_again()
 
@@ -196,7 +196,7 @@ class _Reading:
         if is_conflict and self._conflicts < limits.TRANSACTION_READS_MAX:
             self._reader.port.call_later(limits.TRANSACTION_READ_WAIT_MS << (self._conflicts - 1), self.begin)
         else:
-            self._finish(Outcome(Ending.CANCELLED, self._results))
+            self._finish(TransactionOutcome(Ending.CANCELLED, self._results))
 
     def failed(self, read_id: bytes, failure: Failure) -> None:
         """A partition has split, or gave no answer until the deadline."""
@@ -208,8 +208,8 @@ class _Reading:
             self._conflicts = 0
             self.begin()
         else:
-            self._finish(Outcome(Ending.FAILED, {}, failure))
+            self._finish(TransactionOutcome(Ending.FAILED, {}, failure))
 
-    def _finish(self, outcome: Outcome) -> None:
+    def _finish(self, outcome: TransactionOutcome) -> None:
         self._is_over = True
         self._ended(outcome)

@@ -16,12 +16,12 @@ from typing import Protocol
 from router import limits
 from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import Locate, partitions_of, parts_of, regroup
 from topology.transactions import TOKEN_MS, begun_of, commit_time, new_id
 from wire import data_pb2
 
-Ended = Callable[[Outcome], None]
+Ended = Callable[[TransactionOutcome], None]
 _NO_RESULTS: dict[int, data_pb2.Result] = {}
 
 
@@ -42,15 +42,15 @@ class _Vote(Pending):
     transaction: _WriteTransaction
 
     def complete(self, result: data_pb2.Result) -> None:
-        answer = data_pb2.TransactionAnswer.FromString(result.item)
-        if answer.vote == data_pb2.VOTE_FORGOTTEN:
+        response = data_pb2.TransactionAnswer.FromString(result.item)
+        if response.vote == data_pb2.VOTE_FORGOTTEN:
             if self.in_doubt:
                 # An earlier sending may have been voted on, and more.
                 self.transaction.vote_failed(self.key, Failure.UNKNOWN)
                 return
             # This router had heard nothing for so long that its id was too old: there will never be a yes to it.
-            answer.vote = data_pb2.VOTE_NO
-        self.transaction.voted(self.key, self.partition, answer)
+            response.vote = data_pb2.VOTE_NO
+        self.transaction.voted(self.key, self.partition, response)
 
     def give_up(self, failure: Failure) -> None:
         if failure is Failure.MOVED:
@@ -95,7 +95,7 @@ class TransactionWriter:
         # Partition -> ids of transactions that all have applied, as far as it was not told.
         self._applied: dict[int, list[bytes]] = {}
         # By token the digests of what was asked for under it: while it is under way, and lately, with the hybrid time.
-        self._under_way: dict[bytes, bytes] = {}
+        self._in_flight: dict[bytes, bytes] = {}
         self._done: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
 
     def write(self, actions: Sequence[data_pb2.Operation], token: data_pb2.TokenClaim | None, ended: Ended) -> None:
@@ -110,12 +110,12 @@ class TransactionWriter:
             return
         refusal = self._refusal(token)
         if refusal is not None:
-            ended(Outcome(refusal, _NO_RESULTS))
+            ended(TransactionOutcome(refusal, _NO_RESULTS))
             return
-        self._under_way[token.key] = token.digest
+        self._in_flight[token.key] = token.digest
 
-        def note_end(outcome: Outcome) -> None:
-            del self._under_way[token.key]
+        def note_end(outcome: TransactionOutcome) -> None:
+            del self._in_flight[token.key]
             if outcome.ending in (Ending.COMMITTED, Ending.REPEATED):
                 self._done[token.key] = token.digest, self._port.cluster_time
                 if len(self._done) > limits.TOKENS_MAX:
@@ -126,12 +126,12 @@ class TransactionWriter:
 
     def _refusal(self, token: data_pb2.TokenClaim) -> Ending | None:
         """What this router knows against a token; the first partition knows the rest."""
-        digest = self._under_way.get(token.key)
+        digest = self._in_flight.get(token.key)
         if digest is not None:
             return Ending.IN_PROGRESS if digest == token.digest else Ending.MISMATCH
         digest, time = self._done.get(token.key, (token.digest, 0))
-        is_good = (self._port.cluster_time - time) >> 16 <= TOKEN_MS
-        return Ending.MISMATCH if digest != token.digest and is_good else None
+        is_unexpired = (self._port.cluster_time - time) >> 16 <= TOKEN_MS
+        return Ending.MISMATCH if digest != token.digest and is_unexpired else None
 
     # ------------------------------------------------------------------ for its transactions
     def new_id(self) -> bytes:
@@ -173,16 +173,16 @@ class TransactionWriter:
 
     def _note_applied(self, transaction_id: bytes, partitions: Sequence[int]) -> None:
         if not self._applied:
-            self._port.call_later(limits.TRANSACTIONS_APPLIED_MS, self._tell_applied)
+            self._port.call_later(limits.TRANSACTIONS_APPLIED_MS, self._send_applied)
         for partition in partitions:
             self._applied.setdefault(partition, []).append(transaction_id)
 
-    def _tell_applied(self) -> None:
+    def _send_applied(self) -> None:
         applied, self._applied = self._applied, {}
         for partition, ids in applied.items():
-            told = _Applied(data_pb2.TRANSACTIONS_APPLIED, partition)
-            told.item = b"".join(ids)
-            self._port.submit(told)
+            notice = _Applied(data_pb2.TRANSACTIONS_APPLIED, partition)
+            notice.item = b"".join(ids)
+            self._port.submit(notice)
 
 
 class _WriteTransaction:
@@ -192,7 +192,7 @@ class _WriteTransaction:
         "_actions",
         "_deadline_s",
         "_ended",
-        "_has_no",
+        "_has_no_vote",
         "_has_waited",
         "_id",
         "_is_over",
@@ -218,7 +218,7 @@ class _WriteTransaction:
         self._deadline_s = writer.port.new_deadline_s()
         self._id = b""
         self._votes: dict[int, data_pb2.TransactionAnswer] = {}
-        self._has_no = False
+        self._has_no_vote = False
         # Behind a no the other reasons were waited for.
         self._has_waited = False
         # Votes are not waited for any more.
@@ -228,7 +228,7 @@ class _WriteTransaction:
         """Ask for all votes."""
         self._id = self._writer.new_id()
         self._votes = {}
-        self._has_no = self._has_waited = False
+        self._has_no_vote = self._has_waited = False
         claim = None
         if self._token is not None:
             first_hash = min(action.key for action in self._actions)[:16]
@@ -244,17 +244,17 @@ class _WriteTransaction:
             vote.transaction = self
             self._writer.port.submit(vote)
 
-    def _finish(self, outcome: Outcome) -> None:
+    def _finish(self, outcome: TransactionOutcome) -> None:
         self._is_over = True
         self._ended(outcome)
 
-    def voted(self, transaction_id: bytes, partition: int, answer: data_pb2.TransactionAnswer) -> None:
+    def voted(self, transaction_id: bytes, partition: int, response: data_pb2.TransactionAnswer) -> None:
         """A partition's answer."""
         if self._is_over or transaction_id != self._id:
             return
-        had_no = self._has_no
-        self._votes[partition] = answer
-        self._has_no = had_no or answer.vote == data_pb2.VOTE_NO
+        had_no_vote = self._has_no_vote
+        self._votes[partition] = response
+        self._has_no_vote = had_no_vote or response.vote == data_pb2.VOTE_NO
         if len(self._votes) == len(self._partitions):
             # Also when a leader has brought it to its end: each answer has a share of what the client is told.
             time = commit_time(self._votes, self._partitions)
@@ -264,7 +264,7 @@ class _WriteTransaction:
                 self._cancel()
         elif self._has_waited:
             self._cancel_if_known()
-        elif self._has_no and not had_no:
+        elif self._has_no_vote and not had_no_vote:
             # The client is told all reasons, if they are known soon.
             self._writer.port.call_later(limits.OTHER_VOTES_MS_MAX, partial(self._waited, transaction_id))
 
@@ -291,7 +291,7 @@ class _WriteTransaction:
             self._partitions = regroup(self._actions, self._writer.locate)
             self.begin()
         else:
-            self._finish(Outcome(Ending.FAILED, _NO_RESULTS, Failure.NOT_DONE))
+            self._finish(TransactionOutcome(Ending.FAILED, _NO_RESULTS, Failure.NOT_DONE))
 
     def _waited(self, transaction_id: bytes) -> None:
         if not self._is_over and transaction_id == self._id:
@@ -310,29 +310,29 @@ class _WriteTransaction:
         """A partition has not voted until the deadline. A leader will find out what becomes of the others' votes."""
         if self._is_over or transaction_id != self._id:
             return
-        if self._has_no and (self._token is None or self._partitions[0] in self._votes):
+        if self._has_no_vote and (self._token is None or self._partitions[0] in self._votes):
             self._cancel()
             return
-        if self._has_no:
-            self._free()
-        self._finish(Outcome(Ending.FAILED, _NO_RESULTS, failure))
+        if self._has_no_vote:
+            self._release_locks()
+        self._finish(TransactionOutcome(Ending.FAILED, _NO_RESULTS, failure))
 
     def _commit(self, time: int) -> None:
         self._is_over = True
-        results = {result.id: result for answer in self._votes.values() for result in answer.actions[:]}
+        results = {result.id: result for response in self._votes.values() for result in response.actions[:]}
 
         def applied(failure: Failure | None) -> None:
             if failure is None:
-                self._ended(Outcome(Ending.COMMITTED, results))
+                self._ended(TransactionOutcome(Ending.COMMITTED, results))
             else:
-                self._ended(Outcome(Ending.FAILED, _NO_RESULTS, Failure.UNKNOWN))
+                self._ended(TransactionOutcome(Ending.FAILED, _NO_RESULTS, Failure.UNKNOWN))
 
         if len(self._partitions) == 1:
             applied(None)
         else:
             self._writer.end(self._id, self._partitions, time, applied)
 
-    def _free(self) -> None:
+    def _release_locks(self) -> None:
         """One has said no: free the items of the others."""
         if others := self._may_hold_locks:
             self._writer.end(self._id, others, 0, lambda _failure: None)
@@ -340,23 +340,23 @@ class _WriteTransaction:
     def _cancel(self) -> None:
         """One has said no: tell the client why."""
         votes = self._votes
-        results = {result.id: result for answer in votes.values() for result in answer.actions}
-        is_token_free = all(answer.token == data_pb2.TOKEN_FREE for answer in votes.values())
+        results = {result.id: result for response in votes.values() for result in response.actions}
+        is_token_free = all(response.token == data_pb2.TOKEN_FREE for response in votes.values())
         if is_token_free and all(result.status == data_pb2.OK for result in results.values()):
             # No reason but that a leader thought this router dead.
             self._retry()
             return
-        self._free()
-        for answer in votes.values():
-            if answer.token == data_pb2.TOKEN_DONE:
+        self._release_locks()
+        for response in votes.values():
+            if response.token == data_pb2.TOKEN_DONE:
                 self._is_over = True
-                self._see_done(answer)
+                self._finish_earlier(response)
                 return
-            if answer.token != data_pb2.TOKEN_FREE:
-                is_mismatch = answer.token == data_pb2.TOKEN_MISMATCH
-                self._finish(Outcome(Ending.MISMATCH if is_mismatch else Ending.IN_PROGRESS, _NO_RESULTS))
+            if response.token != data_pb2.TOKEN_FREE:
+                is_mismatch = response.token == data_pb2.TOKEN_MISMATCH
+                self._finish(TransactionOutcome(Ending.MISMATCH if is_mismatch else Ending.IN_PROGRESS, _NO_RESULTS))
                 return
-        self._finish(Outcome(Ending.CANCELLED, results))
+        self._finish(TransactionOutcome(Ending.CANCELLED, results))
 
     @property
     def _may_hold_locks(self) -> list[int]:
@@ -364,14 +364,14 @@ class _WriteTransaction:
         votes = self._votes
         return [one for one in self._partitions if one not in votes or votes[one].vote != data_pb2.VOTE_NO]
 
-    def _see_done(self, answer: data_pb2.TransactionAnswer) -> None:
+    def _finish_earlier(self, response: data_pb2.TransactionAnswer) -> None:
         """Call the earlier transaction a success only when all of it can be seen."""
 
         def applied(failure: Failure | None) -> None:
             if failure is None:
-                self._ended(Outcome(Ending.REPEATED, _NO_RESULTS))
+                self._ended(TransactionOutcome(Ending.REPEATED, _NO_RESULTS))
             else:
                 # Whatever kept it from being seen: that nothing has happened would not be true.
-                self._ended(Outcome(Ending.FAILED, _NO_RESULTS, Failure.UNKNOWN))
+                self._ended(TransactionOutcome(Ending.FAILED, _NO_RESULTS, Failure.UNKNOWN))
 
-        self._writer.end(answer.done_id, answer.done_partitions, answer.done_time, applied)
+        self._writer.end(response.done_id, response.done_partitions, response.done_time, applied)

@@ -25,7 +25,7 @@ from router.access.resources import resource_policy_warnings
 from router.capacity.metrics import CapacityCollector
 from router.http.authorization import DEFAULT_REGION, scope_of
 from router.http.server import HttpServer
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from runtime.clock import Clock, SystemClock
 from runtime.listening import bind_each
 from runtime.logs import get_logger
@@ -124,7 +124,7 @@ class RouterConsole:
         self.rights = Rights(core.authorizer.require, lambda: core.copy.tables, self.own_region)
         self._transactions = TransactionReports(identity.cluster_id, self._clock.monotonic, self.certificates)
         wait_s = settings.timeouts.operation_ms / 1000 + settings.timeouts.table_activation_ms / 1000 + CALL_MARGIN_S
-        operations = for_clients(core.operations, settings.regions)
+        operations = reject_remote_regions(core.operations, settings.regions)
         self._calls = LoopCalls(operations, asyncio.get_running_loop(), answering, wait_s)
         mappings = Mappings(core.cluster, Names(settings, identity.folder))
         self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)

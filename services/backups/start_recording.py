@@ -10,7 +10,7 @@ from typing import Final
 
 from dynamo.errors import DynamoError, limit_exceeded
 from router import limits
-from router.operations.change_table import Plan
+from router.operations.change_table import ChangePlanner
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from topology.job_kinds import RECOVERY
@@ -51,7 +51,7 @@ def is_opening(cluster: Cluster, job: Job) -> bool:
     return stream is not None and stream.state == catalog_pb2.STREAM_ENABLING
 
 
-async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: Plan) -> None:
+async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: ChangePlanner) -> None:
     """Carry out a plan that may add the recording of `job`; returns when all partitions record."""
     await cluster.jobs.create()
     await cluster.change_table(table, plan)

@@ -13,7 +13,7 @@ from dynamo.requests import throughput
 from router.operations.replicas.descriptions import member_status
 from router.operations.replicas.rules import quoted
 from router.operations.replicas.shared_settings import Key, settings_for, share
-from router.operations.replicas.table_settings import following
+from router.operations.replicas.table_settings import with_shared_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, billing_mode, describe
 from router.operations.throughput_changes import SCALING
 from services.global_tables.membership import group_of
@@ -157,7 +157,7 @@ def _replica(group: pb.GlobalTable, member: pb.Member, statuses: dict[str, str])
     shared = settings_for(group, member.id)
 
     def capacity(index_name: str) -> Json:
-        units = following({}, shared, index_name).get("ProvisionedThroughput", {})
+        units = with_shared_settings({}, shared, index_name).get("ProvisionedThroughput", {})
         shown: Json = {}
         for way, name in SCALING.items():
             scaling = shared[index_name].get(name, {"AutoScalingDisabled": True, "ScalingPolicies": []})

@@ -17,7 +17,7 @@ from dynamo.errors import DynamoError, invalid_parameter
 from dynamo.requests.encryption import AWS_MANAGED_ALIAS, specification_of
 from dynamo.requests.replica_updates import ReplicaUpdates
 from router.operations.change_table import TableChange
-from router.operations.replicas.encryption import IS_ENCRYPTED, KEY_ARN, is_encrypted, key_to_adopt, news_of
+from router.operations.replicas.encryption import IS_ENCRYPTED, KEY_ARN, is_encrypted, key_to_adopt, unshared_values
 from router.operations.replicas.shared_settings import Key, share
 from router.operations.tables import check_key
 from runtime.logs import get_logger
@@ -163,7 +163,7 @@ async def _follow_once(cluster: Cluster, table: TableInfo) -> None:
         return
     arn = key_to_adopt(table)
     must_encrypt = is_encrypted(table.global_table) and table.encryption == pb.NOT_ENCRYPTED
-    if arn is None and not must_encrypt and not news_of(table, table.global_table):
+    if arn is None and not must_encrypt and not unshared_values(table, table.global_table):
         return
     key = None
     if must_encrypt:
@@ -175,7 +175,7 @@ async def _follow_once(cluster: Cluster, table: TableInfo) -> None:
         if now.global_table is None or key_to_adopt(now) != arn:
             return None
         group = group_of(now)
-        share(group, news_of(now, group), cluster.clock.wall_ms())
+        share(group, unshared_values(now, group), cluster.clock.wall_ms())
         return TableChange(global_table=group, key=key, is_encrypted=must_encrypt)
 
     await change_same_table(cluster, table, plan)

@@ -10,7 +10,12 @@ from dynamo.indexes import IndexState
 from router.operations.change_table import TableChange
 from router.operations.index_messages import index_messages, key_message
 from router.operations.replicas.shared_settings import DEFINITION, settings_for
-from router.operations.replicas.table_settings import following, index_definition, index_request, shared_index
+from router.operations.replicas.table_settings import (
+    index_definition,
+    index_request,
+    shared_index,
+    with_shared_settings,
+)
 from router.operations.table_description import index_settings
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb
@@ -22,11 +27,11 @@ def plan_following(table: TableInfo) -> TableChange | None:
     if group is None or not table.is_active:
         return None
     shared = settings_for(group, group.own_id)
-    change = TableChange(following(table.settings, shared), global_table=group)
+    change = TableChange(with_shared_settings(table.settings, shared), global_table=group)
     unsettled = [index for index in table.indexes if index.state is not IndexState.ACTIVE]
     for index in table.global_indexes:
         if shared.get(index.name, {}).get(DEFINITION) == index_definition(index):
-            if (settings := following(index_settings(index), shared, index.name)) != index_settings(index):
+            if (settings := with_shared_settings(index_settings(index), shared, index.name)) != index_settings(index):
                 change.index_settings[index.index_id] = settings
         elif not unsettled or index.state is IndexState.BACKFILLING:
             change.delete_indexes = [index.index_id]
@@ -44,7 +49,7 @@ def plan_sharing(table: TableInfo, group: pb.GlobalTable) -> TableChange:
 def replica_table(table: TableInfo, group: pb.GlobalTable, member_id: int) -> pb.CreateTable:
     """MemberNews.table."""
     shared, schema = settings_for(group, member_id), table.key_schema
-    settings = following({}, shared)
+    settings = with_shared_settings({}, shared)
     if "StreamSpecification" in table.settings and not group.is_strong:
         settings["StreamSpecification"] = table.settings["StreamSpecification"]
     local = [index_request(one.kind, one.name, index_definition(one), {}) for one in table.local_indexes]

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from dynamo.errors import limit_exceeded
 from router import limits
-from router.operations.change_table import Plan, TableChange, info_of, still_in_use
+from router.operations.change_table import ChangePlanner, TableChange, info_of, still_in_use
 from router.operations.replicas.encryption import founding_values
 from router.operations.replicas.shared_settings import share
 from router.operations.replicas.table_settings import scaling_values, values_of
@@ -74,7 +74,7 @@ def find_replica(cluster: Cluster, region: str, name: str, member_id: int) -> Ta
     return table if table and table.global_table and table.global_table.own_id == member_id else None
 
 
-async def change_same_table(cluster: Cluster, table: TableInfo, plan: Plan) -> TableInfo:
+async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlanner) -> TableInfo:
     """Carry out a plan on this table and on no later one of its name; the table with the plan's group and settings."""
     changed = table
 

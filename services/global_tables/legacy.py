@@ -13,7 +13,7 @@ from dynamo.requests.replica_updates import actions_of
 from router.operations.call import Call
 from router.operations.change_table import TableChange
 from router.operations.replicas.descriptions import member_status
-from router.operations.replicas.rules import REPLICAS_MAX, check_room, check_staying
+from router.operations.replicas.rules import REPLICAS_MAX, check_not_leaving, check_replica_limits
 from router.operations.replicas.shared_settings import Key, share
 from router.operations.table_description import describe
 from services.global_tables.capacity import describe_capacity, set_capacity
@@ -157,7 +157,7 @@ async def _change(cluster: Cluster, table: TableInfo, edit: Edit) -> TableInfo:
         if now.global_table is None or not now.global_table.is_legacy:
             raise _not_found(now.name)
         group = group_of(now)
-        check_staying(now, own_member(group))
+        check_not_leaving(now, own_member(group))
         edit(group)
         return plan_sharing(now, group)
 
@@ -195,7 +195,7 @@ def _schema(description: Json) -> list[object]:
 
 def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Json]) -> None:
     """Each keeps its read capacity."""
-    check_room(group, len(joining), cluster.settings.partitions.count_limit)
+    check_replica_limits(group, len(joining), cluster.settings.partitions.count_limit)
     for region, table in joining.items():
         member_id = new_member_id(cluster)
         group.members.add(

@@ -13,7 +13,7 @@ from access.callers import Caller
 from dynamo.errors import DynamoError, validation
 from dynamo.requests.replica_updates import ReplicaUpdates, parse_replica_updates, strong_consistency_error
 from router.operations.call import Call
-from router.operations.change_table import Plan, TableChange, still_in_use
+from router.operations.change_table import ChangePlanner, TableChange, still_in_use
 from router.operations.replicas import rules
 from router.operations.replicas.descriptions import FAILED_REPLICAS, failed_replicas
 from router.operations.replicas.shared_settings import share
@@ -96,7 +96,7 @@ async def _create(caller: Caller, cluster: Cluster, table: TableInfo, wanted: Re
     return await _create_strong(cluster, table, planned, plan)
 
 
-async def _create_strong(cluster: Cluster, table: TableInfo, group: pb.GlobalTable, plan: Plan) -> TableInfo:
+async def _create_strong(cluster: Cluster, table: TableInfo, group: pb.GlobalTable, plan: ChangePlanner) -> TableInfo:
     is_sent = False
     try:
         # First: from the command on, the table serves only through its journals.
@@ -129,17 +129,17 @@ def _without_failures(settings: Json, wanted: ReplicaUpdates) -> Json:
 
 
 async def _update(caller: Caller, cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) -> TableInfo:
-    rules.check_known(table, wanted)
+    rules.check_members_exist(table, wanted)
     key_arns = await keys_of_replicas(cluster, table, wanted.key_ids) if wanted.key_ids else {}
     _authorize_keys(cluster, caller, table, wanted, key_arns)
 
     def plan(now: TableInfo) -> TableChange:
-        rules.check_known(now, wanted)
+        rules.check_members_exist(now, wanted)
         group = group_of(now)
         share_keys(group, key_arns, cluster.clock.wall_ms())
         for region, action in wanted.replicas.items():
             member = replicas_of(group)[region]
-            rules.check_staying(now, member)
+            rules.check_not_leaving(now, member)
             share(group, rules.overrides_of(group, member.id, action), cluster.clock.wall_ms())
         return plan_sharing(now, group)
 
@@ -153,7 +153,7 @@ async def _delete(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) ->
         present = () if now.global_table is None else replicas_of(now.global_table)
         if all(region in failed_replicas(now) and region not in present for region in wanted.replicas):
             return change
-        rules.check_known(now, wanted)
+        rules.check_members_exist(now, wanted)
         group = change.global_table = group_of(now)
         rules.check_removal(now, group, wanted, cluster.clock.wall_ms())
         for member in others_of(group):

@@ -17,7 +17,7 @@ from dynamo.throttling import cancellation_reason
 from router.operations.batch import Batch, BatchPart
 from router.operations.call import Call, Services
 from router.routing.pending import Failure, Pending
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from services.interception.errors import throttling_reasons
 from services.interception.facts import Facts
 from wire import data_pb2
@@ -83,9 +83,9 @@ class Refusing(Detour):
         self.was_taken = True
         call.fail(service_unavailable())
 
-    def _cancel(self, actions: Sequence[data_pb2.Operation], ended: Callable[[Outcome], None]) -> None:
+    def _cancel(self, actions: Sequence[data_pb2.Operation], ended: Callable[[TransactionOutcome], None]) -> None:
         self.was_taken = True
-        ended(Outcome(Ending.CANCELLED, {0: self._verdict(actions[0])}))
+        ended(TransactionOutcome(Ending.CANCELLED, {0: self._verdict(actions[0])}))
 
     def _verdict(self, _action: data_pb2.Operation) -> data_pb2.Result:
         return data_pb2.Result(status=data_pb2.TRANSACTION_CONFLICT)

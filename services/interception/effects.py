@@ -16,7 +16,7 @@ from dynamo.throttling import cancellation_reason, throttling_error
 from router.limits import LIGHT_TEXTS_BYTES_MAX
 from router.operations.call import Call
 from router.operations.registry import Operations
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from services.interception.calls import LoggedCall
 from services.interception.detours import Conflicting, Detour, Refusing, Skipping, Throttling, ToFollowers
 from services.interception.errors import ERRORS, throttling_reasons
@@ -48,7 +48,7 @@ class Effects:
         relay.subject, relay.caller, relay.host = call.subject, call.caller, call.host
         relay.client_write = call.client_write
         operations = self._operations if detour is None else self._operations.variant(detour.change)
-        for_clients(operations, self._cluster.settings.regions).dispatch(call.target, relay)
+        reject_remote_regions(operations, self._cluster.settings.regions).dispatch(call.target, relay)
         try:
             return await relay.answer
         except DynamoError as error:

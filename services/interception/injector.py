@@ -19,7 +19,7 @@ from dynamo.records import record_json
 from dynamo.values import canonical_item
 from router.operations.large import check_size, has_long_text, is_large
 from router.operations.registry import Operations
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.interception.calls import LoggedCall
@@ -49,7 +49,7 @@ class Injector:
 
     def __init__(self, cluster: Cluster, operations: Operations, holdback: Holdback, tasks: TaskOwner) -> None:
         self._cluster = cluster
-        self._operations = for_clients(operations, cluster.settings.regions)
+        self._operations = reject_remote_regions(operations, cluster.settings.regions)
         self._effects = Effects(cluster, operations)
         self._holdback = holdback
         self._tasks = tasks

@@ -12,7 +12,7 @@ from dynamo.errors import DynamoError, resource_not_found
 from router.access.authorizer import Authorizer
 from router.operations.call import Call, operation_of
 from router.operations.catalog_command import submit_command
-from router.operations.change_table import Plan, TableChange, change_table
+from router.operations.change_table import ChangePlanner, TableChange, change_table
 from router.operations.items import failure_error, result_error
 from router.operations.registry import Operations, Reader
 from router.operations.tables import SYSTEM_REGION
@@ -123,7 +123,7 @@ class Cluster:
         await self.wait_for(lambda: self.copy.version >= result.version, self.services.table_activation_ms)
         return result
 
-    async def change_table(self, table: TableInfo, plan: Plan) -> None:
+    async def change_table(self, table: TableInfo, plan: ChangePlanner) -> None:
         """Carry out a plan on this table, and on no later one of its name."""
 
         def plan_for_same(now: TableInfo) -> TableChange | None:

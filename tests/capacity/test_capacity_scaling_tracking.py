@@ -11,7 +11,7 @@ import pytest
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.throttling import Limit
 from router.operations.replicas.shared_settings import settings_for, share
-from router.operations.replicas.table_settings import following, scaling_values, values_of
+from router.operations.replicas.table_settings import scaling_values, values_of, with_shared_settings
 from services.auto_scaling.changes import ACTIVITIES_MAX, plan_target
 from services.auto_scaling.targets import CONFIGURATION, Address, Target, target_of
 from services.auto_scaling.tracking import Decision, Window, decide, demand_in, scale_in_from_ms
@@ -113,7 +113,9 @@ def replicated(scaled: Target) -> Target:
 def test_replicas_share_only_the_scaling_of_writes(kind: str, elsewhere: tuple[int, bool]) -> None:
     scaled = replicated(target(stored(), kind=kind))
     group = plan_target(scaled, scaled.stored, NOW_MS, Decision(200, "busy")).global_table
-    own, other = (target_of(table_with(following({}, settings_for(group, one))), scaled.address) for one in (1, 2))
+    own, other = (
+        target_of(table_with(with_shared_settings({}, settings_for(group, one))), scaled.address) for one in (1, 2)
+    )
     assert (own.capacity, own.stored, len(own.activities)) == (200, scaled.stored, 1)
     assert (other.capacity, bool(other.stored)) == elsewhere
 
@@ -122,7 +124,7 @@ def test_the_replica_operation_keeps_the_identity_and_tags_of_a_target_and_appli
     scaled = replicated(target(stored() | {"Tags": {"team": "music"}, "CreatedMs": 7}))
     update = {"MinimumUnits": 150, "MaximumUnits": 160, "ScalingPolicyUpdate": {CONFIGURATION: {"TargetValue": 70}}}
     set_capacity(scaled.table.global_table, "music", {"ProvisionedWriteCapacityAutoScalingUpdate": update}, NOW_MS)
-    after = target_of(table_with(following({}, settings_for(scaled.table.global_table, 2))), scaled.address)
+    after = target_of(table_with(with_shared_settings({}, settings_for(scaled.table.global_table, 2))), scaled.address)
     assert (after.capacity, after.created_ms, after.stored["Tags"]) == (150, 7, {"team": "music"})
     shown = orjson.dumps(describe_capacity(scaled.table, NOW_MS))
     assert b"Tags" not in shown

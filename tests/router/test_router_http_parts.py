@@ -24,7 +24,7 @@ from router.routing.batch_sender import BatchSender
 from router.routing.link_queue import LinkQueue
 from router.routing.pending import Failure, Pending
 from router.transactions.counting import TransactionCounts
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from runtime.clock import ManualClock, SystemClock
 from runtime.memory import Budget
 from runtime.pacing import Pacer
@@ -162,9 +162,9 @@ def test_metrics_say_what_was_counted() -> None:
     counts.refuse(413)
     registry, clock = CollectorRegistry(), ManualClock()
     transactions = TransactionCounts(clock.monotonic)
-    endings: list[Outcome] = []
+    endings: list[TransactionOutcome] = []
     first, second = transactions.watched(endings.append), transactions.watched(endings.append)
-    cancelled = Outcome(Ending.CANCELLED, {0: pb.Result(status=pb.TRANSACTION_CONFLICT)})
+    cancelled = TransactionOutcome(Ending.CANCELLED, {0: pb.Result(status=pb.TRANSACTION_CONFLICT)})
     first(cancelled)
     clock.advance(0.25)
     gauges = Gauges(
@@ -194,7 +194,7 @@ def test_metrics_say_what_was_counted() -> None:
         'trizone_router_transaction_oldest_open_ms{kind="write"} 250.0',
     ):
         assert line in text
-    second(Outcome(Ending.COMMITTED, {}))
+    second(TransactionOutcome(Ending.COMMITTED, {}))
     assert (endings[0], transactions.open, transactions.oldest_ms) == (cancelled, 0, 0.0)
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from dynamo.records import encode_record
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -18,7 +18,7 @@ RESULTS = [data_pb2.Result(status=data_pb2.OK, item=encode_record(key | {"v": {"
 
 def test_a_transaction_projects_a_megabyte_in_each_turn(store_bench):
     def read_together(_operations, ended):
-        ended(Outcome(Ending.COMMITTED, results=dict(enumerate(RESULTS))))
+        ended(TransactionOutcome(Ending.COMMITTED, results=dict(enumerate(RESULTS))))
 
     store_bench.add_table("things", "pk S")
     store_bench.operations.services = replace(store_bench.operations.services, read_together=read_together)

@@ -262,14 +262,16 @@ def test_a_source_is_protected_for_its_time() -> None:
 
 def test_removed_members_count_against_the_limit() -> None:
     with pytest.raises(DynamoError, match="including those removed"):
-        rules.check_room(group(member(1), *(member(one + 2, GONE) for one in range(rules.MEMBERS_MAX - 1))), 1, 6)
+        rules.check_replica_limits(
+            group(member(1), *(member(one + 2, GONE) for one in range(rules.MEMBERS_MAX - 1))), 1, 6
+        )
 
 
 def test_no_more_replicas_are_allowed_than_a_job_can_keep_the_cursors_of() -> None:
     four, partitions = group(*map(member, range(1, 5))), 1024
-    rules.check_room(four, 1, partitions)
+    rules.check_replica_limits(four, 1, partitions)
     with pytest.raises(DynamoError, match="can have 5 replicas"):
-        rules.check_room(four, 2, partitions)
+        rules.check_replica_limits(four, 2, partitions)
     longest = Cursor(rules.MEMBERS_MAX, 10**18 - 1, "f" * 32, 10**13 - 1)
     of_peer = orjson.dumps({str(partition): astuple(longest) for partition in range(partitions)})
     assert 4 * len(of_peer) < 0.9 * ITEM_BYTES_MAX

@@ -13,7 +13,7 @@ from router.counts import Counts, Subject
 from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure
 from router.rpc.session import Session
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from topology.tables import SYSTEM_REGION
 from wire import api_pb2, data_pb2
 from wire.levels import REQUEST_METRICS_LEVEL
@@ -49,7 +49,9 @@ def counted(store: StoreBench, operation: str, request: Any, status: int | None 
     counts, now_s = Counts(total.operations, total), store.clock.monotonic
     session = Session(store.operations, counts, now_s, region="us-east-1", host="here", cluster_time=int)
     session.caller = UNRESTRICTED
-    session.take(api_pb2.CallFrame(calls=[api_pb2.Call(id=1, operation=operation, request=orjson.dumps(request))]))
+    session.handle_frame(
+        api_pb2.CallFrame(calls=[api_pb2.Call(id=1, operation=operation, request=orjson.dumps(request))])
+    )
     store.clock.advance(0.25)
     if status is not None:
         store.submitted.pop().complete(data_pb2.Result(status=status))
@@ -111,7 +113,7 @@ def test_a_transaction_is_one_sample_of_the_conflicts_in_each_table(store: Store
     results = {place: data_pb2.Result(id=place, status=data_pb2.TRANSACTION_CONFLICT) for place in (0, 2, 3)}
 
     def cancel(*arguments: Any) -> None:
-        arguments[-1](Outcome(Ending.CANCELLED, results))
+        arguments[-1](TransactionOutcome(Ending.CANCELLED, results))
 
     transactions = MeteredTransactions(store.operations.services.capacity, store.copy, cancel, cancel)
     transactions.write(actions, None, bool)

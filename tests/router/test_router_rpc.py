@@ -79,7 +79,7 @@ def test_answers_of_a_turn_leave_in_one_frame_in_any_order(bench: Any, session: 
     bench.run()
     given = answers(session)
     assert given == {number: {"Item": ITEM} for number in range(1, 9)} | {9: "UnknownOperationException"}
-    assert (session.in_flight, counts.in_flight, session.has_answers.is_set()) == (0, 0, False)
+    assert (session.in_flight, counts.in_flight, session.has_responses.is_set()) == (0, 0, False)
 
 
 def test_a_call_is_answered_once(bench: Any, session: Session) -> None:
@@ -156,7 +156,7 @@ def test_few_large_reads_are_under_way_at_once(
     frames = []
     while session.in_flight:
         bench.run()
-        assert session.has_answers.is_set(), "the rest would wait for ever"
+        assert session.has_responses.is_set(), "the rest would wait for ever"
         frames.append(set(answers(session)))
     assert frames == [{1, 2, 7}, {3, 4, 5}, {6}]
     assert counts.in_flight == 0
@@ -181,12 +181,12 @@ def test_answers_that_nobody_reads_stop_the_reading_of_calls(
     monkeypatch.setattr(limits, "SESSION_ANSWER_BYTES_MAX", 5000)
     session.take(api_pb2.CallFrame(calls=[call(number) for number in range(8)]))
     bench.run()
-    assert not session.has_room.is_set()
+    assert not session.has_capacity.is_set()
     frames = []
-    while session.has_answers.is_set():
+    while session.has_responses.is_set():
         frames.append(len(answers(session)))
     assert frames == [3, 3, 2]
-    assert session.has_room.is_set()
+    assert session.has_capacity.is_set()
 
 
 def test_a_session_is_over_when_its_last_answer_has_left(bench: Any, session: Session) -> None:

@@ -11,7 +11,7 @@ from property_tests import examples
 
 from router.limits import SCAN_PARTITIONS_AT_ONCE_MAX
 from router.operations.range_pages import Page
-from router.operations.scan_merge import Ask, ScanMerge
+from router.operations.scan_merge import ScanMerge, SliceRead
 from router.routing.partition_map import RangeSlice
 from topology.ring import initial_boundaries
 from wire import data_pb2
@@ -51,7 +51,7 @@ def read(entries: Entries, limit: int, bytes_max: int) -> data_pb2.Result:
     )
 
 
-def run(partitions: list[Entries], limit: int, bytes_max: int, rng: random.Random) -> tuple[Page, list[Ask]]:
+def run(partitions: list[Entries], limit: int, bytes_max: int, rng: random.Random) -> tuple[Page, list[SliceRead]]:
     """Answer the asks in any order."""
     merge = ScanMerge(slices_of(len(partitions)), limit, bytes_max)
     open_asks = merge.begin()

@@ -20,26 +20,28 @@ from router.http.listener import HttpListener
 from router.http.server import HttpServer
 from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure, Pending
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
 from .conftest import StoreBench
 
 pytestmark = pytest.mark.unit
 
-Ended = Callable[[Outcome], None]
+Ended = Callable[[TransactionOutcome], None]
 KEYS = ({"pk": {"S": "a"}}, {"pk": {"S": "b"}})
 DELETES = [{"Delete": {"TableName": "things", "Key": key}} for key in KEYS]
 GETS = [{"Get": {"TableName": "things", "Key": key}} for key in KEYS]
 
 
-def cancelled(status: int, **members: Any) -> Outcome:
+def cancelled(status: int, **members: Any) -> TransactionOutcome:
     """By its second action."""
-    return Outcome(Ending.CANCELLED, {1: data_pb2.Result(id=1, status=status, **members)})
+    return TransactionOutcome(Ending.CANCELLED, {1: data_pb2.Result(id=1, status=status, **members)})
 
 
-COMMITTED = Outcome(Ending.COMMITTED, {number: data_pb2.Result(id=number, old_size=3000) for number in (0, 1)})
-IN_PROGRESS = Outcome(Ending.IN_PROGRESS, {})
+COMMITTED = TransactionOutcome(
+    Ending.COMMITTED, {number: data_pb2.Result(id=number, old_size=3000) for number in (0, 1)}
+)
+IN_PROGRESS = TransactionOutcome(Ending.IN_PROGRESS, {})
 CONFLICT = cancelled(data_pb2.TRANSACTION_CONFLICT)
 
 
@@ -57,7 +59,7 @@ class Locked:
 class Together:
     """Ends each transaction as its script says, in order, and keeps what was asked for."""
 
-    def __init__(self, *script: Outcome, **replaced: Any) -> None:
+    def __init__(self, *script: TransactionOutcome, **replaced: Any) -> None:
         self.actions: list[list[data_pb2.Operation]] = []
         self.tokens: list[data_pb2.TokenClaim] = []
         self._script = list(script)
@@ -84,14 +86,14 @@ class Together:
     ("outcome", "code", "status"),
     [
         (IN_PROGRESS, "TransactionInProgressException", 400),
-        (Outcome(Ending.MISMATCH, {}), "IdempotentParameterMismatchException", 400),
-        (Outcome(Ending.FAILED, {}, Failure.UNKNOWN), "InternalServerError", 500),
-        (Outcome(Ending.FAILED, {}, Failure.NOT_DONE), "ServiceUnavailable", 503),
-        (Outcome(Ending.FAILED, {}, Failure.OVERLOADED), "ServiceUnavailable", 503),
+        (TransactionOutcome(Ending.MISMATCH, {}), "IdempotentParameterMismatchException", 400),
+        (TransactionOutcome(Ending.FAILED, {}, Failure.UNKNOWN), "InternalServerError", 500),
+        (TransactionOutcome(Ending.FAILED, {}, Failure.NOT_DONE), "ServiceUnavailable", 503),
+        (TransactionOutcome(Ending.FAILED, {}, Failure.OVERLOADED), "ServiceUnavailable", 503),
         (CONFLICT, "TransactionCanceledException", 400),
     ],
 )
-def test_what_did_not_succeed_has_its_error(outcome: Outcome, code: str, status: int) -> None:
+def test_what_did_not_succeed_has_its_error(outcome: TransactionOutcome, code: str, status: int) -> None:
     refusal = Together(outcome).write().refusal
     assert (refusal.code, refusal.status) == (code, status)
 
@@ -114,7 +116,9 @@ def test_what_did_not_succeed_has_its_error(outcome: Outcome, code: str, status:
         ),
     ],
 )
-def test_a_cancelled_transaction_has_a_reason_for_each_action(outcome: Outcome, reason: dict[str, Any]) -> None:
+def test_a_cancelled_transaction_has_a_reason_for_each_action(
+    outcome: TransactionOutcome, reason: dict[str, Any]
+) -> None:
     refusal = Together(outcome).write(ReturnConsumedCapacity="TOTAL").refusal
     assert refusal.message.endswith(f"[None, {reason['Code']}]")
     assert orjson.loads(refusal.members["CancellationReasons"]) == [{"Code": "None"}, reason]
@@ -127,7 +131,7 @@ def test_a_table_that_went_meanwhile_is_looked_for_once_more() -> None:
 
 
 def test_a_repeat_is_told_the_units_of_reading_what_the_request_says() -> None:
-    together = Together(COMMITTED, Outcome(Ending.REPEATED, {}))
+    together = Together(COMMITTED, TransactionOutcome(Ending.REPEATED, {}))
     first, again = (together.write(ReturnConsumedCapacity="TOTAL", ClientRequestToken="t").answer for _ in range(2))
     assert first["ConsumedCapacity"] == [{"TableName": "things", "CapacityUnits": 12.0, "WriteCapacityUnits": 12.0}]
     assert again["ConsumedCapacity"] == [{"TableName": "things", "CapacityUnits": 4.0, "ReadCapacityUnits": 4.0}]

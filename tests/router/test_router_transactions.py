@@ -8,7 +8,7 @@ import pytest
 
 from router import limits
 from router.routing.pending import Failure, Pending
-from router.transactions.outcome import Ending, Outcome
+from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import serialized
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
@@ -30,7 +30,7 @@ class Port:
     def __init__(self) -> None:
         self.waiting: list[Pending] = []
         self.timers: list[tuple[int, Callable[[], None]]] = []
-        self.outcomes: list[Outcome] = []
+        self.outcomes: list[TransactionOutcome] = []
         # By the first byte of a hash.
         self.owners = {0: 1, 1: 2}
         self._numbers = 0

@@ -13,7 +13,7 @@ from dynamo.requests.encryption import requested_key, specification_of
 from node.background.expiry import expiring_tables
 from node.background.lifecycle import going_ids
 from router.operations.change_table import info_of
-from router.operations.replicas.encryption import founding_values, is_encrypted, key_to_adopt, news_of
+from router.operations.replicas.encryption import founding_values, is_encrypted, key_to_adopt, unshared_values
 from router.operations.replicas.shared_settings import share
 from router.operations.table_description import describe
 from runtime.root_key import RootKeyUnavailable, open_root_key
@@ -165,7 +165,7 @@ def test_a_replica_adopts_its_shared_key_unless_its_own_is_unusable(is_legacy: b
     group = pb.GlobalTable(own_id=1, members=[{"id": 1, "region": "here"}], is_legacy=is_legacy)
     replica = replace(info_of(table()), global_table=group)
     share(group, founding_values(replica, group), 0)
-    assert (is_encrypted(group), key_to_adopt(replica), news_of(replica, group)) == (True, None, {})
+    assert (is_encrypted(group), key_to_adopt(replica), unshared_values(replica, group)) == (True, None, {})
     share_keys(group, {"here": "another"}, 0)
     assert key_to_adopt(replica) == (None if is_legacy else "another")
     assert key_to_adopt(replace(replica, key_problem=pb.KeyProblem(**DISABLED))) is None

@@ -197,9 +197,9 @@ def retry_keeps_the_id(patch: Patch) -> None:
 def moved_read_is_a_failure(patch: Patch) -> None:
     def failed(self: Any, _read_id: bytes, failure: Failure) -> None:
         if not self._is_over:
-            self._finish(reading.Outcome(reading.Ending.FAILED, {}, failure))
+            self._finish(reading.TransactionOutcome(reading.Ending.FAILED, {}, failure))
 
-    patch.setattr(reading._Reading, "failed", failed)
+    patch.setattr(reading._ReadTransaction, "failed", failed)
 
 
 def parent_reads_moved_items_together(patch: Patch) -> None:

@@ -191,7 +191,7 @@ def call_off_without_a_no(patch: Patch) -> None:
 
     def vote_failed(self: Any, transaction_id: bytes, failure: Any) -> None:
         if not self._is_over and transaction_id == self._id:
-            self._free()
+            self._release_locks()
         original(self, transaction_id, failure)
 
     patch.setattr(writing._WriteTransaction, "vote_failed", vote_failed)

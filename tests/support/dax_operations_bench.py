@@ -31,7 +31,7 @@ from dax.protocol.replies import EncodedItem
 from dynamo.errors import DynamoError
 from replication.group import ReplicationSettings
 from router.operations.registry import target_of
-from router.regions.elsewhere import for_clients
+from router.regions.elsewhere import reject_remote_regions
 from runtime.tasks import TaskOwner
 from services.jobs.client import AwaitedCall
 from simulation.cluster import Cluster
@@ -121,7 +121,7 @@ class Bench:
         )
         regions = regions or cluster.settings.regions
         self.reaches_majority = True
-        operations = for_clients(self.core.operations, regions)
+        operations = reject_remote_regions(self.core.operations, regions)
         self.tables = WatchedTables(
             cluster.services,
             operations,

@@ -21,22 +21,22 @@ INACCESSIBLE_SINCE_MS: Final = "InaccessibleSinceMs"
 
 def founding_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
     """What a table shares when it becomes the first member of `group`."""
-    values = news_of(table, group)
+    values = unshared_values(table, group)
     if table.key is not None and not group.is_legacy:
         values[Key("", KEY_ARN, group.own_id)] = table.key.arn
     return values
 
 
-def news_of(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
+def unshared_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
     """What has become true of this replica, and is not in `group` yet."""
     shared = settings_for(group, group.own_id)[""]
-    news: dict[Key, Any] = {}
+    values: dict[Key, Any] = {}
     if table.encryption != pb.NOT_ENCRYPTED and IS_ENCRYPTED not in shared:
-        news[Key("", IS_ENCRYPTED)] = True
+        values[Key("", IS_ENCRYPTED)] = True
     since_ms = None if table.key_problem is None else table.key_problem.since_ms
     if since_ms != shared.get(INACCESSIBLE_SINCE_MS):
-        news[Key("", INACCESSIBLE_SINCE_MS, group.own_id)] = since_ms
-    return news
+        values[Key("", INACCESSIBLE_SINCE_MS, group.own_id)] = since_ms
+    return values
 
 
 def is_encrypted(group: pb.GlobalTable) -> bool:

@@ -36,13 +36,13 @@ def name_taken(name: str) -> DynamoError:
     )
 
 
-def check_staying(table: TableInfo, member: pb.Member) -> None:
+def check_not_leaving(table: TableInfo, member: pb.Member) -> None:
     """One that leaves can neither be changed nor change others."""
     if member.state == pb.MEMBER_LEAVING:
         raise resource_in_use(f"{IN_USE}The replica in {member.region} is being removed: {table.name}")
 
 
-def check_room(group: pb.GlobalTable, added: int, partitions: int) -> None:
+def check_replica_limits(group: pb.GlobalTable, added: int, partitions: int) -> None:
     """For so many more replicas, in a cluster that can split into so many partitions."""
     replicas_max = min(REPLICAS_MAX, 1 + CURSORS_MAX // partitions)
     if len(replicas_of(group)) + added > replicas_max or len(group.members) + added > MEMBERS_MAX:
@@ -70,15 +70,15 @@ def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) ->
         raise validation("MultiRegionConsistency parameter is unsupported on existing global table")
     if group.is_strong:
         raise validation("Cannot add replicas to a global table with strong MultiRegionConsistency")
-    check_staying(table, own_member(group))
+    check_not_leaving(table, own_member(group))
     for region, member in replicas_of(group).items():
         if region in wanted.replicas:
-            check_staying(table, member)
+            check_not_leaving(table, member)
             raise name_taken(table.name)
-    check_room(group, len(wanted.replicas), partitions)
+    check_replica_limits(group, len(wanted.replicas), partitions)
 
 
-def check_known(table: TableInfo, wanted: ReplicaUpdates) -> None:
+def check_members_exist(table: TableInfo, wanted: ReplicaUpdates) -> None:
     """That Update or Delete actions name members."""
     group = table.global_table
     if group is None:
@@ -107,7 +107,7 @@ def check_removal(table: TableInfo, group: pb.GlobalTable, wanted: ReplicaUpdate
         return
     if len(wanted.replicas) > 1:
         raise multiple_replica_actions_error()
-    check_staying(table, own_member(group))
+    check_not_leaving(table, own_member(group))
     if any(_is_protected_source(group, replicas_of(group)[region].id, now_ms) for region in wanted.replicas):
         raise _is_source()
 
@@ -149,17 +149,17 @@ def overrides_of(group: pb.GlobalTable, member_id: int, action: Mapping[str, Any
     values: dict[Key, Any] = {}
     if "TableClassOverride" in action:
         values[Key("", "TableClass", member_id)] = action["TableClassOverride"]
-    for said in (action, *action.get("GlobalSecondaryIndexes", ())):
-        index_name, units = said.get("IndexName", ""), said.get("ProvisionedThroughputOverride", {})
+    for entry in (action, *action.get("GlobalSecondaryIndexes", ())):
+        index_name, units = entry.get("IndexName", ""), entry.get("ProvisionedThroughputOverride", {})
         if index_name not in shared:
             raise invalid_parameter(f"The table has no global secondary index {index_name}")
         if units and mode == throughput.PAY_PER_REQUEST:
             raise throughput.units_not_allowed_error()
         throughput.check_bounds(units, index_name)
-        throughput.check_on_demand(said.get("OnDemandThroughputOverride"), mode, index_name, may_clear=True)
+        throughput.check_on_demand(entry.get("OnDemandThroughputOverride"), mode, index_name, may_clear=True)
         for structure, name in OVERRIDES.items():
-            if structure in said:
-                value = said[structure].get(name)
+            if structure in entry:
+                value = entry[structure].get(name)
                 values[Key(index_name, name, member_id)] = None if value == -1 else value
     return values
 

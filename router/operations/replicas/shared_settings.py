@@ -27,9 +27,9 @@ class Key(NamedTuple):
     member_id: int = 0
 
 
-def join_settings(group: pb.GlobalTable, heard: Iterable[pb.SharedSetting]) -> None:
+def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -> None:
     """Take the later of each into `group`; drop those of members that are gone, and of earlier indexes of a name."""
-    by_age = sorted([*group.settings, *heard], key=lambda one: (one.changed_at_ms, one.value_json))
+    by_age = sorted([*group.settings, *received], key=lambda one: (one.changed_at_ms, one.value_json))
     latest = {Key(one.index_name, one.name, one.member_id): one for one in by_age}
     gone = {member.id for member in group.members if member.state == pb.MEMBER_GONE}
     defined_ms = {one.index_name: one.changed_at_ms for one in by_age if one.name == DEFINITION}
@@ -71,12 +71,12 @@ def _compatible(definitions: Iterable[pb.SharedSetting]) -> Iterator[str]:
 def settings_for(group: pb.GlobalTable, member_id: int, *, only_overrides: bool = False) -> dict[str, dict[str, Any]]:
     """What holds for a member, by the name of each global index and under "" for the table."""
     # An override of null was taken back.
-    meant = [one for one in group.settings if one.member_id in (0, member_id)]
-    meant = [one for one in meant if not one.member_id or one.value_json != b"null"]
-    meant.sort(key=lambda one: (one.changed_at_ms, one.member_id))
-    indexes = sorted(_compatible(one for one in reversed(meant) if one.name == DEFINITION))
+    applicable = [one for one in group.settings if one.member_id in (0, member_id)]
+    applicable = [one for one in applicable if not one.member_id or one.value_json != b"null"]
+    applicable.sort(key=lambda one: (one.changed_at_ms, one.member_id))
+    indexes = sorted(_compatible(one for one in reversed(applicable) if one.name == DEFINITION))
     found: dict[str, dict[str, Any]] = {name: {} for name in ("", *indexes)}
-    for one in {(one.index_name, one.name): one for one in meant}.values():
+    for one in {(one.index_name, one.name): one for one in applicable}.values():
         if one.index_name in found and one.value_json != b"null" and (one.member_id or not only_overrides):
             found[one.index_name][one.name] = orjson.loads(one.value_json)
     return found

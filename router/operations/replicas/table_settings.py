@@ -15,7 +15,7 @@ from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS
 from router.operations.index_messages import index_message
 from router.operations.replicas.shared_settings import DEFINITION, Key, share
 from router.operations.table_description import LAST_ON_DEMAND_MS, LAST_TABLE_CLASS_MS, billing_mode, index_settings
-from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES, Settings, keeping_warmth
+from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES, Settings, keep_warm_throughput
 from topology.members import own_member
 from topology.tables import TableInfo, definition_of
 from wire import catalog_pb2 as pb
@@ -56,7 +56,9 @@ def index_request(kind: IndexKind, name: str, definition: Settings, settings: Se
 
 def shared_index(shared: Mapping[str, Settings], name: str) -> pb.Index:
     """A global index of `settings_for`, for a catalog command."""
-    return index_message(index_request(IndexKind.GLOBAL, name, shared[name][DEFINITION], following({}, shared, name)))
+    return index_message(
+        index_request(IndexKind.GLOBAL, name, shared[name][DEFINITION], with_shared_settings({}, shared, name))
+    )
 
 
 def _values(settings: Settings, index_name: str = "") -> dict[Key, Any]:
@@ -99,7 +101,7 @@ def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
     return {key: value for key, value in values.items() if key.member_id or not own.source_id}
 
 
-def sharing(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
+def with_shared_change(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
     """The group with what a client's change makes different. Raises LimitExceededException."""
     before = values_of(table)
     after = _values(orjson.loads(change.settings_json) if change.settings_json else table.settings)
@@ -115,7 +117,7 @@ def sharing(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now
     return result
 
 
-def following(settings: Settings, shared: Mapping[str, Settings], index_name: str = "") -> Settings:
+def with_shared_settings(settings: Settings, shared: Mapping[str, Settings], index_name: str = "") -> Settings:
     """The settings of a table or of an index, with what `settings_for` gave in the place of their own."""
     values = shared[index_name]
     if billing_mode(shared[""]) == PAY_PER_REQUEST:
@@ -130,4 +132,4 @@ def following(settings: Settings, shared: Mapping[str, Settings], index_name: st
         if structure != unused and (members := {name: values[name] for name in names if name in values}):
             result[structure] = members
     # A new table or index has no settings yet, and so no warm throughput to keep.
-    return keeping_warmth(settings, result) if settings else result
+    return keep_warm_throughput(settings, result) if settings else result

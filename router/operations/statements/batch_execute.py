@@ -17,8 +17,15 @@ from dynamo.partiql import Select
 from dynamo.partiql.error_texts import BATCH_MIXED
 from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES
-from router.operations.statements.preparation import Bound, Permit, bind_request, find_table, plan_select, plan_write
-from router.operations.statements.running import Answer, Options, SelectRun, added_capacity, run_write
+from router.operations.statements.preparation import (
+    BoundStatement,
+    Permit,
+    bind_request,
+    find_table,
+    plan_select,
+    plan_write,
+)
+from router.operations.statements.running import Options, SelectRun, StatementResult, added_capacity, run_write
 
 _CODES = {
     "AccessDeniedException": "AccessDenied",
@@ -36,14 +43,14 @@ _CODES = {
     "ValidationException": "ValidationError",
 }
 
-_Start = Callable[[Callable[[Answer], None], Callable[[DynamoError], None]], None]
+_Start = Callable[[Callable[[StatementResult], None], Callable[[DynamoError], None]], None]
 
 
 def batch_execute_statement(services: Services, call: Call, request: dict[str, Any]) -> None:
     """Raises DynamoError; else `call` is answered when the last statement ends."""
     statements: list[dict[str, Any]] = request["Statements"]
     batch = _Batch(call, request, len(statements))
-    bound: dict[int, Bound] = {}
+    bound: dict[int, BoundStatement] = {}
     for position, statement in enumerate(statements):
         try:
             bound[position] = bind_request(statement)
@@ -55,7 +62,7 @@ def batch_execute_statement(services: Services, call: Call, request: dict[str, A
     if len(are_reads) > 1:
         raise validation(BATCH_MIXED)
     call.subject.dimension = " OperationType=Read" if True in are_reads else " OperationType=Write"
-    starts: list[tuple[int, Bound, _Start]] = []
+    starts: list[tuple[int, BoundStatement, _Start]] = []
     for position, one in bound.items():
         try:
             starts.append((position, one, _prepare(services, call, one, batch.capacity_mode)))
@@ -64,7 +71,7 @@ def batch_execute_statement(services: Services, call: Call, request: dict[str, A
     batch.run(starts)
 
 
-def _prepare(services: Services, call: Call, bound: Bound, capacity: str | None) -> _Start:
+def _prepare(services: Services, call: Call, bound: BoundStatement, capacity: str | None) -> _Start:
     """What runs the statement. Raises DynamoError, or NeedsCatalog."""
     permit = Permit(bound.request | {"ReturnConsumedCapacity": capacity or "NONE"}, -1)
     permit.renew(services, call)
@@ -93,7 +100,7 @@ class _Batch:
         """A statement that does not run."""
         self._responses[position] = {"Error": _error_json(error)}
 
-    def run(self, starts: list[tuple[int, Bound, _Start]]) -> None:
+    def run(self, starts: list[tuple[int, BoundStatement, _Start]]) -> None:
         """Start every statement that is left; the last to end answers the call."""
         # One more than there are, so that an answer that comes at once does not end the batch.
         self._running = len(starts) + 1
@@ -102,13 +109,13 @@ class _Batch:
             start(partial(self._ended, position, table), partial(self._failed, position, table))
         self._end_one()
 
-    def _ended(self, position: int, table: str, answer: Answer) -> None:
+    def _ended(self, position: int, table: str, result: StatementResult) -> None:
         response = self._responses[position]
         response["TableName"] = table
-        if answer.items:
-            response["Item"] = answer.items[0]
-        if answer.capacity is not None:
-            self._capacity[table] = added_capacity(self._capacity.get(table), answer.capacity)
+        if result.items:
+            response["Item"] = result.items[0]
+        if result.capacity is not None:
+            self._capacity[table] = added_capacity(self._capacity.get(table), result.capacity)
         self._end_one()
 
     def _failed(self, position: int, table: str, error: DynamoError) -> None:

@@ -23,8 +23,15 @@ from dynamo.partiql import (
 )
 from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES
-from router.operations.statements.preparation import Bound, Permit, bind_request, find_table, plan_select, plan_write
-from router.operations.statements.running import Answer, InnerCall, Options, SelectRun, run_write
+from router.operations.statements.preparation import (
+    BoundStatement,
+    Permit,
+    bind_request,
+    find_table,
+    plan_select,
+    plan_write,
+)
+from router.operations.statements.running import InnerCall, Options, SelectRun, StatementResult, run_write
 
 _NO_ITEMS = b'{"Items":[]}'
 _ITEM = b'{"Item":'
@@ -50,7 +57,7 @@ def execute_statement(services: Services, call: Call, request: dict[str, Any]) -
         capacity = None
     if not isinstance(statement, Select):
         write = plan_write(bound, statement, table, capacity)
-        run_write(services, call, permit, write, lambda answer: call.succeed(_body(bound, answer)), call.fail)
+        run_write(services, call, permit, write, lambda result: call.succeed(_body(bound, result)), call.fail)
         return
     plan = plan_select(bound, statement, table)
     options = Options(consistent=request.get("ConsistentRead", False), capacity=capacity, limit=request.get("Limit"))
@@ -59,9 +66,9 @@ def execute_statement(services: Services, call: Call, request: dict[str, Any]) -
         _get(services, call, permit, lone, options)
         return
 
-    def done(answer: Answer) -> None:
-        call.subject.returned = (("ReturnedItemCount", len(answer.items)),)
-        call.succeed(_body(bound, answer))
+    def done(result: StatementResult) -> None:
+        call.subject.returned = (("ReturnedItemCount", len(result.items)),)
+        call.succeed(_body(bound, result))
 
     SelectRun(services, call, permit, plan, options, done, call.fail).start(position)
 
@@ -86,15 +93,15 @@ def _get(services: Services, call: Call, permit: Permit, read: Read, options: Op
     services.run_native(read.operation, InnerCall(call, permit, splice, call.fail), request)
 
 
-def _body(bound: Bound, answer: Answer) -> bytes:
-    if not answer.items and answer.capacity is None and answer.position is None:
+def _body(bound: BoundStatement, result: StatementResult) -> bytes:
+    if not result.items and result.capacity is None and result.position is None:
         return _NO_ITEMS
-    members: dict[str, Any] = {"Items": answer.items}
-    position: Position | None = answer.position
+    members: dict[str, Any] = {"Items": result.items}
+    position: Position | None = result.position
     if position is not None:
         members["NextToken"] = encode_token(bound.statement, bound.values, position)
         if position.start_key is not None:
             members["LastEvaluatedKey"] = position.start_key
-    if answer.capacity is not None:
-        members["ConsumedCapacity"] = answer.capacity
+    if result.capacity is not None:
+        members["ConsumedCapacity"] = result.capacity
     return orjson.dumps(members)

@@ -35,13 +35,13 @@ from router.operations.actions import (
     Action,
     Part,
     check_distinct,
-    check_takes_transactions,
+    check_supports_transactions,
     claim_token,
     make_part,
     read_action,
 )
 from router.operations.call import Call, Services
-from router.operations.cancellation import NO_REASON, is_told_at_once, reason_of
+from router.operations.cancellation import NO_REASON, fails_whole_request, reason_of
 from router.operations.tables import denied, find_active
 from router.operations.transact_get import read
 from router.operations.transact_write import check_payload, write
@@ -71,7 +71,7 @@ def execute_transaction(services: Services, call: Call, request: dict[str, Any])
     """Raises DynamoError; else `call` is answered when the transaction ends."""
     token = claim_token(call, request, request["TransactStatements"], services.copy.catalog.resets)
     members: list[_Member] = []
-    for place, given in enumerate(request["TransactStatements"]):
+    for position, given in enumerate(request["TransactStatements"]):
         for parameter in given.get("Parameters", ()):
             # What no statement takes is told without the place.
             canonical_value(parameter)
@@ -81,8 +81,8 @@ def execute_transaction(services: Services, call: Call, request: dict[str, Any])
             if error.code != "ValidationException":
                 raise
             text = unprefixed(error).message
-            raise validation(f"Validation failed in TransactStatements[{place}]: {text}") from error
-        if members[place].is_read is not members[0].is_read:
+            raise validation(f"Validation failed in TransactStatements[{position}]: {text}") from error
+        if members[position].is_read is not members[0].is_read:
             raise validation(TRANSACTION_MIXED)
     call.subject.dimension = " OperationType=Read" if members[0].is_read else " OperationType=Write"
     actions, parts = _make_parts(services, call, members)
@@ -90,7 +90,7 @@ def execute_transaction(services: Services, call: Call, request: dict[str, Any])
         read(services, call, request, parts, [action.expressions for action in actions], shows_empty=True)
         return
     check_payload(actions)
-    inserts = frozenset(place for place, member in enumerate(members) if isinstance(member.statement, Insert))
+    inserts = frozenset(position for position, member in enumerate(members) if isinstance(member.statement, Insert))
     write(services, call, request, parts, token, members={"Responses": []}, inserts=inserts)
 
 
@@ -108,7 +108,7 @@ def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Memb
         if not call.catalog_confirmed:
             raise denied(call)
         return _Member(statement, values, None)
-    check_takes_transactions(table)
+    check_supports_transactions(table)
     match statement:
         case Select():
             if statement.index is not None:
@@ -132,16 +132,16 @@ def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Memb
 def _make_parts(services: Services, call: Call, members: Sequence[_Member]) -> tuple[list[Action], list[Part]]:
     """Raises TransactionCanceledException with a reason for every statement that does not fit its table."""
     actions, parts, reasons = [], [], []
-    for place, member in enumerate(members):
+    for position, member in enumerate(members):
         try:
             if member.table is None:
                 raise resource_not_found()
             action = member.get or _read_write(call, member, member.table)
-            parts.append(make_part(services, action, member.table, place))
+            parts.append(make_part(services, action, member.table, position))
             actions.append(action)
             reasons.append(NO_REASON)
         except DynamoError as error:
-            if error.code != "ResourceNotFoundException" and is_told_at_once(error):
+            if error.code != "ResourceNotFoundException" and fails_whole_request(error):
                 raise
             reasons.append(reason_of(error))
     if len(parts) < len(members):

@@ -25,7 +25,7 @@ CURRENT_READ: Final = "CurrentRead"
 
 
 @dataclass(frozen=True, slots=True)
-class Bound:
+class BoundStatement:
     """A statement with its values. `request` is the structure that has Statement and Parameters."""
 
     statement: Select | Insert | UpdateStatement | Delete
@@ -59,14 +59,14 @@ class Permit:
             self._version = version
 
 
-def bind_request(request: dict[str, Any]) -> Bound:
+def bind_request(request: dict[str, Any]) -> BoundStatement:
     """Parse and bind. Raises ValidationException or SerializationException."""
     statement = parse_statement(request["Statement"])
     assert isinstance(statement, Select | Insert | UpdateStatement | Delete), "there are four kinds of statements"
-    return Bound(statement, bind(statement, request.get("Parameters", [])), request)
+    return BoundStatement(statement, bind(statement, request.get("Parameters", [])), request)
 
 
-def find_table(services: Services, call: Call, bound: Bound) -> TableInfo:
+def find_table(services: Services, call: Call, bound: BoundStatement) -> TableInfo:
     """The statement's table. Raises ResourceNotFoundException (NeedsCatalog before a strong read)."""
     table = find_active(services, call, bound.statement.table)
     if table is None:
@@ -74,7 +74,7 @@ def find_table(services: Services, call: Call, bound: Bound) -> TableInfo:
     return table
 
 
-def plan_select(bound: Bound, select: Select, table: TableInfo, *, single_item: bool = False) -> SelectPlan:
+def plan_select(bound: BoundStatement, select: Select, table: TableInfo, *, single_item: bool = False) -> SelectPlan:
     """The reads of a SELECT. Raises ValidationException."""
     index = None
     if select.index is not None:
@@ -92,7 +92,7 @@ def plan_select(bound: Bound, select: Select, table: TableInfo, *, single_item: 
 
 
 def plan_write(
-    bound: Bound, statement: Insert | UpdateStatement | Delete, table: TableInfo, capacity: str | None
+    bound: BoundStatement, statement: Insert | UpdateStatement | Delete, table: TableInfo, capacity: str | None
 ) -> Write:
     """The native write, with what its answer is to show. Raises ValidationException."""
     write = plan_one_write(statement, bound.values, table.key_schema)

@@ -71,7 +71,7 @@ class InnerCall:
 
 
 @dataclass(slots=True)
-class Answer:
+class StatementResult:
     """What a statement gave: rows, what they cost, and where the next page begins."""
 
     items: list[Item]
@@ -98,7 +98,7 @@ class SelectRun:
         permit: Permit,
         plan: SelectPlan,
         options: Options,
-        done: Callable[[Answer], None],
+        done: Callable[[StatementResult], None],
         failed: Callable[[DynamoError], None],
     ) -> None:
         self._services = services
@@ -107,7 +107,7 @@ class SelectRun:
         self._options = options
         self._done = done
         self._failed = failed
-        self._answer = Answer([])
+        self._result = StatementResult([])
         self._at = 0
         self._limit_left = options.limit
         self._bytes = 0
@@ -139,18 +139,18 @@ class SelectRun:
 
     def _succeeded(self, body: bytes) -> None:
         # A defect of ours becomes this statement's error and stays away from the stream the answer came on.
-        self._services.run_guarded(self._inner, lambda: self._take(body))
+        self._services.run_guarded(self._inner, lambda: self._handle_page(body))
 
     def _read_failed(self, error: DynamoError) -> None:
         # The earlier reads have been charged. If they were discarded, every retry could fail at the same point.
         # A denied read also ends the page, as in DynamoDB. The request for the next page gets the error.
         if self._bytes and (error.code in THROTTLING_CODES or error.code == "AccessDeniedException"):
-            self._answer.position = Position(self._at, None)
-            self._done(self._answer)
+            self._result.position = Position(self._at, None)
+            self._done(self._result)
         else:
             self._failed(error)
 
-    def _take(self, body: bytes) -> None:
+    def _handle_page(self, body: bytes) -> None:
         page = orjson.loads(body)
         read = self._plan.reads[self._at]
         self._bytes += len(body)
@@ -160,9 +160,9 @@ class SelectRun:
             scanned = len(items)
         else:
             items, scanned = page["Items"], page["ScannedCount"]
-        self._answer.items += self._rows(read, items)
+        self._result.items += self._rows(read, items)
         if "ConsumedCapacity" in page:
-            self._answer.capacity = added_capacity(self._answer.capacity, page["ConsumedCapacity"])
+            self._result.capacity = added_capacity(self._result.capacity, page["ConsumedCapacity"])
         if self._limit_left is not None:
             self._limit_left -= scanned
         last_key = page.get("LastEvaluatedKey")
@@ -171,8 +171,8 @@ class SelectRun:
             self._run(None)
             return
         if self._at < len(self._plan.reads):
-            self._answer.position = Position(self._at, last_key)
-        self._done(self._answer)
+            self._result.position = Position(self._at, last_key)
+        self._done(self._result)
 
     def _is_full(self) -> bool:
         return self._bytes >= PAGE_BYTES_MAX or (self._limit_left is not None and self._limit_left <= 0)
@@ -190,20 +190,20 @@ def run_write(
     outer: Call,
     permit: Permit,
     write: Write,
-    done: Callable[[Answer], None],
+    done: Callable[[StatementResult], None],
     failed: Callable[[DynamoError], None],
 ) -> None:
     """Run the native write; its Attributes are the one row of the answer."""
 
-    def take(body: bytes) -> None:
+    def on_response(body: bytes) -> None:
         page = orjson.loads(body)
         attributes = page.get("Attributes")
-        done(Answer([attributes] if attributes else [], page.get("ConsumedCapacity")))
+        done(StatementResult([attributes] if attributes else [], page.get("ConsumedCapacity")))
 
     inner = InnerCall(
         outer,
         permit,
-        lambda body: services.run_guarded(inner, lambda: take(body)),
+        lambda body: services.run_guarded(inner, lambda: on_response(body)),
         lambda error: failed(_write_error(write, error)),
     )
     services.run_native(write.operation, inner, write.request)

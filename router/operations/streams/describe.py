@@ -13,7 +13,7 @@ import orjson
 from dynamo.errors import invalid_parameter, validation
 from dynamo.limits import STREAM_LIST_MAX
 from router.operations.call import Call, NeedsCatalog, Services
-from router.operations.streams.partitions import ask_shards, find_stream, stream_arn_in
+from router.operations.streams.partitions import fetch_shards, find_stream, stream_arn_in
 from router.operations.streams.shards import ShardsByPartition, listed_shards
 from topology.streams import StreamInfo
 
@@ -42,7 +42,7 @@ def describe_stream(services: Services, call: Call, request: dict[str, Any]) -> 
     stream = find_stream(services, call, request["StreamArn"])
     if not call.catalog_confirmed:
         raise NeedsCatalog
-    ask_shards(services, call, stream, None, lambda stored: call.succeed(_description(stream, request, stored)))
+    fetch_shards(services, call, stream, None, lambda stored: call.succeed(_description(stream, request, stored)))
 
 
 def _check_limit(request: dict[str, Any]) -> None:

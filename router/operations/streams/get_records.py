@@ -17,7 +17,7 @@ from dynamo.streams import records
 from dynamo.streams.iterators import ShardIterator, decode_iterator, encode_iterator
 from router import limits
 from router.operations.call import Call, Services
-from router.operations.streams.partitions import Question, find_stream, with_partition
+from router.operations.streams.partitions import FanOut, find_stream, with_partition
 from router.operations.tables import check_access
 from topology.streams import StreamInfo
 from wire import changes, data_pb2
@@ -47,7 +47,7 @@ def get_records(services: Services, call: Call, request: dict[str, Any]) -> None
     if (table := services.copy.tables.by_id.get(stream.table_id)) is not None:
         check_access(call, table)
     call.subject.table_ids, call.subject.dimension = (stream.table_id,), f" StreamLabel={stream.label}"
-    asked = data_pb2.StreamRead(
+    stream_read = data_pb2.StreamRead(
         shard_ms=iterator.shard_ms,
         position=iterator.position,
         place=iterator.place,
@@ -56,25 +56,25 @@ def get_records(services: Services, call: Call, request: dict[str, Any]) -> None
         until=(now_ms - delay_ms) << 16 if delay_ms else 0,
     )
 
-    def answered(answers: dict[int, bytes]) -> None:
-        page = data_pb2.StreamPage.FromString(answers[iterator.partition])
+    def on_results(results: dict[int, bytes]) -> None:
+        page = data_pb2.StreamPage.FromString(results[iterator.partition])
         if page.is_trimmed:
             raise trimmed_data_access()
-        _Answer(services, call, stream, iterator, page, limit).go_on()
+        _Response(services, call, stream, iterator, page, limit).write_slice()
 
-    def ask() -> None:
+    def send() -> None:
         # The records of a shard stay in its partition, however often that splits.
-        question = Question(services, call, answered)
-        question.ask(data_pb2.STREAM_READ, stream, {iterator.partition: 0}, asked.SerializeToString())
+        fan_out = FanOut(services, call, on_results)
+        fan_out.send(data_pb2.STREAM_READ, stream, {iterator.partition: 0}, stream_read.SerializeToString())
 
-    with_partition(services, call, stream, iterator.partition, _unknown_partition, ask)
+    with_partition(services, call, stream, iterator.partition, _unknown_partition, send)
 
 
 def _unknown_partition() -> DynamoError:
     return validation("Invalid ShardIterator")
 
 
-class _Answer:
+class _Response:
     """The JSON of one page, written in slices: writes that come meanwhile do not wait for all of it."""
 
     def __init__(
@@ -92,13 +92,13 @@ class _Answer:
         self._written: list[bytes] = []
         self._unwritten = self._records(stream, iterator, page, limit)
 
-    def go_on(self) -> None:
+    def write_slice(self) -> None:
         """Write a slice, and answer behind the last one."""
         services = self._services
         part = list(islice(self._unwritten, limits.STREAM_RECORDS_PER_SLICE))
         self._written += part
         if len(part) == limits.STREAM_RECORDS_PER_SLICE:
-            services.port.call_later(0, lambda: services.run_guarded(self._call, self.go_on))
+            services.port.call_later(0, lambda: services.run_guarded(self._call, self.write_slice))
             return
         end = b""
         if self._next is not None:

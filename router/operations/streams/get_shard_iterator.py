@@ -14,7 +14,7 @@ from dynamo.errors import DynamoError, invalid_parameter, resource_not_found, tr
 from dynamo.streams.iterators import ShardIterator, encode_iterator
 from dynamo.streams.names import PLACES, partition_of, shard_id
 from router.operations.call import Call, Services
-from router.operations.streams.partitions import ask_shards, children_of, find_stream, with_partition
+from router.operations.streams.partitions import children_of, fetch_shards, find_stream, with_partition
 from router.operations.streams.shards import ShardsByPartition
 from wire import data_pb2
 
@@ -39,8 +39,8 @@ def get_shard_iterator(services: Services, call: Call, request: dict[str, Any]) 
         text = encode_iterator(iterator, services.clock.wall_ms(), has_branches=has_branches)
         call.succeed(orjson.dumps({"ShardIterator": text}))
 
-    def answered(answers: ShardsByPartition) -> None:
-        stored = answers[partition]
+    def on_results(results: ShardsByPartition) -> None:
+        stored = results[partition]
         shard = next((one for one in stored.shards if shard_id(one.start, partition) == request["ShardId"]), None)
         if shard is None:
             raise _no_shard()
@@ -48,14 +48,19 @@ def get_shard_iterator(services: Services, call: Call, request: dict[str, Any]) 
         position, place = _start(request, stored, shard)
         iterator = ShardIterator(stream.arn, partition, shard.start >> 16, position, place, skips_trimmed)
         if request["ShardIteratorType"] == "LATEST" and shard.end and (children := children_of(services, partition)):
-            ask_shards(
+            fetch_shards(
                 services, call, stream, children, lambda found: succeed(iterator, has_branches=_branches(shard, found))
             )
         else:
             succeed(iterator, has_branches=False)
 
     with_partition(
-        services, call, stream, partition, _no_shard, lambda: ask_shards(services, call, stream, [partition], answered)
+        services,
+        call,
+        stream,
+        partition,
+        _no_shard,
+        lambda: fetch_shards(services, call, stream, [partition], on_results),
     )
 
 

@@ -61,31 +61,31 @@ def with_partition(
     if partition == CATALOG_PARTITION or not call.catalog_confirmed:
         raise denied(call, unknown())
 
-    def answered(_shards: ShardsByPartition) -> None:
+    def on_results(_shards: ShardsByPartition) -> None:
         if partition not in _map(services).splits:
             raise unknown()
         then()
 
     # The catalog records a split some time after it has happened. Until then only the parent can name the child.
-    ask_shards(services, call, stream, None, answered)
+    fetch_shards(services, call, stream, None, on_results)
 
 
-def ask_shards(
+def fetch_shards(
     services: Services,
     call: Call,
     stream: StreamInfo,
     partitions: Sequence[int] | None,
-    answered: Callable[[ShardsByPartition], None],
+    on_results: Callable[[ShardsByPartition], None],
 ) -> None:
     """Ask the leaders of some partitions (None: of all) for their shards. Afterwards the map has their children."""
     splits = _map(services).splits
 
-    def decode(answers: dict[int, bytes]) -> None:
-        answered({partition: data_pb2.StreamShards.FromString(answer) for partition, answer in answers.items()})
+    def decode(results: dict[int, bytes]) -> None:
+        on_results({partition: data_pb2.StreamShards.FromString(encoded) for partition, encoded in results.items()})
 
     # Each further round follows a split, and the number of partitions is limited.
-    question = Question(services, call, decode, lambda: ask_shards(services, call, stream, partitions, answered))
-    question.ask(data_pb2.STREAM_SHARDS, stream, splits if partitions is None else {p: splits[p] for p in partitions})
+    fan_out = FanOut(services, call, decode, lambda: fetch_shards(services, call, stream, partitions, on_results))
+    fan_out.send(data_pb2.STREAM_SHARDS, stream, splits if partitions is None else {p: splits[p] for p in partitions})
 
 
 def _map(services: Services) -> PartitionMap:
@@ -94,37 +94,37 @@ def _map(services: Services) -> PartitionMap:
     return partition_map
 
 
-class Question:
-    """One operation for several partitions: `answered` gets what each said, or the call gets the first error."""
+class FanOut:
+    """One operation for several partitions: `on_results` gets what each said, or the call gets the first error."""
 
     def __init__(
         self,
         services: Services,
         call: Call,
-        answered: Callable[[dict[int, bytes]], None],
+        on_results: Callable[[dict[int, bytes]], None],
         on_split: Callable[[], None] | None = None,
     ) -> None:
-        """`on_split` is called instead of `answered` if a partition has more children than the map showed."""
+        """`on_split` is called instead of `on_results` if a partition has more children than the map showed."""
         self._services = services
         self._call = call
-        self._answered = answered
+        self._on_results = on_results
         self._on_split = on_split
-        self._answers: dict[int, bytes] = {}
-        self._asked = 0
+        self._results: dict[int, bytes] = {}
+        self._expected = 0
         self._has_failed = False
 
-    def ask(self, kind: int, stream: StreamInfo, partitions: Mapping[int, int], item: bytes = b"") -> None:
+    def send(self, kind: int, stream: StreamInfo, partitions: Mapping[int, int], item: bytes = b"") -> None:
         """`partitions` has the `Pending.splits` of each."""
-        self._asked = len(partitions)
+        self._expected = len(partitions)
         for partition, splits in partitions.items():
             part = _Part(kind, partition, stream.stream_id)
-            part.item, part.splits, part.question = item, splits, self
+            part.item, part.splits, part.fan_out = item, splits, self
             self._services.port.submit(part)
 
-    def take(self, partition: int, answer: bytes) -> None:
-        self._answers[partition] = answer
-        if len(self._answers) == self._asked:
-            self._services.run_guarded(self._call, lambda: self._answered(self._answers))
+    def add_result(self, partition: int, encoded: bytes) -> None:
+        self._results[partition] = encoded
+        if len(self._results) == self._expected:
+            self._services.run_guarded(self._call, lambda: self._on_results(self._results))
 
     def fail(self, error: DynamoError, *, has_split: bool = False) -> None:
         """A partition gives no answer. Only the first failure counts."""
@@ -138,17 +138,17 @@ class Question:
 
 
 class _Part(Pending):
-    __slots__ = ("question",)
+    __slots__ = ("fan_out",)
 
-    question: Question
+    fan_out: FanOut
 
     def complete(self, result: data_pb2.Result) -> None:
         """Pass the answer on."""
         if result.status == data_pb2.OK:
-            self.question.take(self.partition, result.item)
+            self.fan_out.add_result(self.partition, result.item)
         else:
-            self.question.fail(result_error(result))
+            self.fan_out.fail(result_error(result))
 
     def give_up(self, failure: Failure) -> None:
         """Say that there is none."""
-        self.question.fail(failure_error(failure), has_split=failure is Failure.MOVED)
+        self.fan_out.fail(failure_error(failure), has_split=failure is Failure.MOVED)

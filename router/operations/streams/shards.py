@@ -29,14 +29,16 @@ def listed_shards(stored: ShardsByPartition) -> list[dict[str, Any]]:
     for partition, one in stored.items():
         if one.parent_shard_start and (trimmed[partition] or trimmed[one.parent_partition] > one.parent_shard_start):
             incomplete.add(shard_id(one.parent_shard_start, one.parent_partition))
-    shards = [shard for partition, one in stored.items() for shard in _line(partition, one, trimmed[partition])]
+    shards = [
+        shard for partition, one in stored.items() for shard in _partition_shards(partition, one, trimmed[partition])
+    ]
     for shard in shards:
         if shard.get("ParentShardId") in incomplete:
             del shard["ParentShardId"]
     return shards
 
 
-def _line(partition: int, stored: data_pb2.StreamShards, trimmed_start: int) -> Iterator[dict[str, Any]]:
+def _partition_shards(partition: int, stored: data_pb2.StreamShards, trimmed_start: int) -> Iterator[dict[str, Any]]:
     parent = ""
     if trimmed_start:
         parent = shard_id(trimmed_start, partition)
