@@ -15,7 +15,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from node.membership.home import Home
+from node.membership.home import NodeDataDirectory
 from node.membership.joining import JoinFailed
 
 
@@ -27,7 +27,7 @@ def lock_directory(volume: Path, host: str) -> tuple[Path, int]:
     for path in known:
         # A damaged directory is left for inspection.
         with suppress(JoinFailed):
-            record = Home(path).read()
+            record = NodeDataDirectory(path).read()
             ranks[path] = (record is None or record.stage == "removed", record is None or record.host != host)
     usable = sorted(ranks, key=ranks.__getitem__)
     unused = (path for number in itertools.count(1) if (path := volume / str(number)) not in known)

@@ -44,13 +44,13 @@ class Acceptor:
             head.is_open = False
             self._trim(max(head.last.slot, BASE_SLOT))
         elif head.is_open:
-            self._hear(request.news)
-            self._act(request)
+            self._merge_head(request.news)
+            self._run_action(request)
         if (encoded := head.SerializeToString()) != self._stored_head:
             self.changes[HEAD] = encoded
         return self._reply
 
-    def _act(self, request: pb.JournalRequest) -> None:
+    def _run_action(self, request: pb.JournalRequest) -> None:
         head = self._head
         may_propose = request.seals or not head.is_sealed
         match request.WhichOneof("action"):
@@ -65,7 +65,7 @@ class Acceptor:
             case "prepare" | "accept":
                 self._reply.is_refused = True
 
-    def _hear(self, news: pb.JournalHead) -> None:
+    def _merge_head(self, news: pb.JournalHead) -> None:
         head = self._head
         if news.chosen.slot > head.chosen.slot:
             head.chosen.CopyFrom(news.chosen)

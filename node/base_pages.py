@@ -20,16 +20,16 @@ PAGE_ITEMS_MAX: Final = 512
 PAGE_BYTES_MAX: Final = 256 * 1024
 
 
-def read_base_page(rows: Rows, stream_id: int, asked: data_pb2.BaseRead) -> data_pb2.BasePage | None:
+def read_base_page(rows: Rows, stream_id: int, request: data_pb2.BaseRead) -> data_pb2.BasePage | None:
     """None: this replica cannot show the time that is asked for."""
     stream = rows.history.streams.get(stream_id)
     if stream is None or not stream.is_open or stream.stored.table_id in rows.dropped_tables:
         return None
     table_id, time = stream.stored.table_id, stream.stored.shards[0].start
-    start, end = _range_after(table_id, asked.after)
-    if stream.snapshot is not None and time >= asked.time_min:
+    start, end = _range_after(table_id, request.after)
+    if stream.snapshot is not None and time >= request.time_min:
         pairs = stream.snapshot(*rows.lineage.clamp(start, end))
-    elif not asked.needs_snapshot and rows.history.written_time >= asked.time_min:
+    elif not request.needs_snapshot and rows.history.written_time >= request.time_min:
         pairs, time = rows.scan(start, end), rows.history.written_time
     else:
         return None
@@ -43,14 +43,14 @@ def read_base_page(rows: Rows, stream_id: int, asked: data_pb2.BaseRead) -> data
     return data_pb2.BasePage(rows=data_pb2.Rows(keys=keys, items=items), time=time)
 
 
-def read_versioned_page(rows: Rows, outbox_id: int, asked: data_pb2.BaseRead) -> data_pb2.VersionedPage | None:
+def read_versioned_page(rows: Rows, outbox_id: int, request: data_pb2.BaseRead) -> data_pb2.VersionedPage | None:
     """Items with their versions, and the versions of deleted ones. None: as above."""
     outbox = rows.history.open_outbox(outbox_id)
-    if outbox is None or outbox.stored.table_id in rows.dropped_tables or rows.history.written_time < asked.time_min:
+    if outbox is None or outbox.stored.table_id in rows.dropped_tables or rows.history.written_time < request.time_min:
         return None
     table_id, unversioned = outbox.stored.table_id, outbox.implied_version
     keys, items, versions, size_bytes = [], [], [], 0
-    both = heapq.merge(_rows_after(rows, table_id, asked.after), _rows_after(rows, outbox_id, asked.after))
+    both = heapq.merge(_rows_after(rows, table_id, request.after), _rows_after(rows, outbox_id, request.after))
     for key, found in groupby(both, key=lambda row: row[0]):
         values = {owner_id: value for _, owner_id, value in found}
         keys.append(key)

@@ -116,11 +116,11 @@ class Compactor:
     async def _output_bytes(self, family: Family) -> int:
         """The most that a step writes. Recently flushed files span all keys, so any step may rewrite all of them."""
         input_bytes = min(table_bytes(self._store, family), COMPACTION_BYTES_MAX)
-        room_bytes, began_at = self._space.share_bytes() - self._flush_bytes(), self._monotonic()
-        if not 0 < room_bytes < input_bytes or began_at < self._measure_at[family]:
+        available_bytes, began_at = self._space.share_bytes() - self._flush_bytes(), self._monotonic()
+        if not 0 < available_bytes < input_bytes or began_at < self._measure_at[family]:
             return input_bytes
         # The files may consist mostly of a deleted table, which RocksDB's statistics do not show.
-        live_bytes = await asyncio.to_thread(_live_bytes, self._store, family, min(room_bytes, STEP_BYTES))
+        live_bytes = await asyncio.to_thread(_live_bytes, self._store, family, min(available_bytes, STEP_BYTES))
         if live_bytes is None:
             self._measure_at[family] = began_at + _MEASURE_PAUSE * (self._monotonic() - began_at)
         return input_bytes if live_bytes is None else live_bytes

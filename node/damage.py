@@ -59,7 +59,7 @@ def noted_damage(folder: Path) -> str:
 
 def must_rebuild(folder: Path) -> bool:
     """Was a damaged store set aside, and none marked for its rebuild yet?"""
-    return _beside(folder).exists()
+    return _rebuild_marker(folder).exists()
 
 
 def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
@@ -67,32 +67,32 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
     moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")
     aside = folder.with_name(f"{folder.name}.damaged-{moment}.{wall_ms % 1000:03d}Z")
     try:
-        _write(_beside(folder), reason[:REASON_CHARACTERS_MAX])
+        _write(_rebuild_marker(folder), reason[:REASON_CHARACTERS_MAX])
         folder.rename(aside)
         sync_folder(folder.parent)
     except OSError as error:
         raise SetAsideFailed(
             f"cannot move {folder} to {aside}: {error.strerror}; the data directory must not be a mount point"
         ) from error
-    for old in _evidence(folder)[:-DAMAGED_FOLDERS_MAX]:
+    for old in _damaged_folders(folder)[:-DAMAGED_FOLDERS_MAX]:
         shutil.rmtree(old, ignore_errors=True)
     return aside
 
 
 def rebuild_begun(folder: Path) -> None:
     """The store in `folder` itself says by now that it must be rebuilt."""
-    mark = _beside(folder)
+    mark = _rebuild_marker(folder)
     if mark.exists():
         mark.unlink()
         sync_folder(mark.parent)
 
 
-def _evidence(folder: Path) -> list[Path]:
+def _damaged_folders(folder: Path) -> list[Path]:
     # Moments of one length sort by their names.
     return sorted(folder.parent.glob(f"{folder.name}.damaged-*"))
 
 
-def _beside(folder: Path) -> Path:
+def _rebuild_marker(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.rebuild")
 
 

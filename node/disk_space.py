@@ -18,7 +18,7 @@ from wire import data_pb2
 
 MIB: Final = 1 << 20
 # Less than one turn's batch of small writes may take.
-ROOM_BYTES_MIN: Final = 64 * 1024
+FREE_BYTES_MIN: Final = 64 * 1024
 # For the steps that are in flight when a job stops. A small disk leaves a sixteenth of its size instead.
 IN_FLIGHT_BYTES: Final = 32 * MIB
 # RocksDB divides its work so that one compaction writes less than this.
@@ -32,9 +32,9 @@ WAIT_SHOWN_S: Final = 10.0
 RETRY_S: Final = 0.5
 
 
-def has_room(folder: Path) -> bool:
+def has_free_space(folder: Path) -> bool:
     """Whether the file system of `folder` would accept another write."""
-    return free_bytes(folder) >= ROOM_BYTES_MIN
+    return free_bytes(folder) >= FREE_BYTES_MIN
 
 
 def file_system_of(folder: Path) -> str:
@@ -126,10 +126,10 @@ class DiskSpace:
         shortage = self.shortage() if has_replicas else ""
         return data_pb2.DiskReport(node_id=self._node_id, file_system=self.gauge.file_system, shortage=shortage)
 
-    def hear(self, reports: Iterable[data_pb2.DiskReport]) -> None:
+    def update_peers(self, reports: Iterable[data_pb2.DiskReport]) -> None:
         """Take the reports of the live nodes from the catalog's leader."""
         now = self._monotonic()
-        self._others = {node: heard for node, heard in self._others.items() if now - heard[1] < REPORT_KEPT_S}
+        self._others = {node: entry for node, entry in self._others.items() if now - entry[1] < REPORT_KEPT_S}
         self._others |= {one.node_id: (one, now) for one in reports if one.node_id != self._node_id}
         if 1 + len(self._others) >= _NODES_MIN:
             own = self.gauge.file_system

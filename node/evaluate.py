@@ -24,7 +24,7 @@ from wire.operation_kinds import SEEING
 
 OK: Final = data_pb2.OK
 # With one of these a write is answered more than OK, which a repeat of it must be answered too.
-ANSWER_FLAGS: Final = (
+RESPONSE_FLAGS: Final = (
     data_pb2.RETURN_OLD
     | data_pb2.RETURN_SIZES
     | data_pb2.RETURN_ALL_NEW
@@ -33,7 +33,7 @@ ANSWER_FLAGS: Final = (
     | data_pb2.RETURN_COLLECTION_SIZE
 )
 # Judgements of the request itself; the other outcomes are of the moment.
-VERDICTS = frozenset(
+FINAL_STATUSES = frozenset(
     (
         OK,
         data_pb2.CONDITION_FAILED,
@@ -198,10 +198,10 @@ def _literal_names(update: Update, bindings: Bindings) -> frozenset[str]:
     names: set[str] = set()
     for node in update.nodes:
         elements = node.path.elements
-        told = isinstance(node, AddAction) or (
+        has_known_type = isinstance(node, AddAction) or (
             isinstance(node, SetAction) and isinstance(node.value, Value | Arithmetic)
         )
-        if told and len(elements) == 1 and isinstance(elements[0], str):
+        if has_known_type and len(elements) == 1 and isinstance(elements[0], str):
             names.add(bindings.names.get(elements[0], elements[0]))
     return frozenset(names)
 

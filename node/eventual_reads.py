@@ -23,7 +23,7 @@ from replication.raft import RaftReplica
 from wire import data_pb2
 
 _RANGE_EVENTUAL: Final = data_pb2.RANGE_EVENTUAL
-_OF_STREAMS: Final = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data_pb2.VERSIONS_READ))
+_STREAM_KINDS: Final = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data_pb2.VERSIONS_READ))
 # A commit takes a few milliseconds, a hundred on a busy machine. One that takes longer than this is what staleness is
 # made of. Less than a router waits before it asks the next replica.
 WAIT_S_MAX = 0.2
@@ -50,12 +50,12 @@ class EventualReads:
         self._range_slices = range_slices
         self._waiting: list[_Waiting] = []
         # When all that wait are answered, whatever is applied; infinite until the first turn that they wait for.
-        self._answer_at = math.inf
+        self._deadline = math.inf
 
     @property
     def next_event_at(self) -> float:
         """When time alone makes this want a turn."""
-        return self._answer_at
+        return self._deadline
 
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Take a read. True: it waits, and the partition wants a turn."""
@@ -63,7 +63,7 @@ class EventualReads:
         if group.rebuild is not None or not group.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
-        if operation.kind in _OF_STREAMS:
+        if operation.kind in _STREAM_KINDS:
             return self._read_stream(session, operation)
         # The leader hears of it with the next answer, and tells this replica of commits at once from then on.
         group.is_read = True
@@ -80,7 +80,7 @@ class EventualReads:
         if (index or feed) and len(self._waiting) < READS_WAITING_MAX:
             self._waiting.append(_Waiting(session, operation, index, feed))
             return True
-        self._answer(session, operation)
+        self._serve(session, operation)
         return False
 
     def _read_stream(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
@@ -95,7 +95,7 @@ class EventualReads:
             self._range_slices.read(self._state, session, operation)
         return False
 
-    def _answer(self, session: RouterSession, operation: data_pb2.Operation) -> None:
+    def _serve(self, session: RouterSession, operation: data_pb2.Operation) -> None:
         lineage = self._state.lineage
         if operation.kind == _RANGE_EVENTUAL:
             self._range_slices.read(self._state, session, operation)
@@ -103,7 +103,7 @@ class EventualReads:
             session.answer(operation.id, data_pb2.MOVED, lineage.moved)
         else:
             item = self._state.get(keyspace.item_key(operation.table_id, operation.key))
-            session.answer_read(self._state, operation, item)
+            session.respond_to_read(self._state, operation, item)
 
     def batch_written(self, now: float) -> None:
         """The end of a turn: what is applied can be read."""
@@ -111,16 +111,16 @@ class EventualReads:
             return
         waiting, self._waiting = self._waiting, []
         applied_index, has_ended = self._group.applied_index, self._incoming_feeds.has_ended
-        is_over = now >= self._answer_at
+        is_over = now >= self._deadline
         for read in waiting:
             if is_over or (read.log_index <= applied_index and has_ended(read.feed)):
-                self._answer(read.session, read.operation)
+                self._serve(read.session, read.operation)
             else:
                 self._waiting.append(read)
         if not self._waiting:
-            self._answer_at = math.inf
-        elif self._answer_at == math.inf:
-            self._answer_at = now + WAIT_S_MAX
+            self._deadline = math.inf
+        elif self._deadline == math.inf:
+            self._deadline = now + WAIT_S_MAX
 
     def refuse_waiting(self) -> None:
         """This replica ends: routers ask another one."""

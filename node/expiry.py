@@ -47,5 +47,5 @@ class ExpirySession(RouterSession):
         """Nothing happened, or it is not known."""
         self._waiting.pop(operation_id)(None)
 
-    def answer_write(self, operation_id: int, decision: Decision) -> None:
+    def respond_to_write(self, operation_id: int, decision: Decision) -> None:
         self._waiting.pop(operation_id)(decision.changes if decision.status == data_pb2.OK else None)

@@ -122,7 +122,7 @@ class NodeHost:
         log.info("leader_seen", partition=group_id, leader=group.leader_id, term=group.term)
         if group.is_leader:
             self.metrics.elections.labels(partition=group_id).inc()
-        self._routers.tell_of_leader(group)
+        self._routers.publish_leader(group)
 
     # ------------------------------------------------------------------ arrivals
     @stops_process
@@ -231,24 +231,24 @@ class NodeHost:
     def peer_connected(self, peer: str) -> None:
         """The stream to `peer` is up."""
         self.manager.connected_peers[peer] = None
-        self._tell_groups(lambda group: group.peer_connected(peer))
+        self._notify_groups(lambda group: group.peer_connected(peer))
 
     @stops_process
     def peer_disconnected(self, peer: str) -> None:
         """The stream to `peer` is down."""
         self.manager.connected_peers.pop(peer, None)
-        self._tell_groups(lambda group: group.peer_disconnected(peer))
+        self._notify_groups(lambda group: group.peer_disconnected(peer))
 
     @stops_process
     def peer_lost(self, peer: str) -> None:
         """`peer` closed its stream to this node."""
-        self._tell_groups(lambda group: group.peer_lost(peer))
+        self._notify_groups(lambda group: group.peer_lost(peer))
 
-    def _tell_groups(self, tell: Callable[[RaftReplica], None]) -> None:
+    def _notify_groups(self, notify: Callable[[RaftReplica], None]) -> None:
         """Notify every group, even if the peer is not a member, because it may become one later."""
         self.quiescence.end()
         for group_id, group in self._groups.items():
-            tell(group)
+            notify(group)
             self._turns.dirty.add(group_id)
         self._turns.kick()
 
@@ -271,7 +271,7 @@ class NodeHost:
     def timer(self) -> None:
         """Schedule a turn for groups with a timer due. Call it every few milliseconds, or as `quiescence` specifies."""
         now = self._monotonic()
-        if self.quiescence.goes_on(now):
+        if self.quiescence.try_continue(now):
             return
         if self._turns.syncs.is_late(now, self.led_groups):
             # The disk is stuck. Followers still acknowledge heartbeats, but this node cannot commit anything.
@@ -305,7 +305,7 @@ class NodeHost:
 
     def take_remote_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         """Adopt a newer catalog from another node."""
-        if self._known_catalog.hear(catalog):
+        if self._known_catalog.adopt(catalog):
             self._turns.kick()
 
     # ------------------------------------------------------------------ callbacks of the event loop
@@ -331,7 +331,7 @@ class NodeHost:
         for replica in self.replicas.values():
             if replica.leadership is not None:
                 replica.leadership.indexing.hurry_trims()
-        self._tell_groups(RaftReplica.hurry_commits)
+        self._notify_groups(RaftReplica.hurry_commits)
 
     def hurry_first_elections(self, founding: catalog_pb2.Catalog) -> None:
         """Elect a new cluster's preferred leaders at once. Call it only when a founder starts without any data."""

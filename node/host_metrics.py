@@ -24,7 +24,7 @@ from wire import catalog_pb2, data_pb2
 # A loop that is busy for longer must not keep the thread of a scrape.
 READ_TIMEOUT_S = 2.0
 Families = list[CounterMetricFamily | GaugeMetricFamily]
-_OF_A_PARTITION = {
+_PARTITION_GAUGES = {
     "trizone_node_proposals": "Log entries proposed by this replica",
     "trizone_node_applied_index": "Index of the last applied log entry",
     "trizone_node_commit_index": "Highest log index known to be committed",
@@ -46,7 +46,7 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
     """Every gauge as it is now. `faults`: those in force, in words."""
     metrics = host.metrics
     by_partition = {
-        name: GaugeMetricFamily(name, text, labels=("partition",)) for name, text in _OF_A_PARTITION.items()
+        name: GaugeMetricFamily(name, text, labels=("partition",)) for name, text in _PARTITION_GAUGES.items()
     }
     follower_lag = GaugeMetricFamily(
         "trizone_node_follower_lag_entries",

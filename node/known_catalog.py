@@ -11,12 +11,12 @@ from wire import catalog_pb2
 
 
 class KnownCatalog:
-    __slots__ = ("_heard", "has_changed", "replicated")
+    __slots__ = ("_remote", "has_changed", "replicated")
 
     def __init__(self) -> None:
         # None: no replica of it is here.
         self.replicated: CatalogPartitionState | None = None
-        self._heard: catalog_pb2.Catalog | None = None
+        self._remote: catalog_pb2.Catalog | None = None
         # Since the node last published it.
         self.has_changed = False
 
@@ -24,9 +24,9 @@ class KnownCatalog:
         """None before the first."""
         if self.replicated is not None:
             own = self.replicated.catalog
-            if own.version > (self._heard.version if self._heard is not None else 0):
+            if own.version > (self._remote.version if self._remote is not None else 0):
                 return own.catalog
-        return self._heard
+        return self._remote
 
     @property
     def version(self) -> int:
@@ -34,11 +34,11 @@ class KnownCatalog:
         catalog = self.newest()
         return catalog.version if catalog is not None else 0
 
-    def hear(self, catalog: catalog_pb2.Catalog) -> bool:
+    def adopt(self, catalog: catalog_pb2.Catalog) -> bool:
         """Take a catalog from another node. Returns whether it is newer."""
         if catalog.version <= self.version:
             return False
-        self._heard, self.has_changed = catalog, True
+        self._remote, self.has_changed = catalog, True
         return True
 
     def note_change(self) -> None:
@@ -47,4 +47,4 @@ class KnownCatalog:
 
     def drop_replica(self) -> None:
         """The replica here is being deleted. Its last state stays available."""
-        self._heard, self.replicated = self.newest(), None
+        self._remote, self.replicated = self.newest(), None

@@ -22,9 +22,9 @@ _REQUESTS_SHARE = 0.15
 # Full memtables wait for their flush while the next ones fill; log and items are written at the same speed.
 _MEMTABLES = 6
 # A log grows beyond its usual length while a follower catches up (replication.truncation).
-_LOG_PATIENCE = 4
+_LOG_GROWTH_FACTOR = 4
 # An entry on its way to a follower is in the frame, in its encoded form and in gRPC's buffers.
-_COPIES_ON_THE_WAY = 3
+_COPIES_IN_FLIGHT = 3
 # A write is in the router's frame, in the entry, in the log and in the batch; an answer much the same.
 _COPIES_OF_REQUESTS = 3
 _LOG_BYTES_MIN = MIB
@@ -56,7 +56,7 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
     storage, replication = settings.storage, settings.replication
     requests = int(free * _REQUESTS_SHARE) // _COPIES_OF_REQUESTS
     followers = settings.partitions.replicas - 1
-    logs, windows = free * _LOGS_SHARE / _LOG_PATIENCE, free * _WINDOWS_SHARE / (followers * _COPIES_ON_THE_WAY)
+    logs, windows = free * _LOGS_SHARE / _LOG_GROWTH_FACTOR, free * _WINDOWS_SHARE / (followers * _COPIES_IN_FLIGHT)
     return MemoryPlan(
         memtable_bytes=_fitting(storage.memtable_bytes, free * _MEMTABLES_SHARE / _MEMTABLES, MIB),
         block_cache_bytes=_fitting(storage.block_cache_bytes, free * _CACHE_SHARE, MIB),

@@ -43,7 +43,7 @@ class PartnerSession(RouterSession):
         """Nothing happened, or it is not known."""
         self._reply(operation_id, data_pb2.Result(status=status, leader=leader or ""))
 
-    def answer_write(self, operation_id: int, decision: Decision) -> None:
+    def respond_to_write(self, operation_id: int, decision: Decision) -> None:
         self._reply(operation_id, data_pb2.Result(status=decision.status, item=decision.returned))
 
     def _reply(self, operation_id: int, result: data_pb2.Result) -> None:

@@ -71,9 +71,9 @@ class Placement:
             return False
         if group_id not in self.memberships:
             return any(self._node_id in applied.get(group_id, ()) for applied in children.values())
-        return (is_needed or group_id in self._named) and not self._is_unborn(group_id, children)
+        return (is_needed or group_id in self._named) and not self._awaits_split(group_id, children)
 
-    def _is_unborn(self, group_id: int, children: Children) -> bool:
+    def _awaits_split(self, group_id: int, children: Children) -> bool:
         """Whether an ancestor on this node still has the group's rows, so that no copy of them may be needed."""
         while (parent := self._parents.get(group_id)) is not None:
             if parent in children:

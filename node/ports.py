@@ -103,23 +103,23 @@ class HostSettings:
     busy_arrivals: int = 4
 
 
-class Stopping(Protocol):
+class ProcessOwner(Protocol):
     """Ends the process."""
 
     stop_process: Callable[[BaseException], None]
 
 
 Arguments = ParamSpec("Arguments")
-Entered = TypeVar("Entered", bound=Stopping)
+Owner = TypeVar("Entered", bound=ProcessOwner)
 
 
 def stops_process(
-    method: Callable[Concatenate[Entered, Arguments], None],
-) -> Callable[Concatenate[Entered, Arguments], None]:
+    method: Callable[Concatenate[Owner, Arguments], None],
+) -> Callable[Concatenate[Owner, Arguments], None]:
     """A way into the host: a broken invariant or a failing store must stop the process, not only the calling task."""
 
     @functools.wraps(method)
-    def guarded(host: Entered, /, *arguments: Arguments.args, **keywords: Arguments.kwargs) -> None:
+    def guarded(host: Owner, /, *arguments: Arguments.args, **keywords: Arguments.kwargs) -> None:
         try:
             method(host, *arguments, **keywords)
         except Exception as error:

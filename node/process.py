@@ -29,7 +29,7 @@ from node.damage import (
     note_damage,
     rebuild_begun,
 )
-from node.disk_space import has_room
+from node.disk_space import has_free_space
 from node.encryption.keys import StoreKeys
 from node.encryption.purge import FilePurger
 from node.encryption.store import EncryptedStore
@@ -189,12 +189,12 @@ class NodeProcess:
             broken=self.stop,
             count_unknown=self.metrics.unknown_messages.inc,
             cluster_level=lambda: self.host.manager.level,
-            heard_address=self.host.directory.heard,
+            heard_address=self.host.directory.note_address,
             compare_directories=self._directories.compare,
         )
 
     def _is_disk_full(self) -> bool:
-        return not has_room(self.start.folder) or (self.faults is not None and self.faults.store.is_full)
+        return not has_free_space(self.start.folder) or (self.faults is not None and self.faults.store.is_full)
 
     def _create_host(self, settings: HostSettings, store: Store, clock: Clock) -> NodeHost:
         try:

@@ -32,9 +32,9 @@ class Quiescence:
             replicas.groups, settings, clock.monotonic, lambda group_id: replicas[group_id].has_work, send, take
         )
         self.is_on = False
-        # While it is on: until the host's timer is to be called again, unless `on_over` is called before.
+        # While it is on: until the host's timer is to be called again, unless `on_end` is called before.
         self.seconds = 0.0
-        self.on_over: Callable[[], None] = lambda: None
+        self.on_end: Callable[[], None] = lambda: None
         self._next_event_at = 0.0
         self._begun = 0
 
@@ -43,7 +43,7 @@ class Quiescence:
         """Of this quiescence, 0 when there is none: while it stays the same, nothing has reached any group."""
         return self._begun if self.is_on else 0
 
-    def goes_on(self, now: float) -> bool:
+    def try_continue(self, now: float) -> bool:
         """Whether there is nothing to do but to say again that leaders live; that is done."""
         if not self.heartbeats.repeat_round(now):
             return False
@@ -72,4 +72,4 @@ class Quiescence:
         if self.is_on:
             self.is_on = False
             self.heartbeats.wake()
-            self.on_over()
+            self.on_end()

@@ -43,7 +43,7 @@ READS_WAITING_MAX: Final = 1024
 # Reads that have begun and not ended, where there is memory for them: each holds up to a page of items.
 READS_OPEN_MAX: Final = 128
 # A page of a stream or a base is one slice: its rows are passed on as they lie.
-_UNITS_OF_STREAM_ROW: Final = 4
+_UNITS_PER_STREAM_ROW: Final = 4
 
 
 class _Read:
@@ -95,7 +95,7 @@ class RangeSlices:
     def read(self, rows: Rows, session: RouterSession, operation: data_pb2.Operation) -> None:
         """Take a range read; answered now if a slice is enough for it and nobody waits."""
         read = _Read(rows, session, operation, self._monotonic())
-        if self._has_share() and self._may_begin() and not self._waiting:
+        if self._has_budget() and self._may_begin() and not self._waiting:
             self._give_slice(read)
         elif len(self._waiting) < READS_WAITING_MAX:
             self._waiting.append(read)
@@ -108,10 +108,10 @@ class RangeSlices:
         self._is_called_back = False
         self._units_left, self._seconds_left = CALLBACK_UNITS, CALLBACK_S
         waiting, opened = self._waiting, self._open
-        kept = 0.5 if opened else 0.0
-        while waiting and self._may_begin() and self._has_share(kept):
-            self._give_slice(waiting.popleft(), kept)
-        while opened and self._has_share():
+        reserved = 0.5 if opened else 0.0
+        while waiting and self._may_begin() and self._has_budget(reserved):
+            self._give_slice(waiting.popleft(), reserved)
+        while opened and self._has_budget():
             self._give_slice(opened.popleft())
         # Also when all is answered: the share of reads that arrive is made whole again.
         if self._units_left < CALLBACK_UNITS or opened or (waiting and self._may_begin()):
@@ -131,17 +131,17 @@ class RangeSlices:
         """Whether one more read may hold items; the others wait without having cost anything."""
         return len(self._open) + len(self._in_thread) < min(READS_OPEN_MAX, self._pages_max)
 
-    def _has_share(self, kept: float = 0.0) -> bool:
-        """Whether more than `kept` of a callback's share is left."""
-        return self._units_left > CALLBACK_UNITS * kept and self._seconds_left > CALLBACK_S * kept
+    def _has_budget(self, reserved: float = 0.0) -> bool:
+        """Whether more than `reserved` of a callback's share is left."""
+        return self._units_left > CALLBACK_UNITS * reserved and self._seconds_left > CALLBACK_S * reserved
 
     def _call_back(self) -> None:
         if not self._is_called_back:
             self._is_called_back = True
             self._wants_callback()
 
-    def _give_slice(self, read: _Read, kept: float = 0.0) -> None:
-        """Go on with a read until `kept` of the share is left, and answer it or put it back among the open ones."""
+    def _give_slice(self, read: _Read, reserved: float = 0.0) -> None:
+        """Go on with a read until `reserved` of the share is left, and answer it or put it back among the open ones."""
         session, operation = read.session, read.operation
         if session.closed:
             return
@@ -154,13 +154,13 @@ class RangeSlices:
             session.answer(operation.id, data_pb2.MOVED, lineage.moved)
             return
         try:
-            self._go_on(read, int(self._units_left - CALLBACK_UNITS * kept), started_s, kept)
+            self._continue_read(read, int(self._units_left - CALLBACK_UNITS * reserved), started_s, reserved)
         except TimeoutError:
             session.refuse(operation.id, data_pb2.OVERLOADED)
         except TableGone:
             session.refuse(operation.id, data_pb2.TABLE_GONE)
         except DynamoError as error:
-            session.answer_write(operation.id, Decision(data_pb2.VALIDATION_FAILED, message=error.message))
+            session.respond_to_write(operation.id, Decision(data_pb2.VALIDATION_FAILED, message=error.message))
         except StoreError:
             raise
         except Exception as error:
@@ -169,14 +169,14 @@ class RangeSlices:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
         self._seconds_left -= self._monotonic() - started_s
 
-    def _go_on(self, read: _Read, units: int, started_s: float, kept: float) -> None:
+    def _continue_read(self, read: _Read, units: int, started_s: float, reserved: float) -> None:
         operation = read.operation
         if operation.kind == data_pb2.STREAM_READ:
             stream = read.rows.history.streams.get(operation.table_id)
             if stream is not None:
                 stream.read_at_s = started_s
             page = read_page(stream, data_pb2.StreamRead.FromString(operation.item))
-            self._units_left -= _UNITS_OF_STREAM_ROW * (1 + len(page.rows))
+            self._units_left -= _UNITS_PER_STREAM_ROW * (1 + len(page.rows))
             read.session.answer(operation.id, data_pb2.OK, page.SerializeToString())
             return
         if operation.kind in (data_pb2.BASE_READ, data_pb2.VERSIONS_READ):
@@ -186,7 +186,7 @@ class RangeSlices:
             if base is None or operation.splits > read.rows.lineage.splits:
                 read.session.refuse(operation.id, data_pb2.UNAVAILABLE)
             else:
-                self._units_left -= _UNITS_OF_STREAM_ROW * (1 + len(base.rows.keys))
+                self._units_left -= _UNITS_PER_STREAM_ROW * (1 + len(base.rows.keys))
                 read.session.answer(operation.id, data_pb2.OK, base.SerializeToString())
             return
         reader = read.reader
@@ -195,12 +195,12 @@ class RangeSlices:
         if read.error is not None:
             raise read.error
         if not reader.is_done:
-            self._units_left -= reader.step(units, started_s + self._seconds_left - CALLBACK_S * kept)
+            self._units_left -= reader.step(units, started_s + self._seconds_left - CALLBACK_S * reserved)
         if reader.is_expensive:
             self._in_thread.append(read)
             self._compute(partial(reader.evaluate, read.arrived_s + READ_S_MAX), partial(self._evaluated, read))
         elif reader.is_done:
-            read.session.answer_range(read.operation.id, reader.page())
+            read.session.respond_to_range(read.operation.id, reader.page())
         else:
             self._open.append(read)
 

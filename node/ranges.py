@@ -37,10 +37,10 @@ from node.storage import keyspace
 from wire import data_pb2
 
 # A slice is paid in units of about half a microsecond: one for an entry passed on as it lies, these for the others.
-_UNITS_OF_SLICE: Final = 16
-_UNITS_OF_POINTER: Final = 4
-_UNITS_OF_DECODING: Final = 3
-_DECODED_BYTES_OF_UNIT_BITS: Final = 7
+_UNITS_PER_SLICE: Final = 16
+_UNITS_PER_POINTER: Final = 4
+_UNITS_PER_DECODE: Final = 3
+_DECODED_BYTES_PER_UNIT_LOG2: Final = 7
 # One read capacity unit, by which attributes that a local index lacks are charged.
 _FETCHED_UNIT_BYTES: Final = 4096
 _FILTER: Final = "FilterExpression"
@@ -91,24 +91,26 @@ class RangeReader:
 
     def __init__(self, rows: Rows, operation: data_pb2.Operation, monotonic: Callable[[], float]) -> None:
         """`monotonic` gives seconds, by which `step` is told when to end."""
-        asked = operation.range
+        request = operation.range
         self._rows = rows
         self._monotonic = monotonic
         self._table_id = operation.table_id
-        self._entries_id = asked.index_id or operation.table_id
-        self._has_pointers = bool(asked.index_id)
-        self._start = keyspace.item_key(self._entries_id, asked.start)
+        self._entries_id = request.index_id or operation.table_id
+        self._has_pointers = bool(request.index_id)
+        self._start = keyspace.item_key(self._entries_id, request.start)
         self._end = (
-            keyspace.item_key(self._entries_id, asked.end) if asked.end else keyspace.table_range(self._entries_id)[1]
+            keyspace.item_key(self._entries_id, request.end)
+            if request.end
+            else keyspace.table_range(self._entries_id)[1]
         )
-        self._backward = asked.backward
-        self._limit = asked.limit
+        self._backward = request.backward
+        self._limit = request.limit
         # Whatever a router asks for.
-        self._bytes_max = min(asked.bytes_max or PAGE_BYTES_MAX, PAGE_BYTES_MAX)
-        self._keeps_items = not asked.count_only
-        self._key_names = asked.key_names
-        self._fetches = self._has_pointers and asked.fetch
-        self._held = () if asked.fetch or not asked.index_id else tuple(asked.projected)
+        self._bytes_max = min(request.bytes_max or PAGE_BYTES_MAX, PAGE_BYTES_MAX)
+        self._keeps_items = not request.count_only
+        self._key_names = request.key_names
+        self._fetches = self._has_pointers and request.fetch
+        self._projected = () if request.fetch or not request.index_id else tuple(request.projected)
         self._filter: Condition | None = None
         self._projection: Projection | None = None
         self._bindings = Bindings(None, None)
@@ -122,7 +124,7 @@ class RangeReader:
         self._decodes = (
             self._defers_all
             or self._filter is not None
-            or (self._keeps_items and (self._projection is not None or bool(self._held)))
+            or (self._keeps_items and (self._projection is not None or bool(self._projected)))
         )
         # Records that wait for `evaluate`, in order.
         self._deferred: list[bytes] = []
@@ -157,10 +159,10 @@ class RangeReader:
             raise TableGone
         entries = self._rows.scan(self._start, self._end, backward=self._backward)
         if self._decodes or self._has_pointers:
-            return self._step_judging(entries, units, until_s)
-        return self._step_passing(entries, units)
+            return self._step_evaluating(entries, units, until_s)
+        return self._step_copying(entries, units)
 
-    def _step_passing(self, entries: Iterator[tuple[bytes, bytes]], units: int) -> int:
+    def _step_copying(self, entries: Iterator[tuple[bytes, bytes]], units: int) -> int:
         """Records go into the answer as they lie."""
         size_of, bytes_max, bytes_read, items = _SIZE.unpack_from, self._bytes_max, self._bytes_read, self._items
         keeps_items = self._keeps_items
@@ -180,16 +182,16 @@ class RangeReader:
         self._scanned += evaluated
         self._count += evaluated
         self._slice_ended(entry)
-        return _UNITS_OF_SLICE + evaluated
+        return _UNITS_PER_SLICE + evaluated
 
-    def _step_judging(self, entries: Iterator[tuple[bytes, bytes]], units: int, until_s: float) -> int:
+    def _step_evaluating(self, entries: Iterator[tuple[bytes, bytes]], units: int, until_s: float) -> int:
         """Entries that are pointers, or have to be decoded."""
-        size_of, entry, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_OF_SLICE, self._monotonic
+        size_of, entry, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_PER_SLICE, self._monotonic
         for entry in entries:
             value = entry[1]
             self._bytes_read += size_of(value)[0]
             self._scanned += 1
-            taken += self._judge(value)
+            taken += self._evaluate_entry(value)
             if (
                 taken >= units
                 or self._reached_limit()
@@ -202,12 +204,12 @@ class RangeReader:
         self._slice_ended(entry)
         return taken
 
-    def _judge(self, value: bytes) -> int:
+    def _evaluate_entry(self, value: bytes) -> int:
         """Filter and keep one entry; returns the units it took."""
         if not (self._decodes or self._keeps_items or self._fetches):
             self._count += 1
             return 1
-        record, taken = self._record_of(value), _UNITS_OF_POINTER
+        record, taken = self._record_of(value), _UNITS_PER_POINTER
         if self._fetches:
             self._fetched_units += -(-record_size(record) // _FETCHED_UNIT_BYTES)
         if not self._decodes:
@@ -215,21 +217,21 @@ class RangeReader:
             if self._keeps_items:
                 self._items.append(record_json(record))
             return taken
-        if self._defers_all or self._deferred or self._is_too_much(record):
+        if self._defers_all or self._deferred or self._needs_thread(record):
             self._deferred.append(record)
             self._deferred_bytes += len(record)
         else:
             self._filter_and_keep(record)
-        return taken + _UNITS_OF_DECODING + (len(record) >> _DECODED_BYTES_OF_UNIT_BITS)
+        return taken + _UNITS_PER_DECODE + (len(record) >> _DECODED_BYTES_PER_UNIT_LOG2)
 
-    def _is_too_much(self, record: bytes) -> bool:
+    def _needs_thread(self, record: bytes) -> bool:
         return self._passes * len(record) > INLINE_WORK_MAX and self._passes * json_work(record) > INLINE_WORK_MAX
 
     @property
     def is_expensive(self) -> bool:
         """Whether there is work for `evaluate` that should be done now, and not on the event loop."""
         if self.is_done:
-            return bool(self._deferred) or self._is_too_much(self._last_record)
+            return bool(self._deferred) or self._needs_thread(self._last_record)
         return self._deferred_bytes >= PAGE_BYTES_MAX
 
     def evaluate(self, until_s: float = math.inf) -> None:
@@ -248,16 +250,16 @@ class RangeReader:
 
     def _filter_and_keep(self, record: bytes) -> None:
         item = loads_any_size(record_json(record))
-        shown = {name: item[name] for name in self._held if name in item} if self._held else item
+        shown = {name: item[name] for name in self._projected if name in item} if self._projected else item
         if self._filter is None or matches(self._filter, shown, self._bindings):
             self._count += 1
             if self._keeps_items:
-                self._items.append(self._answer_of(shown, record))
+                self._items.append(self._encode_output(shown, record))
 
-    def _answer_of(self, shown: Item, record: bytes) -> bytes:
+    def _encode_output(self, shown: Item, record: bytes) -> bytes:
         if self._projection is not None:
             return encode_item(project(self._projection, shown, self._bindings))
-        return encode_item(shown) if self._held else record_json(record)
+        return encode_item(shown) if self._projected else record_json(record)
 
     def _record_of(self, value: bytes) -> bytes:
         """The record that an entry is, or points to."""

@@ -64,7 +64,7 @@ class Replica:
         self._partners = PartnerSession(group.group_id, cluster.send)
         self._incoming_feeds = IncomingFeeds(group, state, cluster, self.propose_own)
         # They leave also when the leadership is over: what they answer is committed.
-        self._index_answers = HeldAnswers()
+        self._index_responses = HeldAnswers()
         self.eventual_reads = EventualReads(group, state, self._incoming_feeds, range_slices)
         self._leader_parts = LeaderParts(
             group=group,
@@ -75,7 +75,7 @@ class Replica:
             cluster=cluster,
             wall_ms=wall_ms,
             propose_own=self.propose_own,
-            answer_when_indexed=self._answer_when_indexed,
+            answer_when_indexed=self._respond_when_indexed,
             statistics=statistics,
             compute=compute,
             wake=wake,
@@ -118,7 +118,7 @@ class Replica:
         session.refuse(operation.id, data_pb2.OVERLOADED)
         return False
 
-    def _answer_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
+    def _respond_to_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
         if self.leadership is None:
             session.refuse(operation.id, data_pb2.NOT_LEADER, self.group.leader_id)
         else:
@@ -185,7 +185,7 @@ class Replica:
         """When time alone makes this want a turn."""
         if self.transfer.is_under_way:
             return 0.0
-        at = min(self.group.next_event_at(), self._index_answers.next_event_at, self.eventual_reads.next_event_at)
+        at = min(self.group.next_event_at(), self._index_responses.next_event_at, self.eventual_reads.next_event_at)
         leadership = self.leadership
         if leadership is None:
             return at
@@ -265,7 +265,7 @@ class Replica:
 
     def _read_arrived(self) -> None:
         reads, self._reads = self._reads, []
-        read_when_confirmed(self.group, self.state, self._range_slices, reads, self._answer_watch)
+        read_when_confirmed(self.group, self.state, self._range_slices, reads, self._respond_to_watch)
 
     def advance(self, now: float, *, is_busy: bool) -> bool:
         """Commit, apply and ship. True: the partition wants another turn."""
@@ -292,7 +292,7 @@ class Replica:
         self.state.batch_written()
         self.group.batch_written()
         self.eventual_reads.batch_written(now)
-        leadership, answers = self.leadership, self._index_answers
+        leadership, answers = self.leadership, self._index_responses
         if leadership is None:
             if answers:
                 answers.release_all()
@@ -303,11 +303,11 @@ class Replica:
             leadership.indexing.release_answers(answers, now)
         return wants_turn
 
-    def _answer_when_indexed(self, index: int, answer: Callable[[], None]) -> None:
-        """Call `answer` for the entry at `index`, just applied: now, or when its changes are in the indexes."""
+    def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:
+        """Call `respond` for the entry at `index`, just applied: now, or when its changes are in the indexes."""
         outbox = self.state.outbox
-        if not (outbox and self._cluster.index_wait_s and self._index_answers.hold(index, outbox, answer)):
-            answer()
+        if not (outbox and self._cluster.index_wait_s and self._index_responses.hold(index, outbox, respond)):
+            respond()
 
     # ------------------------------------------------------------------ ends
     def _end_leadership(self) -> None:

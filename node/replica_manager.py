@@ -42,7 +42,7 @@ class ReplicaManager:
         """Open a replica from the store, or create an empty one."""
         replica = self._replicas.open(group_id, first_voters)
         group, replica.state.births = replica.group, self.births
-        self._routers.tell_replicas((group,))
+        self._routers.update_replicas((group,))
         self._enable_shared_appends(group)
         for peer in self.connected_peers:
             group.peer_connected(peer)
@@ -68,7 +68,7 @@ class ReplicaManager:
                 raise_format(self._store, self.level)
                 for group in self._replicas.groups.values():
                     self._enable_shared_appends(group)
-            self._routers.tell_of_catalog(catalog)
+            self._routers.publish_catalog(catalog)
             needs_turn = self._replicas.take_catalog(catalog) or needs_turn
             needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)
         self.on_catalog_changed()

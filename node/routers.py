@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from node.known_catalog import KnownCatalog
 from node.ports import HostSettings
 from node.replica import Replica
-from node.sessions import RouterSession, outdate
+from node.sessions import RouterSession, mark_outdated
 from replication.raft import RaftReplica
 from topology.placement import CATALOG_PARTITION
 from topology.tunables import in_force
@@ -28,9 +28,9 @@ class Routers:
 
     def opened(self, session: RouterSession) -> None:
         """A router connected: it gets the catalog and all leaders."""
-        outdate(self.sessions, session)
+        mark_outdated(self.sessions, session)
         self.sessions[session] = None
-        self.tell_replicas(self._groups.values())
+        self.update_replicas(self._groups.values())
         catalog = self._catalog.newest()
         if catalog is not None:
             session.push_catalog(catalog)
@@ -41,15 +41,15 @@ class Routers:
         """A router went away; what it waits for goes on and is answered to nobody."""
         session.close()
         self.sessions.pop(session, None)
-        self.tell_replicas(self._groups.values())
+        self.update_replicas(self._groups.values())
 
-    def tell_of_catalog(self, catalog: catalog_pb2.Catalog) -> None:
+    def publish_catalog(self, catalog: catalog_pb2.Catalog) -> None:
         """There is a newer one: for routers, and for what replicas go by."""
-        self.tell_replicas(self._groups.values())
+        self.update_replicas(self._groups.values())
         for session in self.sessions:
             session.push_catalog(catalog)
 
-    def tell_of_leader(self, group: RaftReplica) -> None:
+    def publish_leader(self, group: RaftReplica) -> None:
         """The leader of a group, or its term, is another one."""
         for session in self.sessions:
             session.push_leader(group.group_id, group.leader_id, group.term)
@@ -60,7 +60,7 @@ class Routers:
             session.drop_held(replica.state)
             session.push_leader(replica.group.group_id, None, replica.group.term)
 
-    def tell_replicas(self, groups: Iterable[RaftReplica]) -> None:
+    def update_replicas(self, groups: Iterable[RaftReplica]) -> None:
         """Whether they have readers, and how old these want to see things.
 
         Routers read from the replicas in their own AZ; from others only when they must, which those replicas notice.

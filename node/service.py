@@ -211,13 +211,13 @@ class NodeService:
         if self._load.countdown < 0:
             self._load.sample(operations)
         is_full = session.queued_bytes >= QUEUED_BYTES_MAX or not self._host.memory.has_room(0)
-        room = 0 if is_full else self._in_flight_max - session.in_flight
-        if len(operations) <= room:
+        capacity = 0 if is_full else self._in_flight_max - session.in_flight
+        if len(operations) <= capacity:
             self._host.operations_arrived(session, operations)
             return
-        self._host.operations_arrived(session, operations[: max(0, room)])
+        self._host.operations_arrived(session, operations[: max(0, capacity)])
         self._host.memory.pushed_back += is_full
-        for operation in operations[max(0, room) :]:
+        for operation in operations[max(0, capacity) :]:
             session.in_flight += 1
             session.refuse(operation.id, data_pb2.OVERLOADED)
 
@@ -361,9 +361,9 @@ class NodeService:
         command = catalog_pb2.MovePartition(
             partition=request.partition, target_replicas=request.target_replicas, if_generation=moved.generation
         )
-        judged = moves.with_target(moved, command, catalog.nodes)
-        if judged.outcome != catalog_pb2.CATALOG_OK:
-            return data_pb2.MoveReply(accepted=False, reason=judged.reason)
+        checked = moves.with_target(moved, command, catalog.nodes)
+        if checked.outcome != catalog_pb2.CATALOG_OK:
+            return data_pb2.MoveReply(accepted=False, reason=checked.reason)
         await self._commit(catalog_pb2.CatalogCommand(move_partition=command), context)
         now = moves.find(self._host.catalog or catalog, request.partition)
         if now is None or set(moves.wanted_replicas(now)) != set(request.target_replicas):

@@ -153,7 +153,7 @@ class RouterSession:
         if not self._is_dirty:
             self._touch()
 
-    def answer_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
+    def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
         """Answer a read with an item of `rows`; a large one waits there while the router has much to take."""
         if item is None or len(item) < LARGE_BYTES_MIN or (self._has_room and not self._held):
             self.answer(operation.id, OK, item or b"")
@@ -206,7 +206,7 @@ class RouterSession:
         self._results.add(id=operation_id, status=status, leader=leader or "")
         self._touch()
 
-    def answer_write(self, operation_id: int, decision: Decision) -> None:
+    def respond_to_write(self, operation_id: int, decision: Decision) -> None:
         """Answer a write that was judged against its item."""
         self.in_flight -= 1
         size = len(decision.returned)
@@ -214,7 +214,7 @@ class RouterSession:
         self._add_bytes(size)
         self._touch()
 
-    def answer_again(self, operation_id: int, answer: data_pb2.Result) -> None:
+    def replay_response(self, operation_id: int, answer: data_pb2.Result) -> None:
         """Answer a write that was applied before as it was answered then."""
         self.in_flight -= 1
         result = self._results_for(len(answer.item)).add()
@@ -223,7 +223,7 @@ class RouterSession:
         self._add_bytes(len(answer.item))
         self._touch()
 
-    def answer_range(self, operation_id: int, page: Page) -> None:
+    def respond_to_range(self, operation_id: int, page: Page) -> None:
         """Answer a range read with its page."""
         self.in_flight -= 1
         size = len(page.items) + len(page.last_key)
@@ -289,7 +289,7 @@ class RouterSession:
         return bool(self._full_frames or self._results or frame.leaders or frame.HasField("catalog"))
 
 
-def outdate(sessions: Iterable[RouterSession], newest: RouterSession) -> None:
+def mark_outdated(sessions: Iterable[RouterSession], newest: RouterSession) -> None:
     """A router opened another stream: its older ones are over.
 
     A write is repeated on the new one; if it came on an old one after that, it could happen although the repeat was

@@ -17,7 +17,7 @@ from replication.ports import Family
 
 LEVELS = 7
 # Metric -> (RocksDB's property, what it says).
-_OF_A_FAMILY = {
+_FAMILY_GAUGES = {
     "trizone_rocksdb_memtable_bytes": ("cur-size-all-mem-tables", "Size of memtables, including immutable ones"),
     "trizone_rocksdb_immutable_memtables": ("num-immutable-mem-table", "Full memtables waiting to be flushed"),
     "trizone_rocksdb_pending_compaction_bytes": (
@@ -28,7 +28,7 @@ _OF_A_FAMILY = {
     "trizone_rocksdb_keys": ("estimate-num-keys", "Estimated number of keys"),
 }
 # These are the whole database's; every family gives the same answer.
-_OF_THE_STORE = {
+_STORE_GAUGES = {
     "trizone_rocksdb_flushes_running": ("num-running-flushes", "Flushes in progress"),
     "trizone_rocksdb_compactions_running": ("num-running-compactions", "Compactions in progress"),
     "trizone_rocksdb_writes_stopped": ("is-write-stopped", "1 if writes are waiting for a flush or compaction"),
@@ -45,7 +45,7 @@ _STALLS = "cf-write-stall-stats"
 _STALL = re.compile(r"total-(delays|stops): (\d+)")
 
 
-class StoreFigures(Protocol):
+class StoreProperties(Protocol):
     """What node.storage.rocks says of a database."""
 
     def property_text(self, family: Family, name: str) -> str:
@@ -58,17 +58,17 @@ class StoreFigures(Protocol):
 class StoreCollector(Collector):
     """The gauges of one database, read in the thread of a scrape."""
 
-    def __init__(self, store: StoreFigures) -> None:
+    def __init__(self, store: StoreProperties) -> None:
         self._store = store
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
         """Called by prometheus_client for each scrape."""
-        for name, (source, text) in _OF_A_FAMILY.items():
+        for name, (source, text) in _FAMILY_GAUGES.items():
             gauge = GaugeMetricFamily(name, text, labels=("family",))
             for family in Family:
                 gauge.add_metric((family.name.lower(),), self._number(family, source))
             yield gauge
-        for name, (source, text) in _OF_THE_STORE.items():
+        for name, (source, text) in _STORE_GAUGES.items():
             yield GaugeMetricFamily(name, text, value=self._number(Family.DATA, source))
         yield self._levels()
         yield self._stalls()

@@ -12,27 +12,30 @@ from node.machine.stream import StreamRecords
 from wire import data_pb2
 
 
-def read_page(stream: StreamRecords | None, asked: data_pb2.StreamRead) -> data_pb2.StreamPage:
+def read_page(stream: StreamRecords | None, request: data_pb2.StreamRead) -> data_pb2.StreamPage:
     """The rows from where a reader stands; `stream` is None while this replica has not opened it."""
     page = data_pb2.StreamPage()
     if stream is None:
         return page
     stored = stream.stored
-    if not asked.skips_trimmed and (asked.position, asked.place) < (stored.trimmed_position, stored.trimmed_changes):
+    if not request.skips_trimmed and (request.position, request.place) < (
+        stored.trimmed_position,
+        stored.trimmed_changes,
+    ):
         page.is_trimmed = True
         return page
-    shard = next((shard for shard in reversed(stored.shards) if shard.start >> 16 == asked.shard_ms), None)
+    shard = next((shard for shard in reversed(stored.shards) if shard.start >> 16 == request.shard_ms), None)
     if shard is None:
-        page.ends_shard = asked.shard_ms <= stored.trimmed_shard_start >> 16
+        page.ends_shard = request.shard_ms <= stored.trimmed_shard_start >> 16
         return page
-    first, until, end = asked.position, asked.until, shard.end
-    changes_left, bytes_left = min(asked.limit, STREAM_RECORDS_MAX), STREAM_PAGE_BYTES_MAX
+    first, until, end = request.position, request.until, shard.end
+    changes_left, bytes_left = min(request.limit, STREAM_RECORDS_MAX), STREAM_PAGE_BYTES_MAX
     for position, changes, row in stream.rows_from(max(first, shard.start)):
         if end and position > end:
             break
         if changes_left <= 0 or bytes_left <= 0 or (until and position > until):
             return page
-        unread = changes - asked.place if position == first else changes
+        unread = changes - request.place if position == first else changes
         # A deferred row may turn out to have no change; its worker has to get past it all the same.
         if unread > 0 or not changes:
             page.positions.append(position)

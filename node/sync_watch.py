@@ -16,23 +16,23 @@ log = get_logger()
 # A sync that takes longer than this will not end: the process stops, and its replicas are rebuilt elsewhere or later.
 SYNC_STUCK_S: Final = 30.0
 # Looks further apart than this: the process itself stood still.
-LOOKS_APART_S: Final = 1.0
+POLL_GAP_MAX_S: Final = 1.0
 
 
 class SyncWatch:
     """The sync under way, if there is one."""
 
-    __slots__ = ("_looked_at", "is_overdue", "started_at")
+    __slots__ = ("_polled_at", "is_overdue", "started_at")
 
     def __init__(self) -> None:
         self.started_at: float | None = None
         # Told already, until the sync ends.
         self.is_overdue = False
-        self._looked_at = 0.0
+        self._polled_at = 0.0
 
     def started(self, now: float) -> None:
         """A sync begins."""
-        self.started_at = self._looked_at = now
+        self.started_at = self._polled_at = now
 
     def ended(self, now: float) -> float:
         """It is over; returns how long it took in seconds, 0 when none was under way."""
@@ -57,8 +57,8 @@ class SyncWatch:
         """Seconds that the sync under way has had while this process ran, 0 when there is none."""
         if self.started_at is None:
             return 0.0
-        stood_still_s = now - self._looked_at
-        if stood_still_s > LOOKS_APART_S:
-            self.started_at += stood_still_s
-        self._looked_at = now
+        gap_s = now - self._polled_at
+        if gap_s > POLL_GAP_MAX_S:
+            self.started_at += gap_s
+        self._polled_at = now
         return now - self.started_at

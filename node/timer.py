@@ -30,18 +30,18 @@ class HostTimer:
         self._interval_s = interval_s
         # Of the call that counts: one that was planned before it comes for nothing.
         self._number = 0
-        host.quiescence.on_over = self._hurry
+        host.quiescence.on_end = self._hurry
         self._hurry()
 
     def _hurry(self) -> None:
-        self._plan(self._interval_s)
+        self._schedule(self._interval_s)
 
-    def _plan(self, seconds: float) -> None:
+    def _schedule(self, seconds: float) -> None:
         self._number = number = self._number + 1
-        self._call_later(seconds, lambda: self._look(number))
+        self._call_later(seconds, lambda: self._fire(number))
 
-    def _look(self, number: int) -> None:
+    def _fire(self, number: int) -> None:
         if number == self._number:
             self._host.timer()
             quiescence = self._host.quiescence
-            self._plan(quiescence.seconds + _LATE_S if quiescence.is_on else self._interval_s)
+            self._schedule(quiescence.seconds + _LATE_S if quiescence.is_on else self._interval_s)

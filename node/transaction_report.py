@@ -50,7 +50,7 @@ class _Places:
     def __init__(self, catalog: catalog_pb2.Catalog | None) -> None:
         self._tables = {table.table_id: table for table in catalog.tables} if catalog is not None else {}
 
-    def may_be_there(self, table_id: int) -> bool:
+    def may_exist(self, table_id: int) -> bool:
         """False for a deleted table: nobody looks for its items, and they cannot be named any more."""
         return table_id in self._tables or not self._tables
 
@@ -103,7 +103,7 @@ def report(host: NodeHost, cluster_id: str) -> data_pb2.TransactionsReply:
             ended_at_ms=ended_at_ms,
             tables=map(places.of_table, sorted(ended.table_ids)),
         )
-    contended = [one for one in statistics.contended.items() if places.may_be_there(one[0][0])]
+    contended = [one for one in statistics.contended.items() if places.may_exist(one[0][0])]
     for (table_id, key), conflicts in nlargest(CONTENDED_SHOWN_MAX, contended, key=lambda one: one[1]):
         reply.contended.add(item=places.of(table_id, key), conflicts=conflicts)
     return reply

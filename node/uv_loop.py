@@ -44,8 +44,8 @@ class UvLoop:
         self._thread.join()
 
     def _run_syncs(self) -> None:
-        while (asked := self._syncs.get()) is not None:
-            sync, ended = asked
+        while (request := self._syncs.get()) is not None:
+            sync, ended = request
             error: BaseException | None = None
             try:
                 sync()

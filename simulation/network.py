@@ -171,7 +171,7 @@ class Network:
         if stream.is_broken or stream.epoch <= accepted.get(source, 0):
             return
         directory = stream.target.host.directory
-        directory.heard(source, stream.source.machine.address)
+        directory.note_address(source, stream.source.machine.address)
         if source not in directory.peers or stream.target.directories.compare(source, stream.directories):
             self._break(stream, self._latency(stream.target.node_id, source), 0.0)
             return

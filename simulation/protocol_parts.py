@@ -77,11 +77,11 @@ class Session(RouterSession):
         """Nothing happened, or it is not known."""
         self._answered(operation_id, data_pb2.Result(status=status))
 
-    def answer_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:  # noqa: ARG002
+    def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:  # noqa: ARG002
         """An item, or that there is none."""
         self._answered(operation.id, data_pb2.Result(status=data_pb2.OK, item=item or b""))
 
-    def answer_write(self, operation_id: int, decision: Decision) -> None:
+    def respond_to_write(self, operation_id: int, decision: Decision) -> None:
         result = data_pb2.Result()
         decision.fill(result)
         self._answered(operation_id, result)

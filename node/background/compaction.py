@@ -22,7 +22,7 @@ FREED_BYTES_MIN = 1024 * 1024
 BUSY_BYTES = 1024 * 1024
 BUSY_FREED_BYTES_MIN = 64 * 1024 * 1024
 # Of one outbox. A scan takes about three milliseconds to step over so many.
-FORGOTTEN_COUNT_MIN = 16_384
+DROPPED_VERSIONS_MIN = 16_384
 
 
 def is_worth_compacting(*, largest_bytes: int, live_bytes: int, written_bytes: int) -> bool:
@@ -86,6 +86,6 @@ async def compact_versions(compactor: Compactor, histories: Iterable[History]) -
     """
     for outbox in [outbox for history in histories for outbox in history.outboxes.values()]:
         count = outbox.forgotten_count
-        is_due = count >= FORGOTTEN_COUNT_MIN and not outbox.stored.forgotten_key
+        is_due = count >= DROPPED_VERSIONS_MIN and not outbox.stored.forgotten_key
         if is_due and await compactor.try_compact(Family.DATA, *outbox.versions_range):
             outbox.forgotten_count -= count

@@ -36,7 +36,7 @@ log = get_logger()
 EXPIRES_IN_FLIGHT_MAX = 128
 # How long a slice may hold the loop, and after how many rows the clock is looked at (about 2 microseconds a row).
 SLICE_S = 0.001
-_ROWS_BETWEEN_LOOKS = 32
+_ROWS_PER_CLOCK_CHECK = 32
 # A sweep that is due leaves nine tenths of the loop to clients; one that somebody waits for takes half of it.
 PAUSE_S = 0.009
 FORCED_PAUSE_S = 0.001
@@ -87,7 +87,7 @@ def sweep_slice(
         is_decoded = may_be_expired(record, mark, now_s)
         if is_decoded and is_expired(decode_item(record_json(record)), table.attribute, now_s):
             expired.append(key[head:])
-        elif not is_decoded and number % _ROWS_BETWEEN_LOOKS:
+        elif not is_decoded and number % _ROWS_PER_CLOCK_CHECK:
             continue
         if len(expired) >= EXPIRES_IN_FLIGHT_MAX or monotonic() >= ends_at:
             # The least key above this one.
@@ -182,22 +182,22 @@ class ExpirySweeper:
     ) -> int:
         expiry = data_pb2.Expiry(attribute=table.attribute, now_s=now_s)
         loop = asyncio.get_running_loop()
-        answers: list[asyncio.Future[bool | None]] = []
+        results: list[asyncio.Future[bool | None]] = []
         for key in keys:
-            answer: asyncio.Future[bool | None] = loop.create_future()
-            answers.append(answer)
-            partition.expire(table.table_id, key, expiry, _setter(answer))
+            result: asyncio.Future[bool | None] = loop.create_future()
+            results.append(result)
+            partition.expire(table.table_id, key, expiry, _setter(result))
         self._host.wake(group_id)
         # What was refused or is unknown (None) is found again by the next sweep.
-        deleted = sum(answer is True for answer in await asyncio.gather(*answers))
+        deleted = sum(result is True for result in await asyncio.gather(*results))
         self._host.metrics.ttl_deleted.inc(deleted)
         return deleted
 
 
-def _setter(answer: asyncio.Future[bool | None]) -> Callable[[bool | None], None]:
-    def set_answer(deleted: bool | None) -> None:
+def _setter(result: asyncio.Future[bool | None]) -> Callable[[bool | None], None]:
+    def resolve(deleted: bool | None) -> None:
         # Whoever asked for the sweep may be gone.
-        if not answer.done():
-            answer.set_result(deleted)
+        if not result.done():
+            result.set_result(deleted)
 
-    return set_answer
+    return resolve

@@ -75,7 +75,7 @@ def _is_dropping_for_archival(table: catalog_pb2.Table) -> bool:
 def entries_for(unsettled: Iterable[catalog_pb2.Table], applied: AppliedState) -> Iterator[log_pb2.LogEntry]:
     """What the leader of a data partition must propose to be where the catalog is, one thing an entry."""
     for table in unsettled:
-        for table_id in going_ids(table):
+        for table_id in ids_to_drop(table):
             if table_id not in applied.dropped_tables:
                 yield log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=table_id)])
         for index in _being_built(table):
@@ -113,7 +113,7 @@ def _begin(table: catalog_pb2.Table, index: catalog_pb2.Index) -> log_pb2.BeginI
     return begin
 
 
-def going_ids(table: catalog_pb2.Table) -> Iterator[int]:
+def ids_to_drop(table: catalog_pb2.Table) -> Iterator[int]:
     """The ids whose rows must go: of a DELETING or archived table and all its indexes, else of DELETING indexes."""
     # Its last backup may still have to read them.
     is_deleting = table.state == catalog_pb2.TABLE_DELETING and not table.recordings
@@ -138,7 +138,7 @@ def add_progress(
 ) -> None:
     """Say in `report` how far a partition is with what the catalog's leader waits for."""
     for table in unsettled:
-        for table_id in going_ids(table):
+        for table_id in ids_to_drop(table):
             if table_id in applied.dropped_tables:
                 report.dropped.add(table_id=table_id, partition=partition)
         for index in _being_built(table):
@@ -148,7 +148,7 @@ def add_progress(
                 )
 
 
-def has_news(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
+def has_changes(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
     """Whether a report is worth sending. Routers tell the leader their catalog versions themselves.
 
     A router that is ahead shows that this node lacks a catalog, which the response to a report brings.
@@ -168,7 +168,7 @@ def _without_router_versions(report: data_pb2.NodeReport) -> data_pb2.NodeReport
 @dataclass(slots=True)
 class _Report:
     at: float
-    said: data_pb2.NodeReport
+    body: data_pb2.NodeReport
 
 
 @dataclass(slots=True)
@@ -189,7 +189,7 @@ class ReportBook:
         """Note one report; whether it says only that its node lives and serves what it served before."""
         before = self.reports.get(report.node_id)
         has_facts = report.dropped or report.indexes or report.settled
-        if before is not None and before.said == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:
+        if before is not None and before.body == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:
             before.at = now
             return True
         self.reports[report.node_id] = _Report(now, report)
@@ -208,11 +208,11 @@ class ReportBook:
         """The catalog would refuse them again and again, and they would hide reports with a lower generation."""
         if self.settled:
             nodes = {node.id for node in catalog.nodes}
-            self.settled = {one: said for one, said in self.settled.items() if nodes.issuperset(said.replicas)}
+            self.settled = {one: body for one, body in self.settled.items() if nodes.issuperset(body.replicas)}
 
     def alive(self, now: float) -> list[data_pb2.NodeReport]:
         """What the nodes said last that reported a moment ago."""
-        return [report.said for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]
+        return [report.body for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]
 
     def served_version(self, now: float, *, by_nodes: bool = True) -> int:
         """The lowest catalog version that any live router, and by default node, serves from; 0 if no node is alive."""
@@ -227,7 +227,7 @@ class ReportBook:
         nodes = [report.catalog_version for report in alive]
         return min([min(nodes) if by_nodes else max(nodes), *routers.values()])
 
-    def forget_all_but(self, ids: set[int]) -> None:
+    def retain_only(self, ids: set[int]) -> None:
         """Keep only what was heard of these tables and indexes: the book does not grow for ever."""
         for facts in (self.dropped, self.begun, self.backfilled):
             facts.intersection_update([fact for fact in facts if fact[0] in ids])
@@ -238,22 +238,22 @@ def commands_for(
     catalog: catalog_pb2.Catalog, unsettled: Iterable[catalog_pb2.Table], book: ReportBook, now: float
 ) -> list[catalog_pb2.CatalogCommand]:
     """What the catalog's leader proposes next, by what it heard; in the order of the tables."""
-    judge = _Judge(catalog, book, now)
+    readiness = _Readiness(catalog, book, now)
     waited_for = set(catalog.retired_ids)
     commands: list[catalog_pb2.CatalogCommand] = []
-    if dropped := [one for one in catalog.retired_ids if judge.is_dropped(one)]:
+    if dropped := [one for one in catalog.retired_ids if readiness.is_dropped(one)]:
         commands.append(catalog_pb2.CatalogCommand(forget_retired=catalog_pb2.ForgetRetired(ids=dropped)))
     for table in unsettled:
         if table.state == catalog_pb2.TABLE_CREATING:
             waited_for.add(table.table_id)
-        waited_for.update(going_ids(table))
+        waited_for.update(ids_to_drop(table))
         waited_for.update(index.index_id for index in _being_built(table))
-        commands += judge.next_steps(table)
-    book.forget_all_but(waited_for)
+        commands += readiness.next_steps(table)
+    book.retain_only(waited_for)
     return commands
 
 
-class _Judge:
+class _Readiness:
     """One look of the catalog's leader at everything it waits for."""
 
     def __init__(self, catalog: catalog_pb2.Catalog, book: ReportBook, now: float) -> None:
@@ -272,18 +272,18 @@ class _Judge:
                 # The loader waits for this state.
                 for index in local:
                     if index.state == catalog_pb2.INDEX_CREATING:
-                        yield _reaches(table_id, index.index_id, catalog_pb2.INDEX_BACKFILLING)
+                        yield _set_index_state(table_id, index.index_id, catalog_pb2.INDEX_BACKFILLING)
         elif table.state == catalog_pb2.TABLE_CREATING:
             is_served = self._is_served(table_id, by_nodes=not is_routine(table)) and not table.has_unsettled_stream
             is_served = is_served and table.encryption != catalog_pb2.ENCRYPTION_STARTING
-            whole = self._book.backfilled if table.was_loaded else self._book.begun
-            if is_served and all(self._everywhere(whole, index.index_id) for index in table.indexes):
+            ready = self._book.backfilled if table.was_loaded else self._book.begun
+            if is_served and all(self._everywhere(ready, index.index_id) for index in table.indexes):
                 yield catalog_pb2.CatalogCommand(activate_table=catalog_pb2.ActivateTable(table_id=table_id))
         elif table.state == catalog_pb2.TABLE_DELETING:
-            if not table.recordings and all(map(self.is_dropped, going_ids(table))):
+            if not table.recordings and all(map(self.is_dropped, ids_to_drop(table))):
                 yield catalog_pb2.CatalogCommand(forget_table=catalog_pb2.ForgetTable(table_id=table_id))
         elif _is_dropping_for_archival(table):
-            if all(map(self.is_dropped, going_ids(table))):
+            if all(map(self.is_dropped, ids_to_drop(table))):
                 yield _archived(table)
         else:
             for index in table.indexes:
@@ -303,9 +303,9 @@ class _Judge:
         is_served = self._is_served(index_id)
         is_creating = index.state == catalog_pb2.INDEX_CREATING
         if is_creating and self._everywhere(self._book.begun, index_id):
-            yield _reaches(table_id, index_id, catalog_pb2.INDEX_BACKFILLING)
+            yield _set_index_state(table_id, index_id, catalog_pb2.INDEX_BACKFILLING)
         elif not is_creating and is_served and self._everywhere(self._book.backfilled, index_id):
-            yield _reaches(table_id, index_id, catalog_pb2.INDEX_ACTIVE)
+            yield _set_index_state(table_id, index_id, catalog_pb2.INDEX_ACTIVE)
 
     def is_dropped(self, rows_id: int) -> bool:
         """Whether every partition has dropped the rows of a table or an index."""
@@ -326,6 +326,6 @@ def _archived(table: catalog_pb2.Table) -> catalog_pb2.CatalogCommand:
     return catalog_pb2.CatalogCommand(set_key_problem=change)
 
 
-def _reaches(table_id: int, index_id: int, state: catalog_pb2.IndexState) -> catalog_pb2.CatalogCommand:
+def _set_index_state(table_id: int, index_id: int, state: catalog_pb2.IndexState) -> catalog_pb2.CatalogCommand:
     change = catalog_pb2.SetIndexState(table_id=table_id, index_id=index_id, state=state)
     return catalog_pb2.CatalogCommand(set_index_state=change)

@@ -97,7 +97,7 @@ def settled(
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)
 
 
-def forgotten(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
+def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
     """The members that an earlier catalog recorded, if this one has lost that in a recovery (docs/decisions/0012)."""
     # A catalog that forgets more splits than it skips ids reuses a child's id, and `known` would then not apply.
     if partition.parent or known.index <= partition.generation:
@@ -106,12 +106,12 @@ def forgotten(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.S
 
 
 def replica_commands(
-    catalog: catalog_pb2.Catalog, said: dict[int, data_pb2.SettledReplicas]
+    catalog: catalog_pb2.Catalog, reported: dict[int, data_pb2.SettledReplicas]
 ) -> list[catalog_pb2.CatalogCommand]:
     """What the catalog's leader proposes for what leaders said of their partitions, in their order."""
     commands = []
     for partition in catalog.partitions:
-        settled_replicas = said.get(partition.id)
+        settled_replicas = reported.get(partition.id)
         if settled_replicas is not None and settled_replicas.generation > partition.generation:
             command = catalog_pb2.SetReplicas(
                 partition=partition.id, replicas=settled_replicas.replicas, generation=settled_replicas.generation

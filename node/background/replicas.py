@@ -32,7 +32,7 @@ CHECK_INTERVAL_S = 0.1
 # While every partition led here is where the catalog wants it.
 QUIET_INTERVAL_S = 0.5
 # How often a replica that the catalog names no more asks whether it may go.
-ASK_INTERVAL_S = 1.0
+QUERY_INTERVAL_S = 1.0
 # Writes pause while a leadership is transferred: one that did not happen is not tried again in a hurry.
 TRANSFER_RETRY_S = 2.0
 
@@ -51,7 +51,7 @@ class ReplicaDaemon:
         self._clock = clock
         self._confirmed_at = confirmed_at
         self._settled = settled
-        self._asked_at = -math.inf
+        self._queried_at = -math.inf
         self._interval_s = CHECK_INTERVAL_S
         self._quiescence_seen = 0
 
@@ -71,20 +71,20 @@ class ReplicaDaemon:
         is_settled = True
         for partition in movable(catalog):
             if partition.id in led:
-                is_settled &= self._look(self._host.replicas[partition.id], partition, now)
+                is_settled &= self._advance(self._host.replicas[partition.id], partition, now)
         self._interval_s = QUIET_INTERVAL_S if is_settled else CHECK_INTERVAL_S
-        if now - self._asked_at >= ASK_INTERVAL_S:
-            self._asked_at = now
-            self._ask_for_unplaced(catalog)
+        if now - self._queried_at >= QUERY_INTERVAL_S:
+            self._queried_at = now
+            self._query_unplaced(catalog)
 
-    def _ask_for_unplaced(self, catalog: catalog_pb2.Catalog | None) -> None:
+    def _query_unplaced(self, catalog: catalog_pb2.Catalog | None) -> None:
         """Replicas that the catalog names no more hear of nothing by themselves."""
         for group_id in self._host.replicas.unplaced:
             partition = partition_of(catalog, group_id)
             if partition is not None:
                 self._host.group(group_id).ask_whether_member(partition.replicas)
 
-    def _look(self, replica: Replica, partition: catalog_pb2.Partition, now: float) -> bool:
+    def _advance(self, replica: Replica, partition: catalog_pb2.Partition, now: float) -> bool:
         """Take the next step, if that can be done now; whether there is none."""
         group, leadership = replica.group, replica.leadership
         if leadership is None:

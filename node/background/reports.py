@@ -43,7 +43,7 @@ class ReportSender:
 
     async def send(self, report: data_pb2.NodeReport) -> bool:
         """Returns whether the catalog's leader took the report, so that this node now has the newest catalog."""
-        addresses = self._host.directory.strangers | self._host.directory.peers
+        addresses = self._host.directory.unlisted | self._host.directory.peers
         for address in [address for address in self._channels if address not in addresses.values()]:
             self._streams.pop(address, None)
             await self._channels.pop(address).close()
@@ -95,7 +95,7 @@ class ReportSender:
                 return False
             self._host.take_remote_catalog(reply.catalog)
         if reply.accepted:
-            self._host.space.hear(reply.disks)
+            self._host.space.update_peers(reply.disks)
         return reply.accepted
 
     async def close(self) -> None:

@@ -24,7 +24,7 @@ TRIMMED_TO = 0.9
 OUTBOX_SHARE = 0.25
 
 
-def is_in_step(stream: catalog_pb2.Stream, applied: StreamRecords | None) -> bool:
+def matches_catalog(stream: catalog_pb2.Stream, applied: StreamRecords | None) -> bool:
     """Whether a partition has opened or closed the stream, as the catalog wants it."""
     return applied is not None and (stream.state in RECORDING or not applied.is_open)
 
@@ -43,7 +43,7 @@ def next_command(
     No trim goes beyond `aged_position` (node.background.stream_ages).
     """
     stream_id = stream.stream_id
-    if applied is None or not is_in_step(stream, applied):
+    if applied is None or not matches_catalog(stream, applied):
         if stream.state not in RECORDING:
             return log_pb2.StreamCommand(stream_id=stream_id, close=True)
         first = data_pb2.StreamShards(table_id=stream.table_id, view=stream.view, rollovers=stream.rollovers)
@@ -61,7 +61,7 @@ def next_command(
     return None
 
 
-def trims_for_room(history: History, bytes_max: int) -> Iterator[log_pb2.StreamCommand]:
+def trims_for_space(history: History, bytes_max: int) -> Iterator[log_pb2.StreamCommand]:
     """What brings a history that is too large below its limit: the oldest records of the largest streams go."""
     excess = history.size_bytes - history.outbox_bytes - int(bytes_max * TRIMMED_TO)
     for stream in sorted(history.streams.values(), key=lambda stream: -stream.size_bytes):

@@ -9,7 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from node.background.stream_ages import StreamAges
-from node.background.stream_lifecycle import is_in_step, next_command, settled_streams, trim_of_outboxes, trims_for_room
+from node.background.stream_lifecycle import (
+    matches_catalog,
+    next_command,
+    settled_streams,
+    trim_of_outboxes,
+    trims_for_space,
+)
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from runtime.clock import Clock
@@ -20,7 +26,7 @@ from topology.stream_changes import UNSETTLED
 from topology.tunables import in_force
 from wire import catalog_pb2, data_pb2, log_pb2
 
-STREAMS_A_LOOK = 64
+STREAMS_PER_PASS = 64
 # Times in commands are rounded down to this, so that looks that follow each other propose the same, and so once.
 _TIME_STEP_MS = 250
 
@@ -45,7 +51,7 @@ class StreamUpkeep:
         """Whether time alone may bring work."""
         return bool(self._ids)
 
-    def begin_look(self, catalog: catalog_pb2.Catalog) -> None:
+    def begin_pass(self, catalog: catalog_pb2.Catalog) -> None:
         """What the other methods go by."""
         if catalog.version != self._catalog.version:
             self._catalog = catalog
@@ -55,11 +61,11 @@ class StreamUpkeep:
             self._ages = {key: ages for key, ages in self._ages.items() if key[1] in self._ids}
         now_ms = self._clock.wall_ms()
         self._now_ms = now_ms - now_ms % _TIME_STEP_MS
-        self._first = self._first + STREAMS_A_LOOK if self._first + STREAMS_A_LOOK < len(self._settled) else 0
+        self._first = self._first + STREAMS_PER_PASS if self._first + STREAMS_PER_PASS < len(self._settled) else 0
 
     @property
-    def _in_turn(self) -> list[catalog_pb2.Stream]:
-        return self._settled[self._first : self._first + STREAMS_A_LOOK]
+    def _current_batch(self) -> list[catalog_pb2.Stream]:
+        return self._settled[self._first : self._first + STREAMS_PER_PASS]
 
     @property
     def _retention_ms(self) -> int:
@@ -93,7 +99,7 @@ class StreamUpkeep:
 
     def entries_for(self, partition: int, history: History, bytes_max: int) -> Iterator[log_pb2.LogEntry]:
         """What the leader of a partition is to propose; also tells the history whether it is full."""
-        commands = [self._next_command(partition, history, stream) for stream in self._unsettled + self._in_turn]
+        commands = [self._next_command(partition, history, stream) for stream in self._unsettled + self._current_batch]
         for stream_id in sorted(history.streams.keys() - self._ids):
             # A higher one is of a catalog that has not come here yet.
             if stream_id < self._catalog.next_table_id:
@@ -104,7 +110,7 @@ class StreamUpkeep:
         unshipped_bytes = sum(stream.size_bytes for stream in history.streams.values() if stream.for_archive)
         history.is_full = is_over and (self._settings.when_full == "throttle" or unshipped_bytes >= bytes_max)
         if is_over and not history.is_full:
-            commands += trims_for_room(history, bytes_max)
+            commands += trims_for_space(history, bytes_max)
         for command in commands:
             if command is not None:
                 yield log_pb2.LogEntry(version=STREAM_ENTRY_VERSION, stream_commands=[command])
@@ -112,12 +118,12 @@ class StreamUpkeep:
     def add_progress(self, report: data_pb2.NodeReport, partition: int, history: History) -> None:
         """Say in `report` what a partition has done of what the catalog's leader waits for."""
         for stream in self._unsettled:
-            if is_in_step(stream, history.streams.get(stream.stream_id)):
+            if matches_catalog(stream, history.streams.get(stream.stream_id)):
                 report.streams.add(stream_id=stream.stream_id, partition=partition, state=stream.state)
 
     def commands(self, reports: Iterable[data_pb2.NodeReport]) -> Iterator[catalog_pb2.CatalogCommand]:
         """What the catalog's leader is to propose."""
-        expired = [stream for stream in self._in_turn if self._is_expired(stream)]
+        expired = [stream for stream in self._current_batch if self._is_expired(stream)]
         for stream in settled_streams(self._catalog, self._unsettled, reports) + expired:
             advance = catalog_pb2.AdvanceStream(stream_id=stream.stream_id, left=stream.state, now_ms=self._now_ms)
             yield catalog_pb2.CatalogCommand(advance_stream=advance)

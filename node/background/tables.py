@@ -26,12 +26,12 @@ from node.background.lifecycle import (
     commands_for,
     drops_of_retired,
     entries_for,
-    has_news,
+    has_changes,
     is_routine,
     unsettled_tables,
     without_tables,
 )
-from node.background.moves import forgotten, movable, replica_commands, settled
+from node.background.moves import missing_from_catalog, movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
 from node.background.streams import StreamUpkeep
 from node.background.upgrades import UpgradeWatch, processes_behind
@@ -146,13 +146,13 @@ class TableDaemon:
                 is_waiting = bool(self._unsettled) or self._streams.has_streams or self.membership.is_changing
                 is_waiting = is_waiting or self._is_root_key_requested or self._has_split_plans
                 is_waiting = is_waiting or bool(self._retired_ids) or self._disk_report() != self._reported.disk
-                is_news = was_woken or not before or before != quiescence_seen or is_waiting
-                if is_news:
+                may_have_changed = was_woken or not before or before != quiescence_seen or is_waiting
+                if may_have_changed:
                     self._propose_entries()
-                report = self._own_report() if is_news else self._reported
+                report = self._own_report() if may_have_changed else self._reported
                 if self._is_worth_sending(report, was_woken=was_woken):
                     await self._report(report)
-                if is_news:
+                if may_have_changed:
                     self._decide()
                 self.encryption.follow(self._unsettled, is_catalog_confirmed=self.confirmed_at > -math.inf)
                 now = self._clock.monotonic()
@@ -196,7 +196,7 @@ class TableDaemon:
             return
         now = self._clock.monotonic()
         self._proposed = {known: at for known, at in self._proposed.items() if now - at < REPORT_TIMEOUT_S}
-        self._streams.begin_look(catalog)
+        self._streams.begin_pass(catalog)
         start_splits(self._host, catalog, now)
         if catalog.retired_ids and now - self._retired_dropped_at >= RETIRED_INTERVAL_S:
             self._retired_dropped_at = now
@@ -261,7 +261,7 @@ class TableDaemon:
             return settled(group.membership, partition, is_committed=group.is_membership_committed)
         # The other voters may be waiting for a node that has left. They can learn that only from the catalog.
         if group.leader_id is None and (group.rebuild is not None or group.membership is group.known_membership):
-            return forgotten(group.known_membership, partition)
+            return missing_from_catalog(group.known_membership, partition)
         return None
 
     def _disk_report(self) -> data_pb2.DiskReport:
@@ -280,7 +280,7 @@ class TableDaemon:
             return silent_s >= REPORT_INTERVAL_S or report != self._reported
         # A wake-up starts the interval anew, so the periodic report is sent early instead of late.
         is_due = silent_s >= REPORT_INTERVAL_S / 2 or self.confirmed_at < self._reported_at
-        return is_due or self._leads_catalog() or has_news(report, self._reported)
+        return is_due or self._leads_catalog() or has_changes(report, self._reported)
 
     async def _report(self, report: data_pb2.NodeReport) -> None:
         self._reported, self._reported_at = report, self._clock.monotonic()
@@ -302,7 +302,7 @@ class TableDaemon:
             if not is_known and report.node_id != self._host.settings.node_id:
                 self._wake.set()
             reply.disks.extend(one.disk for one in self._book.alive(self._clock.monotonic()) if one.HasField("disk"))
-            self._host.space.hear(reply.disks)
+            self._host.space.update_peers(reply.disks)
         return reply
 
     @property

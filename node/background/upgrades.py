@@ -20,14 +20,14 @@ def processes_behind(
     catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], level: int, without: Collection[str] = ()
 ) -> Iterator[str]:
     """Who keeps the cluster from `level`, and why, in words. `reports`: of the nodes that are alive."""
-    said = {report.node_id: report for report in reports}
+    reported = {report.node_id: report for report in reports}
     for node in catalog.nodes:
-        if node.id not in said:
+        if node.id not in reported:
             if node.id not in without and not node.lost:
                 yield f"node {node.id} is not reporting"
-        elif said[node.id].level < level:
+        elif reported[node.id].level < level:
             yield f"node {node.id} runs an older version"
-    routers = {router.router_id for report in said.values() for router in report.routers if router.level < level}
+    routers = {router.router_id for report in reported.values() for router in report.routers if router.level < level}
     for router_id in sorted(routers):
         yield f"router {router_id} runs an older version"
 

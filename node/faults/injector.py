@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable, Iterable
 
 from node.faults.links import FaultyLinks
-from node.faults.plan import PAUSE_MS_MAX, STALL_MS_MAX, Plan, describe
+from node.faults.plan import PAUSE_MS_MAX, STALL_MS_MAX, FaultPlan, describe
 from node.faults.process import FileSizeLimit, kill_process, pause_process
 from node.faults.store import FaultyStore
 from replication.ports import Store
@@ -47,7 +47,7 @@ class FaultInjector:
         self._pause = pause
         self._kill = kill
         self._file_size = FileSizeLimit()
-        self._plan = Plan()
+        self._plan = FaultPlan()
         self._timer: asyncio.TimerHandle | None = None
         self.clock = SkewedClock(self._real_clock)
         self.store = FaultyStore(store, self._real_clock)
@@ -58,9 +58,9 @@ class FaultInjector:
         new = self._plan.set(rules, keep=keep, now=self._real_clock.monotonic())
         log.warning("faults_set", faults=self.texts(), new=[rule.id for rule in new])
         self._changed(new)
-        self._act([rule.machine for rule in new if rule.HasField("machine")])
+        self._schedule_actions([rule.machine for rule in new if rule.HasField("machine")])
 
-    def _act(self, faults: list[pb.MachineFault]) -> None:
+    def _schedule_actions(self, faults: list[pb.MachineFault]) -> None:
         """What a rule does once. Together no longer than one rule may: who stands still hears of no end."""
         stall_ms = min(sum(fault.stall_ms for fault in faults), STALL_MS_MAX)
         pause_ms = min(sum(fault.pause_ms for fault in faults), PAUSE_MS_MAX)

@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from node.faults.plan import LinkEnd, Plan, matches
+from node.faults.plan import FaultPlan, LinkEnd, matches
 from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, feed
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import Clock
@@ -32,7 +32,7 @@ NameOf = Callable[[Any], str]
 class FaultyLinks:
     """All open pipes of this node."""
 
-    def __init__(self, plan: Plan, clock: Clock, randomness: random.Random) -> None:
+    def __init__(self, plan: FaultPlan, clock: Clock, randomness: random.Random) -> None:
         self._plan = plan
         self._clock = clock
         self._randomness = randomness
@@ -85,8 +85,8 @@ class FaultyLinks:
                 await incoming.put(first, first.ByteSize())
                 feeder = asyncio.ensure_future(feed(frames, incoming))
                 try:
-                    async for answer in handler(_drain(incoming, first.hello.node_id), context):
-                        yield answer
+                    async for response in handler(_drain(incoming, first.hello.node_id), context):
+                        yield response
                 finally:
                     await _end(feeder)
 
@@ -109,8 +109,8 @@ class FaultyLinks:
                 feeder = asyncio.ensure_future(feed(frames, incoming))
                 pump = asyncio.ensure_future(feed(handler(_drain(incoming, name), context), outgoing))
                 try:
-                    async for answer in _drain(outgoing, name):
-                        yield answer
+                    async for response in _drain(outgoing, name):
+                        yield response
                 finally:
                     await _end(feeder, pump)
 
@@ -130,9 +130,9 @@ class FaultyLinks:
             try:
                 async with asyncio.timeout(options["timeout"]):
                     await self._pass_once(LinkEnd(False, peer, Direction.OUT))
-                    answer = await call(request, **options)
+                    response = await call(request, **options)
                     await self._pass_once(LinkEnd(False, peer, Direction.IN))
-                    return answer
+                    return response
             except (TimeoutError, LinkBroken) as error:
                 raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, f"injected by a fault rule: {error}") from error
 
@@ -144,9 +144,9 @@ class FaultyLinks:
         async def shaped(request: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
             try:
                 await self._pass_once(LinkEnd(False, name_of(request), Direction.IN))
-                answer = await handler(request, context)
+                response = await handler(request, context)
                 await self._pass_once(LinkEnd(False, name_of(request), Direction.OUT))
-                return answer
+                return response
             except LinkBroken as error:
                 await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
 

@@ -58,18 +58,18 @@ NO_MACHINE_EFFECTS = MachineEffects()
 
 
 @dataclass(frozen=True, slots=True)
-class Active:
+class ActiveRule:
     """A rule and when it ends."""
 
     rule: pb.FaultRule
     ends_at: float
 
 
-class Plan:
+class FaultPlan:
     """The rules of one node."""
 
     def __init__(self) -> None:
-        self._active: dict[str, Active] = {}
+        self._active: dict[str, ActiveRule] = {}
 
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool, now: float) -> list[pb.FaultRule]:
         """Put `rules` in force, instead of all others or (`keep`) beside them; those whose id is new.
@@ -86,7 +86,7 @@ class Plan:
         if len(kept) + len(wanted) > RULES_MAX:
             raise InvalidRule(f"a node accepts at most {RULES_MAX} rules; clear some first")
         new = [rule for rule in wanted if rule.id not in self._active]
-        self._active = kept | {rule.id: Active(rule, now + rule.ttl_ms / 1000) for rule in wanted}
+        self._active = kept | {rule.id: ActiveRule(rule, now + rule.ttl_ms / 1000) for rule in wanted}
         return new
 
     def clear(self, ids: Iterable[str] = ()) -> None:
@@ -104,7 +104,7 @@ class Plan:
         """When the next rule ends; infinity without rules."""
         return min((active.ends_at for active in self._active.values()), default=math.inf)
 
-    def active(self) -> list[Active]:
+    def active(self) -> list[ActiveRule]:
         """Every rule in force, in the order in which they were set."""
         return list(self._active.values())
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from node.evaluate import ANSWER_FLAGS, VERDICTS, Decision, depends_on_item, measure_put
+from node.evaluate import FINAL_STATUSES, RESPONSE_FLAGS, Decision, depends_on_item, measure_put
 from node.indexing.changes import Effects
 from node.indexing.judge import judge_indexed
 from node.leader.evaluator import Deferred
@@ -84,7 +84,7 @@ def judge_item(
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, item=item, request_id=request_id)
         proposal.size += len(item)
     # An answer is remembered with its request id, or not at all.
-    if decision is not None and operation.flags & ANSWER_FLAGS and len(request_id) == REQUEST_ID_BYTES:
+    if decision is not None and operation.flags & RESPONSE_FLAGS and len(request_id) == REQUEST_ID_BYTES:
         decision.fill(proposal.entry.answers.add(place=len(proposal.writers)).answer)
         proposal.size += len(decision.returned)
     if effects is not None:
@@ -108,7 +108,7 @@ def _end_unchanged(
     The verdict on what a client sent again is put into the log, as a write of the item as it is: another router may
     still hold an earlier sending, which must then be answered the same, whoever leads.
     """
-    if operation.owner != data_pb2.CLIENT_AGAIN or decision.status not in VERDICTS:
+    if operation.owner != data_pb2.CLIENT_AGAIN or decision.status not in FINAL_STATUSES:
         proposal.readers.append((session, operation.id, decision))
         return
     # Not among the pending values: a merge would take it for a write that beats its own.

@@ -280,11 +280,11 @@ class Leadership:
     def _answer_again(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Whether a write that was sent before needs no judging: it is applied, under way, or of a forgotten time."""
         request_id = operation.request_id
-        answer = self._state.answer_again(request_id)
+        answer = self._state.replay_response(request_id)
         if answer is not None:
             # Applied is committed, whoever leads: this needs no proof.
             self._writes.operations -= 1
-            session.answer_again(operation.id, answer)
+            session.replay_response(operation.id, answer)
             return True
         for under_way in (proposal, *self.proposals.under_way):
             place = under_way.place_of(request_id)

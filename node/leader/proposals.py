@@ -159,7 +159,7 @@ class Proposal:
         for place, session, operation_id in self.joined:
             self._answer_writer(place, session, operation_id, result)
         for session, operation_id, decision in self.readers:
-            session.answer_write(operation_id, decision)
+            session.respond_to_write(operation_id, decision)
         if self.catalog_waiters:
             assert isinstance(result, list)
             # The daemons' commands come first in the entry, then those of waiting routers, in order.
@@ -177,7 +177,7 @@ class Proposal:
         elif decision is None:
             session.answer(operation_id, OK)
         else:
-            session.answer_write(operation_id, decision)
+            session.respond_to_write(operation_id, decision)
 
     def answer_not_committed(self, leader: str | None) -> None:
         """Tell everybody that it is not known whether the entry will be, and that what it only proved is refused."""
@@ -262,6 +262,6 @@ class Proposals:
             else:
                 writes.operations -= len(readers)
                 for session, operation_id, decision in readers:
-                    session.answer_write(operation_id, decision)
+                    session.respond_to_write(operation_id, decision)
 
         group.read_barrier(confirmed)

@@ -66,7 +66,7 @@ def read_when_confirmed(
             elif kind == data_pb2.READ_UNCHANGED:
                 answer_watch(session, operation)
             else:
-                session.answer_read(state, operation, state.get(keyspace.item_key(table_id, operation.key)))
+                session.respond_to_read(state, operation, state.get(keyspace.item_key(table_id, operation.key)))
 
     group.read_barrier(confirmed)
 

@@ -138,7 +138,7 @@ def judge_read(
         proposal.readers.append((session, operation.id, decision))
         return
     context.writes.operations -= 1
-    session.answer_write(operation.id, decision)
+    session.respond_to_write(operation.id, decision)
 
 
 def read_together(context: WriteContext, request: data_pb2.Transaction, time: int) -> data_pb2.TransactionAnswer:

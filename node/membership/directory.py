@@ -19,7 +19,7 @@ from wire import catalog_pb2
 _KEY: Final = b"peers"
 _MET_KEY: Final = b"seen"
 # Addresses of nodes that connected but are not in this node's catalog.
-STRANGERS_MAX: Final = 16
+UNLISTED_MAX: Final = 16
 
 
 def stored_nodes(store: StoreReader) -> catalog_pb2.Catalog:
@@ -66,7 +66,7 @@ class NodeDirectory:
         return self._node_id in self._former
 
     @property
-    def strangers(self) -> dict[str, str]:
+    def unlisted(self) -> dict[str, str]:
         """Nodes that this one does not know but that connected to it. They must have a newer catalog."""
         return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
 
@@ -80,7 +80,7 @@ class NodeDirectory:
         self._adopt(catalog)
         return True
 
-    def heard(self, node_id: str, address: str) -> None:
+    def note_address(self, node_id: str, address: str) -> None:
         """Note the address that a node announced. It may have restarted elsewhere, or be new."""
         if node_id in self._founders and node_id not in self.founders_met:
             self.founders_met.add(node_id)
@@ -89,8 +89,8 @@ class NodeDirectory:
             return
         if address != self._announced.get(node_id, self._listed.get(node_id)):
             self._announced[node_id] = address
-            for stranger in list(self.strangers)[:-STRANGERS_MAX]:
-                del self._announced[stranger]
+            for oldest in list(self.unlisted)[:-UNLISTED_MAX]:
+                del self._announced[oldest]
             self._refresh()
 
     def _addresses_in(self, catalog: catalog_pb2.Catalog) -> dict[str, str]:

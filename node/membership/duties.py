@@ -86,7 +86,7 @@ class MembershipDuties:
             return
         if self._planner is None or self._planner_term != replica.group.term:
             settings = host.settings
-            stall_s = stalls.patience_s(settings.replication)
+            stall_s = stalls.stall_timeout_s(settings.replication)
             self._planner = Planner(settings.membership.replace_after_ms / 1000, settings.leaders_az, stall_s)
             self._planner_term, self._is_proposing = replica.group.term, False
         if self._is_proposing:

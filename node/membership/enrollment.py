@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from node.membership.home import Home, Record, Stage
+from node.membership.home import NodeDataDirectory, NodeRecord, Stage
 from node.membership.joining import RETRY_S, JoinFailed, OpenChannel, describe, join
 from runtime.files import write_whole
 from runtime.listening import bind_hosts, has_ipv6
@@ -42,8 +42,8 @@ _SHARED_SECTIONS: Final = {
 class Enrollment:
     """A node's place in its cluster. `layout` is empty if no other node responded to a restarting member."""
 
-    home: Home
-    record: Record
+    home: NodeDataDirectory
+    record: NodeRecord
     layout: catalog_pb2.Catalog
 
     def reach(self, stage: Stage) -> None:
@@ -56,13 +56,13 @@ def shared_settings(settings: ClusterSettings) -> bytes:
     return settings.model_dump_json(include=_SHARED_SECTIONS, indent=1).encode()
 
 
-def fetched_settings(home: Home) -> ClusterSettings:
+def fetched_settings(home: NodeDataDirectory) -> ClusterSettings:
     return load_settings(home.settings.read_bytes(), str(home.settings), is_resolved=True)
 
 
 async def enroll(options: argparse.Namespace, cluster_id: str, certificates_path: str = "") -> Enrollment:
     """`cluster_id` is the one that --config refers to, if any. Raises JoinFailed or OSError."""
-    home = Home(options.data)
+    home = NodeDataDirectory(options.data)
     record = home.read()
     certificates = certificates_in(certificates_path, NODE, options.id or (record.id if record else ""))
     if certificates is not None:
@@ -112,7 +112,7 @@ def _with_own_certificates(settings_json: str, directory: str) -> str:
     return json.dumps(settings, indent=1)
 
 
-def _has_removed(status: data_pb2.NodeStatus | None, record: Record) -> bool:
+def _has_removed(status: data_pb2.NodeStatus | None, record: NodeRecord) -> bool:
     """Whether the node's own cluster has removed it while it was down."""
     return status is not None and status.cluster_id == record.cluster_id and record.id in status.layout.former_nodes
 
@@ -137,7 +137,7 @@ async def _wait_for_cluster(seeds: list[str], open_channel: OpenChannel, *, has_
     return status
 
 
-async def _join(record: Record, options: argparse.Namespace, open_channel: OpenChannel) -> catalog_pb2.Catalog:
+async def _join(record: NodeRecord, options: argparse.Namespace, open_channel: OpenChannel) -> catalog_pb2.Catalog:
     address = join_address(record.host, record.port)
     node = catalog_pb2.Node(id=record.id, az=record.az, address=address, disk_id=record.disk_id)
     try:
@@ -150,10 +150,10 @@ async def _join(record: Record, options: argparse.Namespace, open_channel: OpenC
         ) from None
 
 
-def _updated(record: Record | None, options: argparse.Namespace, cluster_id: str) -> Record:
+def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id: str) -> NodeRecord:
     """The record with the options that were given. The identity of a member cannot change."""
     if record is None:
-        record = Record(
+        record = NodeRecord(
             cluster_id=cluster_id,
             disk_id=str(uuid.uuid4()),
             id="",
@@ -205,7 +205,7 @@ def _host_towards(seeds: list[str]) -> str:
     return ""
 
 
-def _check_ports(record: Record) -> None:
+def _check_ports(record: NodeRecord) -> None:
     if record.port == record.metrics_port:
         raise JoinFailed(f"--port and --metrics-port are both {record.port}")
     host = bind_hosts(record.listen_host or record.host, ipv6=has_ipv6())[0]

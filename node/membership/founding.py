@@ -97,24 +97,24 @@ class FirstDirectories:
         return ""
 
 
-async def _ask_founders(
+async def _founder_statuses(
     settings: ClusterSettings, node_id: str, cluster_id: str, timeout_s: float
 ) -> list[data_pb2.NodeStatus]:
     """The status of the other founders that respond in time and have a catalog."""
     open_channel = partial(UnaryChannel, certificates=certificates_of(settings, NODE, node_id))
 
-    async def ask(address: str) -> data_pb2.NodeStatus | None:
+    async def status_of(address: str) -> data_pb2.NodeStatus | None:
         with contextlib.suppress(TimeoutError):
             return await asyncio.wait_for(describe([address], open_channel), timeout_s)
         return None
 
-    replies = await asyncio.gather(*(ask(node.address) for node in settings.nodes if node.id != node_id))
+    replies = await asyncio.gather(*(status_of(node.address) for node in settings.nodes if node.id != node_id))
     return [status for status in replies if status is not None and status.cluster_id == cluster_id]
 
 
 async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id: str) -> None:
     """For an empty data directory. Raises DataMismatch if another founder remembers this node."""
-    for status in await _ask_founders(settings, node_id, cluster_id, CALL_TIMEOUT_S):
+    for status in await _founder_statuses(settings, node_id, cluster_id, CALL_TIMEOUT_S):
         if node_id in status.founders_met or node_id in status.first_directories:
             raise DataMismatch(
                 f"node {node_id} has run in this cluster before, but its data directory is empty; "
@@ -125,6 +125,6 @@ async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id:
 async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str, store: StoreReader) -> None:
     """Raises DataMismatch if the other founders run a different cluster, whose routers must not see this data."""
     if known := stored_directories(store):
-        for status in await _ask_founders(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
+        for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
             if differing := _differing(known, status.first_directories):
                 raise DataMismatch(_explain(node_id, status.node_id, differing))

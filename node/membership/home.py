@@ -33,7 +33,7 @@ Stage = Literal["joining", "member", "removed"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class NodeRecord:
     """The contents of node.json."""
 
     stage: Stage = "joining"
@@ -56,16 +56,16 @@ def removal_mark(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.removed")
 
 
-class Home:
+class NodeDataDirectory:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.store = path / STORE
         self.settings = path / "cluster.yaml"
 
-    def read(self) -> Record | None:
+    def read(self) -> NodeRecord | None:
         """None for a new directory. Raises JoinFailed if it has other contents."""
         try:
-            return Record(**json.loads((self.path / _RECORD).read_bytes()))
+            return NodeRecord(**json.loads((self.path / _RECORD).read_bytes()))
         except (ValueError, TypeError) as error:
             raise JoinFailed(f"{self.path / _RECORD} is damaged: {error}") from error
         except FileNotFoundError:
@@ -74,7 +74,7 @@ class Home:
                 raise JoinFailed(f"{self.path} is not empty and has no {_RECORD}; use an empty directory") from None
             return None
 
-    def write(self, record: Record) -> None:
+    def write(self, record: NodeRecord) -> None:
         # Only for its owner, because it will hold items in the clear.
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(self.path / _RECORD, json.dumps(dataclasses.asdict(record), indent=1) + "\n")

@@ -20,9 +20,9 @@ from wire.levels import MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
 # A longer gap between two calls means that this process was paused, which says nothing about the other nodes.
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
-LEAVING_PATIENCE_S: Final = 5.0
+LEAVING_TIMEOUT_S: Final = 5.0
 # Nodes report sizes and free space only once they know of a change. New moves wait this long for each of them.
-SIZES_PATIENCE_S: Final = 2.0
+SIZES_TIMEOUT_S: Final = 2.0
 # A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
 RESERVE_BYTES: Final = 256 << 20
 
@@ -46,31 +46,33 @@ class Planner:
         self._planned_at = now
         if catalog.level < MEMBERSHIP_LEVEL:
             return []
-        heard = {report.node_id: report for report in reports}
-        silent = [node.id for node in catalog.nodes if node.id not in heard]
+        latest = {report.node_id: report for report in reports}
+        silent = [node.id for node in catalog.nodes if node.id not in latest]
         self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
         is_changing = balance.has_work(catalog)
-        uninformed = [node_id for node_id, report in heard.items() if is_changing and not report.HasField("free_bytes")]
+        uninformed = [
+            node_id for node_id, report in latest.items() if is_changing and not report.HasField("free_bytes")
+        ]
         self._uninformed_s = {node_id: self._uninformed_s.get(node_id, 0.0) + step_s for node_id in uninformed}
-        sizes = {one: size for report in heard.values() for one, size in report.partition_bytes.items()}
+        sizes = {one: size for report in latest.values() for one, size in report.partition_bytes.items()}
         leaderless: set[int] = set()
         if catalog.level >= STALLED_MOVES_LEVEL:
-            led = {one.partition: one for report in heard.values() for one in report.led}
+            led = {one.partition: one for report in latest.values() for one in report.led}
             leaderless = {one.id for one in catalog.partitions if one.id not in led}
             if marks := self._stalls.marks(catalog, led, step_s):
                 return marks
-        changes = [*self._losses(catalog), *_reported_changes(catalog, heard), *_disk_changes(catalog, heard, sizes)]
+        changes = [*self._losses(catalog), *_reported_changes(catalog, latest), *_disk_changes(catalog, latest, sizes)]
         commands = [pb.CatalogCommand(change_node=change) for change in changes]
         if commands := [command for command in commands if not refusal(catalog, command)]:
             return commands
-        if any(seconds < SIZES_PATIENCE_S for seconds in self._uninformed_s.values()):
+        if any(seconds < SIZES_TIMEOUT_S for seconds in self._uninformed_s.values()):
             return []
         return balance.next_commands(
             catalog,
-            heard.keys() & connected,
+            latest.keys() & connected,
             sizes,
             self._leaders_az,
-            loads_of(heard.values()),
+            loads_of(latest.values()),
             leaderless=leaderless,
             failed_receivers=self._stalls.failed_receivers(),
         )
@@ -79,12 +81,12 @@ class Planner:
         present = [node for node in catalog.nodes if not node.lost]
         # So many silent nodes suggest a network failure. Copying their data would only burden the rest.
         is_outage = nodes.is_outage([node for node in present if node.id in self._silent_s], len(present))
-        patience_s = math.inf if is_outage else self._replace_after_s
+        timeout_s = math.inf if is_outage else self._replace_after_s
         return [
             pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_LOST)
             for node in present
             if self._silent_s.get(node.id, 0.0)
-            >= (min(patience_s, LEAVING_PATIENCE_S) if node.state == pb.NODE_LEAVING else patience_s)
+            >= (min(timeout_s, LEAVING_TIMEOUT_S) if node.state == pb.NODE_LEAVING else timeout_s)
         ]
 
 
@@ -93,9 +95,9 @@ def loads_of(reports: Iterable[data_pb2.NodeReport]) -> dict[str, NodeLoad]:
     return {one.node_id: NodeLoad(one.machine_id, one.cpu_percent) for one in reports if one.machine_id}
 
 
-def _reported_changes(catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeReport]) -> Iterator[pb.ChangeNode]:
+def _reported_changes(catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeReport]) -> Iterator[pb.ChangeNode]:
     for node in catalog.nodes:
-        report = heard.get(node.id)
+        report = latest.get(node.id)
         if report is not None:
             if node.lost:
                 yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FOUND)
@@ -110,14 +112,14 @@ def _reported_changes(catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeRepo
 
 
 def _disk_changes(
-    catalog: pb.Catalog, heard: Mapping[str, data_pb2.NodeReport], sizes: Mapping[int, int]
+    catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeReport], sizes: Mapping[int, int]
 ) -> Iterator[pb.ChangeNode]:
     """A copy needs more room to start than to continue, so that a cancelled one does not start again at once."""
     receivers = balance.receivers(catalog)
     to_start = 2 * RESERVE_BYTES + max(sizes.values(), default=0)
     for node in catalog.nodes:
-        if node.id in heard and heard[node.id].HasField("free_bytes"):
-            is_full = heard[node.id].free_bytes < (RESERVE_BYTES if node.id in receivers else to_start)
+        if node.id in latest and latest[node.id].HasField("free_bytes"):
+            is_full = latest[node.id].free_bytes < (RESERVE_BYTES if node.id in receivers else to_start)
             if is_full != node.full:
                 yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FULL if is_full else pb.MARK_NODE_NOT_FULL)
         elif node.full and not balance.has_work(catalog):

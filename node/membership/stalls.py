@@ -1,7 +1,7 @@
 """Notices moves that make no progress: what a partition's leader reports, and what the catalog's leader concludes.
 
 Called by node.membership.duties and node.membership.planner. Invariant: a move counts as stalled only after this leader
-of the catalog has watched it for `patience_s` seconds.
+of the catalog has watched it for `stall_timeout_s` seconds.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ RETRY_S: Final = 300.0
 _ROW_BYTES_MAX: Final = 1 << 20
 
 
-def patience_s(settings: ReplicationSettings) -> float:
+def stall_timeout_s(settings: ReplicationSettings) -> float:
     """How long a move may show no progress, allowing for the pause that the speed limit puts between two chunks."""
     bytes_per_s = settings.learner_bytes_per_s
     return STALL_S + ((settings.snapshot_chunk_bytes + _ROW_BYTES_MAX) / bytes_per_s if bytes_per_s else 0.0)
@@ -95,8 +95,8 @@ class _Move:
 class StallWatch:
     """The moves in progress, as one leader of the catalog has seen them."""
 
-    def __init__(self, patience_s: float) -> None:
-        self._patience_s = patience_s
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
         self._moves: dict[int, _Move] = {}
 
     def marks(
@@ -111,8 +111,8 @@ class StallWatch:
             else:
                 move.take(led.get(partition.id), step_s)
             self._moves[partition.id] = move
-            move.is_stalled |= move.idle_s >= self._patience_s
-            if move.waited_s >= self._patience_s + RETRY_S:
+            move.is_stalled |= move.idle_s >= self._timeout_s
+            if move.waited_s >= self._timeout_s + RETRY_S:
                 move.tried = set(target)
             if move.is_stalled != partition.is_move_stalled:
                 mark = pb.MovePartition(partition=partition.id, target_replicas=target, is_stalled=move.is_stalled)
@@ -121,4 +121,4 @@ class StallWatch:
 
     def failed_receivers(self) -> dict[int, set[str]]:
         """By partition, the nodes tried so far, for each move whose new replica has not responded to its leader."""
-        return {one: move.tried for one, move in self._moves.items() if move.waited_s >= self._patience_s}
+        return {one: move.tried for one, move in self._moves.items() if move.waited_s >= self._timeout_s}

@@ -17,8 +17,8 @@ from node.background.leaders import RETRY_S, SETTLED_S
 from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
 from node.background.moves import preferred_leader
 from node.machine.stream import StreamRecords
-from node.membership.planner import SIZES_PATIENCE_S
-from node.membership.stalls import patience_s
+from node.membership.planner import SIZES_TIMEOUT_S
+from node.membership.stalls import stall_timeout_s
 from node.storage import keyspace
 from services.auto_scaling.tracking import can_scale_out
 from services.jobs.table import LEASE_S, Job
@@ -290,7 +290,7 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
         Row("rebuild", _rebuilds, copy_s, ()),
         Row("hand-over", _hand_overs, copy_s + SETTLED_S + RETRY_S, ("leaders",), is_awaited=False),
         Row("detection of the loss", _losses, step_s + knobs.membership.replace_after_ms / 1000, ("tables",)),
-        Row("heal", _heals, copy_s + SIZES_PATIENCE_S + patience_s(replication), ("tables",)),
+        Row("heal", _heals, copy_s + SIZES_TIMEOUT_S + stall_timeout_s(replication), ("tables",)),
         Row("index feed", _feeds, step_s, ()),
         Row("backfill", _backfills, step_s, ()),
         Row("rewrite", _rewrites, step_s, ("encryption",)),

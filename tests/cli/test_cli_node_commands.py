@@ -15,7 +15,7 @@ from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 
 from local.folder import SHIPPED_CONFIG
-from node.membership.home import Home, Record
+from node.membership.home import NodeDataDirectory, NodeRecord
 from topology import balance, nodes
 from topology.addresses import split_address
 from wire import catalog_pb2 as pb
@@ -80,7 +80,7 @@ def cluster(tmp_path: Path) -> Iterator[ScriptedNodes]:
             servers[-1].start()
         host, port = split_address(scripted.layout.nodes[3].address)
         place = {"az": "az-a", "host": host, "port": port, "metrics_port": 1, "listen_host": ""}
-        Home(tmp_path).write(Record(stage="member", cluster_id="c", disk_id="d", id="n4", **place))
+        NodeDataDirectory(tmp_path).write(NodeRecord(stage="member", cluster_id="c", disk_id="d", id="n4", **place))
         yield scripted
         for server in servers:
             server.stop(None).wait()

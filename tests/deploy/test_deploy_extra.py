@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from deploy.extra import lock_directory
-from node.membership.home import Home, Record
+from node.membership.home import NodeDataDirectory, NodeRecord
 
 pytestmark = pytest.mark.integration
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.integration
 def test_containers_take_their_own_node_then_other_members_then_a_free_directory(tmp_path: Path) -> None:
     for name, stage, host in (("1", "removed", "own"), ("2", "member", "gone"), ("3", "member", "own")):
         fields = {"cluster_id": "c", "disk_id": name, "id": f"n{name}", "az": "az-a", "listen_host": ""}
-        Home(tmp_path / name).write(Record(stage=stage, host=host, port=1, metrics_port=2, **fields))
+        NodeDataDirectory(tmp_path / name).write(NodeRecord(stage=stage, host=host, port=1, metrics_port=2, **fields))
     (tmp_path / "4").mkdir()
     (tmp_path / "4" / "node.json").write_text("damaged")
 

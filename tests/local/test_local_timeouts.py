@@ -14,7 +14,7 @@ from local.errors import CommandError
 from local.folder import ClusterFolder
 from local.probe import NodeProbe
 from local.survey import Surveyor
-from node.membership.home import Home, Record
+from node.membership.home import NodeDataDirectory, NodeRecord
 from runtime.clock import SystemClock
 from server.admin.nodes import StateReader
 from topology.settings import NodeSettings
@@ -55,7 +55,7 @@ def test_the_reasons_of_failed_tls_connections(details: str, reason: str) -> Non
 
 def test_only_a_node_that_has_stopped_is_to_be_started(paused: socket.socket, tmp_path: Path) -> None:
     place = {"az": "az-a", "host": "127.0.0.1", "port": node_at(paused).port, "metrics_port": 1, "listen_host": ""}
-    Home(tmp_path).write(Record(stage="member", cluster_id="c", disk_id="d", id="n4", **place))
+    NodeDataDirectory(tmp_path).write(NodeRecord(stage="member", cluster_id="c", disk_id="d", id="n4", **place))
     surveyor = Surveyor(ClusterFolder(tmp_path))
     with pytest.raises(CommandError, match=r"^no node responded within 0\.2 s \(n4: timed out\)$") as caught:
         surveyor.poll_running(0.2)

@@ -15,7 +15,7 @@ from node.background.lifecycle import (
     commands_for,
     drops_of_retired,
     entries_for,
-    has_news,
+    has_changes,
     unsettled_tables,
     without_tables,
 )
@@ -307,11 +307,11 @@ def test_a_newer_catalog_on_a_router_is_worth_a_report_only_if_this_node_lacks_i
         known = [data_pb2.RouterVersion(router_id=name, catalog_version=one) for name, one in routers.items()]
         return data_pb2.NodeReport(node_id="n1", catalog_version=version, routers=known)
 
-    assert not has_news(said(2, r1=2), said(2, r1=1))
-    assert has_news(said(2, r1=1), said(1, r1=1))
-    assert has_news(said(1, r1=2), said(1, r1=1)), "this node has to fetch the catalog"
-    assert not has_news(said(1, r1=2), said(1, r1=2))
-    assert has_news(said(2), said(2, r1=1)), "the leader must stop waiting for a router that has gone"
+    assert not has_changes(said(2, r1=2), said(2, r1=1))
+    assert has_changes(said(2, r1=1), said(1, r1=1))
+    assert has_changes(said(1, r1=2), said(1, r1=1)), "this node has to fetch the catalog"
+    assert not has_changes(said(1, r1=2), said(1, r1=2))
+    assert has_changes(said(2), said(2, r1=1)), "the leader must stop waiting for a router that has gone"
 
 
 def test_a_retired_id_is_forgotten_only_after_every_partition_has_dropped_it() -> None:

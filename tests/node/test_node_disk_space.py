@@ -42,7 +42,7 @@ def others(*file_systems: str) -> list[DiskReport]:
 def test_the_reserve_covers_all_nodes_on_a_file_system(file_systems: str, table_mib: int, needed_mib: int) -> None:
     free = needed_mib * MIB
     space = space_of(lambda: free, table_mib=table_mib)
-    space.hear([DiskReport(node_id="n1", file_system="a"), *others(*file_systems)])
+    space.update_peers([DiskReport(node_id="n1", file_system="a"), *others(*file_systems)])
     assert (space.shortage(), space.spare_bytes()) == ("", 0)
     free -= 1
     assert space.shortage().startswith(f"the disk of node n1 has {needed_mib - 1} MiB free and needs at least ")
@@ -55,11 +55,11 @@ def test_the_reserve_covers_all_nodes_on_a_file_system(file_systems: str, table_
 def test_the_shortage_of_another_node_outlasts_a_new_catalog_leader_but_not_that_node() -> None:
     clock = ManualClock()
     space = space_of(lambda: 1000 * MIB, clock=clock)
-    space.hear([DiskReport(node_id="n3", shortage="n3 is short")])
-    space.hear(others("b"))
+    space.update_peers([DiskReport(node_id="n3", shortage="n3 is short")])
+    space.update_peers(others("b"))
     assert (space.shortage(), space.cluster_shortage()) == ("", "n3 is short")
     clock.advance(REPORT_KEPT_S)
-    space.hear(others("b"))
+    space.update_peers(others("b"))
     assert not space.cluster_shortage()
 
 

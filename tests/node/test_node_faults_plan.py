@@ -7,7 +7,7 @@ import math
 import pytest
 
 from local.faults import ANY, IN, OUT, link_rule, machine_rule
-from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, InvalidRule, LinkEnd, Plan, describe
+from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, FaultPlan, InvalidRule, LinkEnd, describe
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import ManualClock, SkewedClock
 from wire import faults_pb2 as pb
@@ -19,8 +19,8 @@ TO_N2 = LinkEnd(False, "n2", Direction.OUT)
 TO_R1 = LinkEnd(True, "r1", Direction.OUT)
 
 
-def plan(*rules: pb.FaultRule) -> Plan:
-    made = Plan()
+def plan(*rules: pb.FaultRule) -> FaultPlan:
+    made = FaultPlan()
     made.set(rules, keep=False, now=100.0)
     return made
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from changing_catalog import ChangingCatalog
 
-from node.membership.directory import STRANGERS_MAX, NodeDirectory
-from node.membership.planner import LEAVING_PATIENCE_S, RESERVE_BYTES, Planner
+from node.membership.directory import UNLISTED_MAX, NodeDirectory
+from node.membership.planner import LEAVING_TIMEOUT_S, RESERVE_BYTES, Planner
 from node.membership.sizes import Share, estimate
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -69,7 +69,7 @@ class TestPlanner:
         leader.run(2 * REPLACE_AFTER_S, {"n4", "n5"})
         assert (cluster.state_of("n4"), cluster.state_of("n5")) == ("active", "active")
         cluster.change("n4", pb.REMOVE_NODE)
-        leader.run(LEAVING_PATIENCE_S + 10, {"n4", "n5"})
+        leader.run(LEAVING_TIMEOUT_S + 10, {"n4", "n5"})
         assert cluster.state_of("n4") == "lost"
 
     def test_a_whole_az_is_rebuilt_however_many_nodes_it_had(self) -> None:
@@ -174,7 +174,7 @@ class TestDirectory:
     def test_an_announced_address_holds_until_the_catalog_changes_it(self) -> None:
         directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
         directory.take(listing(2, **FOUNDERS, n4="a:4"))
-        directory.heard("n4", "b:4")
+        directory.note_address("n4", "b:4")
         directory.take(listing(3, **FOUNDERS, n4="a:4", n5="a:5"))
         assert (directory.peers["n4"], directory.other_clocks) == ("b:4", {"n4"})
         directory.take(listing(4, **FOUNDERS, n4="c:4", n5="a:5"))
@@ -183,8 +183,8 @@ class TestDirectory:
     def test_the_founders_that_have_connected_are_remembered(self) -> None:
         store = MemoryStore()
         directory = NodeDirectory("n1", "a:1", FOUNDERS, store)
-        directory.heard("n2", "a:2")
-        directory.heard("n4", "a:4")
+        directory.note_address("n2", "a:2")
+        directory.note_address("n4", "a:4")
         store.write_batch()
         assert NodeDirectory("n1", "a:1", FOUNDERS, store).founders_met == {"n2"}
         assert stored_groups(store) == set()
@@ -192,8 +192,8 @@ class TestDirectory:
     def test_only_the_latest_strangers_are_remembered_and_they_are_no_peers(self) -> None:
         directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
         for number in range(100):
-            directory.heard(f"x{number}", "b:1")
-        assert list(directory.strangers) == [f"x{number}" for number in range(100 - STRANGERS_MAX, 100)]
+            directory.note_address(f"x{number}", "b:1")
+        assert list(directory.unlisted) == [f"x{number}" for number in range(100 - UNLISTED_MAX, 100)]
         assert directory.peers.keys() == {"n2", "n3"}
 
 

@@ -128,7 +128,7 @@ def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, 
     asker.ask(put(item("k0", v="new")))
     cluster.run(0.1)
     for number in range(1000, 1060):
-        session.answer_read(rows, get("k0", number=number), earlier)
+        session.respond_to_read(rows, get("k0", number=number), earlier)
     cluster.run(1.0)
     assert asker.result(1000).item == earlier
     assert asker.result(1059).item == encode_record(item("k0", v="new"))
@@ -140,7 +140,7 @@ def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCl
     session, rows = asker._session, host.replicas[1].state
     record = encode_record(item("k0", v="v", data=LARGE))
     for number in range(1000, 1060):
-        session.answer_read(rows, get("k0", number=number), record)
+        session.respond_to_read(rows, get("k0", number=number), record)
     assert host.memory.used_bytes >= sessions.WAITING_BYTES_MAX
     host.session_closed(session)
     session.answer(2000, OK, record)

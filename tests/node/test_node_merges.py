@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from transaction_support import Transactions, item_key, key_in, put, transaction_id
 
-from node.background.compaction import FORGOTTEN_COUNT_MIN, compact_versions
-from node.background.stream_lifecycle import trim_of_outboxes, trims_for_room
+from node.background.compaction import DROPPED_VERSIONS_MIN, compact_versions
+from node.background.stream_lifecycle import trim_of_outboxes, trims_for_space
 from node.compactor import Compactor
 from node.disk_space import DiskSpace, Gauge
 from node.machine.entries import STREAM_ENTRY_VERSION
@@ -212,7 +212,7 @@ def test_dropped_versions_leave_nothing_that_scans_have_to_step_over(tmp_path: P
         history = History(store, keyspace.prefix(PARTITION, 0), Lineage(store, keyspace.prefix(PARTITION, 0)))
         history.apply(log_pb2.StreamCommand(stream_id=OUTBOX, open={"view": {"member_id": OWN}}), 1)
         (outbox,) = history.outboxes.values()
-        for number in range(FORGOTTEN_COUNT_MIN + 1):
+        for number in range(DROPPED_VERSIONS_MIN + 1):
             outbox.put_version(b"%d" % number, encode_version(10 if number else 11, 0, OWN))
         while store.write_batch():
             outbox.forget(10)
@@ -239,7 +239,7 @@ def test_an_outbox_without_room_loses_its_older_half(region: Region) -> None:
         region.write(KEY, value)
     history = region.cluster.leader(PARTITION).data_states()[PARTITION].history
     assert trim_of_outboxes(history, 4 * history.size_bytes) is None
-    assert not list(trims_for_room(history, 1))
+    assert not list(trims_for_space(history, 1))
     history.is_full = True
     assert not history.refuses(TABLE_ID)
     trim = trim_of_outboxes(history, history.size_bytes)

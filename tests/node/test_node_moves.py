@@ -11,7 +11,7 @@ from node.background.moves import (
     Step,
     TransferLeadership,
     Wait,
-    forgotten,
+    missing_from_catalog,
     next_step,
     partition_of,
     preferred_leader,
@@ -190,9 +190,11 @@ def test_the_catalogs_leader_proposes_the_newest_it_heard_until_the_catalog_has_
 def test_a_forgotten_move_is_reported_again_unless_the_partitions_id_may_have_been_reused() -> None:
     known, child = members("124", index=40), placed(number=5)
     child.parent = 1
-    assert forgotten(known, placed()) == data_pb2.SettledReplicas(partition=1, replicas=nodes("124"), generation=40)
-    assert forgotten(known, placed("124", generation=40)) is None
-    assert forgotten(known, child) is None
+    assert missing_from_catalog(known, placed()) == data_pb2.SettledReplicas(
+        partition=1, replicas=nodes("124"), generation=40
+    )
+    assert missing_from_catalog(known, placed("124", generation=40)) is None
+    assert missing_from_catalog(known, child) is None
 
 
 def test_replicas_on_a_node_that_the_catalog_lacks_do_not_hide_a_later_report() -> None:

@@ -118,7 +118,7 @@ def test_what_counts_as_progress(reported: Callable[[int], dict], is_stalled: bo
 
 def test_the_pause_between_two_chunks_of_a_limited_copy_is_no_stall() -> None:
     settings = ReplicationSettings(snapshot_chunk_bytes=3 << 20, learner_bytes_per_s=16 << 10)
-    assert stalls.patience_s(settings) > stalls.STALL_S + 192
+    assert stalls.stall_timeout_s(settings) > stalls.STALL_S + 192
 
 
 def test_a_stalled_repair_tries_each_other_node_and_later_starts_again() -> None:

@@ -10,7 +10,7 @@ import pytest
 from archive.chain import FOREVER
 from dynamo.records import encode_record
 from node.background.stream_ages import GRACE_S
-from node.background.streams import STREAMS_A_LOOK, StreamUpkeep
+from node.background.streams import STREAMS_PER_PASS, StreamUpkeep
 from node.base_pages import read_base_page
 from node.leader.recordings import recording_state
 from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION
@@ -82,7 +82,7 @@ class Partition:
 
     def look(self, upkeep: StreamUpkeep, catalog: catalog_pb2.Catalog, bytes_max: int = 1 << 30) -> list[str | None]:
         self.turn()
-        upkeep.begin_look(catalog)
+        upkeep.begin_pass(catalog)
         entries = list(upkeep.entries_for(1, self.state.history, bytes_max))
         for entry in entries:
             self.apply(entry)
@@ -244,7 +244,7 @@ def test_a_disabled_stream_lasts_its_retention_although_the_clock_jumps(partitio
     catalog.streams[0].state, catalog.streams[0].disabled_at_ms = catalog_pb2.STREAM_DISABLED, partition.now_ms
     partition.ahead_ms, removals = 2 * DAY_MS, []
     for _ in range(3):
-        upkeep.begin_look(catalog)
+        upkeep.begin_pass(catalog)
         removals.append(len(list(upkeep.commands([]))))
         partition.now_ms += DAY_MS * 2 // 3
     assert removals == [0, 0, 1]
@@ -263,8 +263,8 @@ def test_at_the_limit_writes_are_refused_or_just_enough_is_trimmed(partition: Pa
 
 def test_many_streams_take_turns() -> None:
     partition = Partition()
-    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(STREAMS_A_LOOK + 1)
-    assert sorted(len(partition.look(upkeep, catalog)) for _ in range(3)) == [0, 1, STREAMS_A_LOOK]
+    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(STREAMS_PER_PASS + 1)
+    assert sorted(len(partition.look(upkeep, catalog)) for _ in range(3)) == [0, 1, STREAMS_PER_PASS]
 
 
 def test_a_batch_that_is_written_early_is_whole_for_the_other_partitions() -> None:

@@ -11,7 +11,7 @@ import pytest
 from dynamo.errors import DynamoError, kms_error
 from dynamo.requests.encryption import requested_key, specification_of
 from node.background.expiry import expiring_tables
-from node.background.lifecycle import going_ids
+from node.background.lifecycle import ids_to_drop
 from router.operations.change_table import info_of
 from router.operations.replicas.encryption import founding_values, is_encrypted, key_to_adopt, unshared_values
 from router.operations.replicas.shared_settings import share
@@ -70,10 +70,10 @@ def test_denied_access_has_its_own_error() -> None:
 
 def test_rows_and_data_key_are_dropped_together_and_archival_is_never_undone() -> None:
     backing_up = archived(table(key_problem=DISABLED), pb.ARCHIVAL_BACKING_UP)
-    assert (backing_up.key.data_key, list(going_ids(backing_up))) == (b"secret", [])
+    assert (backing_up.key.data_key, list(ids_to_drop(backing_up))) == (b"secret", [])
     assert with_key_problem(backing_up, pb.SetKeyProblem(if_revision=backing_up.revision)) is None
     dropping = archived(backing_up, pb.ARCHIVAL_DROPPING)
-    assert (dropping.key.data_key, list(going_ids(dropping))) == (b"", [7])
+    assert (dropping.key.data_key, list(ids_to_drop(dropping))) == (b"", [7])
     assert describe(info_of(dropping), 0)["TableStatus"] == "ARCHIVING"
 
 

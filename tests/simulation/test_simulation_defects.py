@@ -38,7 +38,7 @@ def answer_failed_condition_at_once(patch: Patch) -> None:
     def confirm(self: Any, readers: list[Any]) -> None:
         self._writes.operations -= len(readers)
         for session, operation_id, decision in readers:
-            session.answer_write(operation_id, decision)
+            session.respond_to_write(operation_id, decision)
 
     patch.setattr(Proposals, "confirm", confirm)
 

@@ -50,10 +50,10 @@ def look_up_repeats_only(patch: Patch) -> None:
     """A write with a client's id is judged as new when it is the first sending, though that may come last."""
     original = Leadership._answer_again
 
-    def answer_again(self: Leadership, proposal: Any, session: Any, operation: data_pb2.Operation) -> bool:
+    def replay_response(self: Leadership, proposal: Any, session: Any, operation: data_pb2.Operation) -> bool:
         return operation.is_repeat and original(self, proposal, session, operation)
 
-    patch.setattr(Leadership, "_answer_again", answer_again)
+    patch.setattr(Leadership, "_answer_again", replay_response)
 
 
 _COUNTERS = (Load.COUNTERS,)
