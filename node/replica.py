@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from node.eventual_reads import EventualReads
 from node.expiry import ExpiryDone, ExpirySession
-from node.indexing.answers import HeldAnswers
 from node.indexing.cluster import ClusterView
+from node.indexing.held_responses import HeldAnswers
 from node.indexing.incoming import IncomingFeeds
 from node.leader.admission import SLOW_COMMIT_S, Arrived, NodeWrites, WriteQueue
 from node.leader.leadership import LeaderParts, Leadership, OwnEntry

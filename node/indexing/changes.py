@@ -1,7 +1,7 @@
 """What one write does to the indexes of its table. Pure.
 
-Called by node.indexing.judge for a write to a table that has indexes, and by node.indexing.backfill for items that were
-there before their index. Invariant: everything follows from the item before, the item after and the definitions;
+Called by node.indexing.writes for a write to a table that has indexes, and by node.indexing.backfill for items that
+were there before their index. Invariant: everything follows from the item before, the item after and the definitions;
 entries of local indexes and sizes of item collections go with the item, changes of global indexes are addressed to the
 partition that owns the entry's key.
 """

@@ -11,11 +11,11 @@ import math
 from collections.abc import Callable
 
 from dynamo.indexes import IndexDefinition
-from node.indexing.answers import HeldAnswers
 from node.indexing.backfill import next_step, units_of
 from node.indexing.backfill_pace import STEP_S, BackfillDebts
 from node.indexing.cluster import ClusterView
 from node.indexing.feeder import Batch, Feeder
+from node.indexing.held_responses import HeldAnswers
 from node.indexing.pace import IndexPace
 from node.leader.proposals import Ended
 from node.machine.state import PartitionState

@@ -1,6 +1,6 @@
 """The actions of one transaction in one partition, judged by the newest items: what the partition votes.
 
-Used by node.leader.transaction_judges. Invariant: judged as single writes are, one after the other, and nothing of it
+Used by node.leader.transaction_handlers. Invariant: judged as single writes are, one after the other, and nothing of it
 is in the entry before all of it is known.
 """
 
@@ -10,7 +10,7 @@ from typing import Final
 
 from node.evaluate import OK, Decision, depends_on_item
 from node.indexing.changes import Effects
-from node.indexing.judge import judge_indexed
+from node.indexing.writes import judge_indexed
 from node.leader.pending import Draft
 from node.leader.transactions import OpenVote
 from node.leader.write_context import WriteContext, is_written

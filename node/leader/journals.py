@@ -1,6 +1,6 @@
 """What a leader does for strong tables: it keeps acceptors of their journals, and judges writes for their proposers.
 
-Called by node.leader.judge. Invariant: an acceptor's reply is given when all that it saw and changed is committed.
+Called by node.leader.handlers. Invariant: an acceptor's reply is given when all that it saw and changed is committed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import orjson
 from dynamo.records import encode_record, record_json
 from node.acceptor import Acceptor
 from node.evaluate import OK, Decision
-from node.indexing.judge import judge_indexed
+from node.indexing.writes import judge_indexed
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
 from node.sessions import RouterSession

@@ -23,11 +23,11 @@ from node.indexing.leader import IndexLeader, ProposeOwn
 from node.indexing.pace import IndexPace
 from node.leader.admission import Batch, WriteQueue
 from node.leader.evaluator import Deferred, Evaluator
-from node.leader.judge import JUDGES
+from node.leader.handlers import JUDGES
 from node.leader.pending import PendingValues
 from node.leader.proposals import Ended, Proposal, Proposals
 from node.leader.recovery import Recovery
-from node.leader.transaction_judges import read_together
+from node.leader.transaction_handlers import read_together
 from node.leader.transactions import Transactions
 from node.leader.write_context import WriteContext
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION

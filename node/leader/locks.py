@@ -1,8 +1,8 @@
 """Items that a leader keeps others from writing, and items that reads watch. Pure.
 
-Owned by node.leader.transactions, asked by node.leader.judge for every write. Invariant: a key is guarded from the turn
-in which the vote or the read is judged; without transactions there is nothing here, and a write pays for one look at an
-empty dictionary.
+Owned by node.leader.transactions, asked by node.leader.handlers for every write. Invariant: a key is guarded from the
+turn in which the vote or the read is judged; without transactions there is nothing here, and a write pays for one look
+at an empty dictionary.
 """
 
 from __future__ import annotations

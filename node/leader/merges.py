@@ -1,6 +1,6 @@
 """Which writes of other regions win against what a partition has.
 
-The row of node.leader.judge for MERGE. Invariants: an item becomes the write with the largest version, in whatever
+The row of node.leader.handlers for MERGE. Invariants: an item becomes the write with the largest version, in whatever
 order and however often writes come; what cannot be told yet waits for the sender's next try, and holds up no client.
 """
 

@@ -1,6 +1,6 @@
 """Log entries on their way from a leader: what each holds, and who waits for it.
 
-Filled by node.leader.judge, owned by node.leader.leadership. Invariant: the writers are in the order of the entry's
+Filled by node.leader.handlers, owned by node.leader.leadership. Invariant: the writers are in the order of the entry's
 mutations; everybody who waits is answered once, when the entry has ended.
 """
 

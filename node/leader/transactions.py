@@ -1,7 +1,7 @@
 """The open transactions of a partition while it is led: their votes, what they lock, and how they end.
 
-Owned by node.leader.leadership; the judges are those of node.leader.judge for the kinds of transactions. Invariants: a
-partition votes once on a transaction, in its log, and a yes locks its items from that moment in the turn. An end is
+Owned by node.leader.leadership; the judges are those of node.leader.handlers for the kinds of transactions. Invariants:
+a partition votes once on a transaction, in its log, and a yes locks its items from that moment in the turn. An end is
 never refused but for what is not known yet, and works out what the writes do to indexes: that may have changed since
 the vote. What a vote saw is proven as every write's is: the answer leaves when the entry is committed.
 """

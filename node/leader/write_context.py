@@ -1,6 +1,6 @@
 """The context in which a leader evaluates writes, and helpers shared by all kinds of write.
 
-Used by node.leader.judge and the modules of its features.
+Used by node.leader.handlers and the modules of its features.
 """
 
 from __future__ import annotations

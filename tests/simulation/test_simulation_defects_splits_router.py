@@ -10,7 +10,8 @@ import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
 from node import range_slices
-from node.leader import leadership, transaction_judges
+from node.leader import leadership
+from node.leader import transaction_handlers as transaction_judges
 from node.leader.locks import Locks
 from node.leader.transactions import Transactions
 from node.machine.state import PartitionState

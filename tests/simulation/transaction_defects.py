@@ -10,7 +10,7 @@ import pytest
 
 from node.evaluate import OK, Decision
 from node.leader import recovery
-from node.leader.judge import JUDGES
+from node.leader.handlers import JUDGES
 from node.leader.locks import Locks
 from node.leader.recovery import Recovery
 from node.leader.transactions import Transactions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.leader.judge import JUDGES
+from node.leader.handlers import JUDGES
 from wire import data_pb2
 from wire.operation_kinds import JUDGED, MEANINGS
 

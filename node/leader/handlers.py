@@ -14,14 +14,14 @@ from typing import Final
 
 from node.evaluate import FINAL_STATUSES, RESPONSE_FLAGS, Decision, depends_on_item, measure_put
 from node.indexing.changes import Effects
-from node.indexing.judge import judge_indexed
+from node.indexing.writes import judge_indexed
 from node.leader.evaluator import Deferred
 from node.leader.journals import judge_journal, judge_trial
 from node.leader.merges import judge_merge
 from node.leader.pending import PendingValues
 from node.leader.proposals import Proposal
 from node.leader.recordings import judge_mark
-from node.leader.transaction_judges import TRANSACTION_JUDGES
+from node.leader.transaction_handlers import TRANSACTION_JUDGES
 from node.leader.write_context import Judge, WriteContext, add_effects, is_written
 from node.machine.requests import REQUEST_ID_BYTES
 from node.sessions import RouterSession

@@ -1,8 +1,8 @@
 """What the operations of transactions come to: votes, ends, and reads of several items as of one moment.
 
-The rows of node.leader.judge for them. Invariants: those of node.leader.transactions; a partition that takes part alone
-applies its yes at once. A read of several partitions is answered at once, for its second round proves what the first
-one saw: that nothing of it has changed since, that it is committed, and that this leader still leads.
+The rows of node.leader.handlers for them. Invariants: those of node.leader.transactions; a partition that takes part
+alone applies its yes at once. A read of several partitions is answered at once, for its second round proves what the
+first one saw: that nothing of it has changed since, that it is committed, and that this leader still leads.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """One write against one item of a table that has indexes: the decision and what it does to them.
 
-Called by node.leader.judge. Invariant: judged by the indexes that this partition's own log began, never by the
+Called by node.leader.handlers. Invariant: judged by the indexes that this partition's own log began, never by the
 catalog, so that a leader whose catalog is old misses no index; and whatever refuses the write does so before anything
 of it is in the log entry.
 """
