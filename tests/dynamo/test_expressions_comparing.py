@@ -45,7 +45,7 @@ def _nothing_is_short(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(comparing, "_SHORT_ELEMENTS_MAX", 1)
     monkeypatch.setattr(comparing, "_SHORT_CHARACTERS_MAX", 1)
     # Both ways are taken below: some conditions have fewer candidates, some more.
-    monkeypatch.setattr(evaluation, "_CANDIDATES_TRIED_MAX", 2)
+    monkeypatch.setattr(evaluation, "_LINEAR_CANDIDATES_MAX", 2)
 
 
 def plainly_contains(container: AttributeValue, element: AttributeValue) -> bool:

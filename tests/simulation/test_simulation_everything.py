@@ -123,7 +123,7 @@ def test_half_a_transfer_is_noticed(finished: EverythingRun) -> None:
 def test_defects_in_triggers_and_expiry_are_found_by_the_same_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A failed call counts as delivered, and every time to live counts as past."""
     monkeypatch.setattr(Lane, "fail", lambda lane, _failure, _now_s: lane.finish(len(lane.batch())))
-    monkeypatch.setattr(expiry, "_lies_before", lambda _text, _now_s: True)
+    monkeypatch.setattr(expiry, "_is_expired_timestamp", lambda _text, _now_s: True)
     run = EverythingRun(SEED, splits=False)
     run.table.patience_s = 15
     try:
