@@ -19,7 +19,7 @@ from topology.addresses import join_address
 from wire import data_pb2 as pb
 from wire.channels import Channels
 from wire.tls import Certificates
-from wire.transaction_reports import ask_transactions
+from wire.transaction_reports import fetch_transactions
 
 # A node remembers its last hundred ends: they are read before others take their place.
 LOOK_INTERVAL_S = 0.1
@@ -84,7 +84,7 @@ class LockWatch:
     def _look(self) -> None:
         nodes = [member.name for member in self._target.members if not member.is_router]
         self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in nodes})
-        answers = ask_transactions(self._channels, self._cluster_id, ANSWER_TIMEOUT_S)
+        answers = fetch_transactions(self._channels, self._cluster_id, ANSWER_TIMEOUT_S)
         self.note([answer for answer in answers.values() if not isinstance(answer, str)], time.time_ns() // 1_000_000)
 
     def note(self, replies: Iterable[pb.TransactionsReply], wall_ms: int) -> None:

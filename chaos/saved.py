@@ -17,7 +17,7 @@ from histories import files as histories
 from histories.files import Header
 from histories.records import Call
 from reports.results import ResultUnreadable
-from runtime.files import write_whole
+from runtime.files import write_atomically
 
 LOG_BYTES_MAX = 8 * 1024 * 1024
 
@@ -69,16 +69,16 @@ class Saved:
         part = self.folder / f"{self.HISTORY}.part"
         histories.save(part, header, calls)
         part.replace(self.folder / self.HISTORY)
-        write_whole(self.folder / self.RESULT, to_json(result).decode())
+        write_atomically(self.folder / self.RESULT, to_json(result).decode())
         self.write_report(result)
 
     def write_stream(self, records: Sequence[Mapping[str, object]]) -> None:
         """Write what the consumer of a stream read, if anything; that of an earlier run goes."""
         if records:
-            write_whole(self.folder / self.STREAM, "".join(f"{json.dumps(record)}\n" for record in records))
+            write_atomically(self.folder / self.STREAM, "".join(f"{json.dumps(record)}\n" for record in records))
         else:
             (self.folder / self.STREAM).unlink(missing_ok=True)
 
     def write_report(self, result: RunResult) -> None:
         """Write the report, or write it again."""
-        write_whole(self.folder / self.REPORT, render(result))
+        write_atomically(self.folder / self.REPORT, render(result))

@@ -22,7 +22,7 @@ from local.tables import FittedTable
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings
 from topology.transaction_view import OpenRow, TransactionsView, view_of
-from wire.transaction_reports import ask_transactions
+from wire.transaction_reports import fetch_transactions
 
 ROWS_SHOWN = 20
 
@@ -30,7 +30,7 @@ ROWS_SHOWN = 20
 def look(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
     """Ask every node now."""
     with closing(node_channels(settings.nodes, operator_certificates(settings))) as channels:
-        return view_of(ask_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
+        return view_of(fetch_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
 
 
 def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:

@@ -139,7 +139,7 @@ def numbered_lines(path: Path) -> Iterator[Iterator[tuple[int, str]]]:
         try:
             for number, line in enumerate(texts.lines(file, LINE_CHARACTERS_MAX), 1):
                 yield number, line
-        except texts.NotText as error:
+        except texts.TextDecodeError as error:
             raise HistoryError(f"{path}, {error}") from error
         except (EOFError, gzip.BadGzipFile, zlib.error) as error:
             raise HistoryError(f"{path}, after line {number}: the compressed data is damaged: {error}") from error

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from load.report import render
 from load.result import LoadResult, to_csv, to_json
-from runtime.files import write_whole
+from runtime.files import write_atomically
 
 RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
 
@@ -17,11 +17,11 @@ RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
 def save(folder: Path, result: LoadResult) -> None:
     """Write all three."""
     folder.mkdir(parents=True, exist_ok=True)
-    write_whole(folder / RESULT, to_json(result).decode())
-    write_whole(folder / SERIES, to_csv(result))
+    write_atomically(folder / RESULT, to_json(result).decode())
+    write_atomically(folder / SERIES, to_csv(result))
     save_report(folder, result)
 
 
 def save_report(folder: Path, result: LoadResult) -> None:
     """Write the report, or write it again."""
-    write_whole(folder / REPORT, render(result))
+    write_atomically(folder / REPORT, render(result))

@@ -38,7 +38,7 @@ from local.authority import (
 )
 from local.errors import EXIT_USAGE, CommandError, explain
 from runtime.clock import SystemClock
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.listening import reachable_host
 from topology.settings import ClusterSettings
 from wire.tls import CA_FILE, CERT_FILE, KEY_FILE, ROLE_CA_FILE
@@ -169,8 +169,8 @@ def _open_authority(directory: Path, name: str, now: datetime) -> Authority:
         made = new_authority(name, now)
         key_file.parent.mkdir(mode=stat.S_IRWXU, exist_ok=True)
         # The key comes last: its presence means that the authority is complete.
-        write_whole(cert_file, certificate_text(made.certificate))
-        write_whole(key_file, key_text(made.key), _KEY_MODE)
+        write_atomically(cert_file, certificate_text(made.certificate))
+        write_atomically(key_file, key_text(made.key), _KEY_MODE)
     certificate, key = _read_certificate(cert_file), _read_key(key_file)
     if key is None or key.public_key() != certificate.public_key():
         raise CertificateProblem(f"{key_file} is not the unencrypted elliptic-curve key of the authority {cert_file}")
@@ -180,7 +180,7 @@ def _open_authority(directory: Path, name: str, now: datetime) -> Authority:
         raise CommandError(f"the authority {cert_file} expired on {expired}", hint=hint)
     bundle = _trust_bundle(directory) if (directory / CA_FILE).exists() else ""
     if certificate_text(certificate) not in bundle:
-        write_whole(directory / CA_FILE, certificate_text(certificate) + bundle)
+        write_atomically(directory / CA_FILE, certificate_text(certificate) + bundle)
     return Authority(certificate, key)
 
 
@@ -204,8 +204,8 @@ def _ensure(authority: Authority, home: Path, uri: str, hosts: Sequence[str], is
     certificate = authority.issue(home.name, key, issuing.now, issuing.lifetime or lifetime, uri=uri, hosts=hosts)
     home.mkdir(parents=True, exist_ok=True)
     if kept is None:
-        write_whole(key_file, key_text(key), _KEY_MODE)
-    write_whole(cert_file, certificate_text(certificate))
+        write_atomically(key_file, key_text(key), _KEY_MODE)
+    write_atomically(cert_file, certificate_text(certificate))
     return True
 
 
@@ -239,4 +239,4 @@ def _trust_bundle(directory: Path) -> str:
 
 def _write_changed(path: Path, text: str) -> None:
     if not path.exists() or path.read_bytes() != text.encode():
-        write_whole(path, text)
+        write_atomically(path, text)

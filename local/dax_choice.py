@@ -11,7 +11,7 @@ from typing import Final
 
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology.dax_settings import DaxSettings, built_in_cache_nodes
 from topology.settings import ClusterSettings
 
@@ -39,7 +39,7 @@ def with_dax(folder: ClusterFolder, wanted: ClusterSettings, choice: bool | None
 def remember_dax(folder: ClusterFolder, choice: bool | None) -> None:
     """Record the option for later commands."""
     if choice:
-        write_whole(folder.path / _MARKER, "`trizone up` starts cache nodes until it is run with --no-dax.\n")
+        write_atomically(folder.path / _MARKER, "`trizone up` starts cache nodes until it is run with --no-dax.\n")
     elif choice is not None:
         (folder.path / _MARKER).unlink(missing_ok=True)
 

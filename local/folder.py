@@ -43,7 +43,7 @@ from local.processes import ProcessRecord, identify
 from local.resolve import PortUse, Previous, Resolved, with_ports
 from local.secure_settings import with_absolute_paths
 from local.temporary.directory import is_temporary
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology.account import qualified
 from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
 from wire import catalog_pb2
@@ -98,7 +98,7 @@ def _write_settings(path: Path, settings: ClusterSettings) -> None:
     text = yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False)
     has_credentials = any(one.secret_access_key != "local" for one in (settings.kinesis, settings.s3, settings.kms))
     has_secrets = has_credentials or settings.regions.token or any(one.env for one in settings.functions)
-    write_whole(path, HEADER + text, mode=0o600 if has_secrets else 0o644)
+    write_atomically(path, HEADER + text, mode=0o600 if has_secrets else 0o644)
 
 
 class JoinedNode(RemoteNode):
@@ -221,7 +221,7 @@ class ClusterFolder:
 
     def remember_regions(self, names: list[str]) -> None:
         """Note which regions are here."""
-        write_whole(self._regions_path, json.dumps(names) + "\n")
+        write_atomically(self._regions_path, json.dumps(names) + "\n")
 
     @property
     def regions_root(self) -> ClusterFolder | None:
@@ -280,7 +280,7 @@ class ClusterFolder:
 
     def write_members(self, members: Members) -> None:
         """Call this inside `changing_members`."""
-        write_whole(self._members_path, members.model_dump_json(indent=1) + "\n")
+        write_atomically(self._members_path, members.model_dump_json(indent=1) + "\n")
 
     def record_layout(self, layout: catalog_pb2.Catalog) -> ClusterSettings:
         """Note which nodes the cluster has, if this directory is writable. Returns the settings with these nodes."""
@@ -353,7 +353,7 @@ class ClusterFolder:
         Where fault injection is enabled there is a token afterwards; `faults_for_one_run`: no file asks for it.
         """
         if not self.exists and not self._id_path.exists():
-            write_whole(self._id_path, f"{uuid.uuid4()}\n")
+            write_atomically(self._id_path, f"{uuid.uuid4()}\n")
         uses = [
             {"member": use.member, "key": use.key, "asked": use.asked, "given": use.given}
             for use in resolved.ports.values()
@@ -363,14 +363,14 @@ class ClusterFolder:
         else:
             self._one_run_path.unlink(missing_ok=True)
         if resolved.settings.fault_injection.enabled and not self._token_path.exists():
-            write_whole(self._token_path, f"{secrets.token_hex(32)}\n", mode=0o600)
+            write_atomically(self._token_path, f"{secrets.token_hex(32)}\n", mode=0o600)
         # Ports first: cluster.yaml is what says that a cluster exists.
-        write_whole(self._ports_path, json.dumps(uses, indent=1) + "\n")
+        write_atomically(self._ports_path, json.dumps(uses, indent=1) + "\n")
         _write_settings(self.settings_path, resolved.settings)
 
     def remember_source(self, config: Path) -> None:
         """Note by which settings file the cluster is started."""
-        write_whole(self._source_path, f"{config.resolve()}\n")
+        write_atomically(self._source_path, f"{config.resolve()}\n")
 
     def account_id(self) -> str:
         """The account of the cluster or the regions here; the default one if there are none. Raises CommandError."""
@@ -413,7 +413,7 @@ class ClusterFolder:
         """
         data = self.path / data_folder
         mark = data.with_name(f"{data.name}.rebuild")
-        write_whole(mark, "set aside by a command\n")
+        write_atomically(mark, "set aside by a command\n")
         if not data.exists():
             return None
         moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")

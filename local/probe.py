@@ -23,7 +23,7 @@ from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.channels import TIMED_OUT, Channels, node_reply
 from wire.http2.client import TLS_ERROR
-from wire.router_health import OWN_REASONS, RouterHealth, ask_health
+from wire.router_health import OWN_REASONS, RouterHealth, fetch_health
 from wire.services import ADMIN_STATUS
 from wire.tls import CertificateProblem, Certificates
 
@@ -153,7 +153,7 @@ def begin_routers(
     def ask(router: RouterSettings) -> None:
         try:
             tls = certificates.client_context("http/1.1") if certificates else None
-            health = ask_health(router.id, cluster_id, router.http_host, router.http_port, timeout_s, tls)
+            health = fetch_health(router.id, cluster_id, router.http_host, router.http_port, timeout_s, tls)
         except CertificateProblem as problem:
             health = RouterHealth(False, f"{TLS_ERROR}{problem}")
         with arrived:

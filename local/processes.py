@@ -23,7 +23,7 @@ import psutil
 
 from local.errors import CommandError
 from runtime.clock import SystemClock
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.system.lifeline import TiedProcess
 from runtime.system.processes import exit_descriptor, start_time, usable_cpus
 
@@ -95,7 +95,7 @@ class ProcessTable:
 
     def add(self, record: ProcessRecord) -> None:
         """Remember a started process."""
-        write_whole(self._path(record.name), record.to_json() + "\n")
+        write_atomically(self._path(record.name), record.to_json() + "\n")
 
     def remove(self, record: ProcessRecord) -> None:
         """Forget it, unless the file already names its successor."""

@@ -13,7 +13,7 @@ from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
 from local.members import local_nodes
 from node.encryption.keys import FILE_NAME, check_store_keys
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.root_key import VARIABLE, RootKeyUnavailable, open_root_key, root_key_path
 from topology.settings import ClusterSettings
 
@@ -43,7 +43,7 @@ def key_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path:
 def remember_key_path(folder: ClusterFolder) -> None:
     """Let commands in other shells find the file that this environment names."""
     if os.environ.get(VARIABLE):
-        write_whole(folder.path / _REMEMBERED, f"{root_key_path()}\n")
+        write_atomically(folder.path / _REMEMBERED, f"{root_key_path()}\n")
 
 
 def _stores(folder: ClusterFolder, settings: ClusterSettings) -> dict[str, Path]:

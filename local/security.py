@@ -19,7 +19,7 @@ from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from local.members import local_nodes
 from local.secure_settings import DEFAULT_PATHS, LINK_PATHS, changed_paths
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology.certificates import certificates_of, operator_certificates
 from topology.security_settings import PrivateLink, SecuritySettings
 from topology.settings import ClusterSettings
@@ -49,7 +49,7 @@ def prepare_files(settings: ClusterSettings, *, creates: bool = False) -> None:
     security = settings.security
     if creates and security.access_file and not (path := Path(security.access_file)).exists():
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(path, new_access_file(), mode=0o600)
+        write_atomically(path, new_access_file(), mode=0o600)
     if not security.certificates:
         return
     # Imported here, because every command loads this module and the X.509 library takes 50 ms to load.

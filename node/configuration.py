@@ -19,7 +19,7 @@ from node.ports import HostSettings
 from replication.group import ReplicationSettings
 from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
-from runtime.fault_token import NoToken, read_token
+from runtime.fault_token import MissingFaultToken, read_token
 from runtime.system.memory import process_memory_bytes
 from topology.account import qualified
 from topology.addresses import join_address, split_address
@@ -130,7 +130,7 @@ def read_options(arguments: list[str]) -> StartOptions:
         start = _start_options(options)
         if (certificates := certificates_of(start.settings, NODE, start.node.id)) is not None:
             certificates.check(start.node.host)
-    except (OSError, SettingsError, NoToken, JoinFailed) as error:
+    except (OSError, SettingsError, MissingFaultToken, JoinFailed) as error:
         parser.exit(EXIT_USAGE, f"{error}\n")
     except KeyError as error:
         parser.exit(EXIT_USAGE, f"{options.config}: {error.args[0]}\n")
@@ -154,7 +154,7 @@ def _start_options(options: argparse.Namespace) -> StartOptions:
     if settings is None:
         settings = fetched_settings(home)
         # The token is never sent over the network. Without it, this node accepts no faults.
-        with contextlib.suppress(NoToken):
+        with contextlib.suppress(MissingFaultToken):
             fault_token = read_token(home.path) if settings.fault_injection.enabled else ""
     if certificates_path or options.certificates == "":
         security = settings.security.model_copy(update={"certificates": certificates_path})

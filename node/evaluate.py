@@ -20,7 +20,7 @@ from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_size
 from dynamo.requests.index_keys import check_updated_index_keys
 from dynamo.values import Item, decode_item, encode_item
 from wire import data_pb2
-from wire.operation_kinds import SEEING
+from wire.operation_kinds import NEEDS_ITEM
 
 OK: Final = data_pb2.OK
 # With one of these a write is answered more than OK, which a repeat of it must be answered too.
@@ -104,7 +104,7 @@ class Decision:
 
 def depends_on_item(operation: data_pb2.Operation) -> bool:
     """Whether a write must see the item that is there; a plain put or delete needs not."""
-    return operation.kind in SEEING or bool(operation.expressions or operation.flags)
+    return operation.kind in NEEDS_ITEM or bool(operation.expressions or operation.flags)
 
 
 def measure_put(old: bytes | None) -> Decision | None:

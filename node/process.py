@@ -57,7 +57,7 @@ from replication.ports import Store
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime import compiled, logs
 from runtime.clock import Clock, SystemClock
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.garbage import end_start_up
 from runtime.machine import this_machine
 from runtime.pacing import Pacer
@@ -279,7 +279,7 @@ class NodeProcess:
             if self.start.enrollment is not None:
                 self.start.enrollment.reach("removed")
             else:
-                write_whole(removal_mark(self.start.folder), "This node was removed from its cluster.\n")
+                write_atomically(removal_mark(self.start.folder), "This node was removed from its cluster.\n")
 
     async def _serve(self) -> None:
         node, settings, owner = self.start.node, self.start.settings, self._tasks

@@ -27,7 +27,7 @@ from node.transaction_statistics import TransactionStatistics
 from replication.raft import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
-from wire.operation_kinds import EVENTUAL_READS, JUDGED, READ_ROUNDS, STRONG_READS
+from wire.operation_kinds import EVALUATED, EVENTUAL_READS, READ_ROUNDS, STRONG_READS
 from wire.partition_messages import PartitionKind, PartitionMessage
 
 
@@ -92,7 +92,7 @@ class Replica:
             if kind in READ_ROUNDS:
                 return self._take_read_round(session, operation)
             self._reads.append((session, operation, 0))
-        elif kind not in JUDGED:
+        elif kind not in EVALUATED:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
         elif not self._writes.add(session, operation):

@@ -38,7 +38,7 @@ from topology.streams import arn_of
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
-from wire.levels import LEVEL, may_command, needs_finished_upgrade, refusal
+from wire.levels import LEVEL, is_command_allowed, needs_finished_upgrade, refusal
 
 log = get_logger()
 # Of one replica, in its status.
@@ -176,7 +176,7 @@ class NodeService:
         return True
 
     def _send_now(self, session: RouterSession, stream: Stream) -> bool:
-        if not stream.takes_more:
+        if not stream.can_send:
             return False
         frame = session.take_frame()
         if self._stamp(frame):
@@ -394,7 +394,7 @@ class NodeService:
 
     async def _commit(self, command: catalog_pb2.CatalogCommand, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Let the catalog take a command; asking again does no harm, whatever became of one that was not committed."""
-        if not may_command(command, self._host.level):
+        if not is_command_allowed(command, self._host.level):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, needs_finished_upgrade("This command"))
         committed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self._host.replicas[CATALOG_PARTITION].propose_own(

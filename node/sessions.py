@@ -19,7 +19,7 @@ from node.evaluate import OK, Decision
 from node.machine.lineage import Lineage
 from node.ranges import Page
 from node.storage import keyspace
-from runtime.memory import LARGE_BYTES_MIN, Budget
+from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from wire import catalog_pb2, data_pb2
 
 # Bytes of items in one frame from which on the next answer goes into another one.
@@ -69,7 +69,7 @@ class _LargeFrame:
 class RouterSession:
     """One router connected to this node."""
 
-    def __init__(self, note_dirty: Callable[[RouterSession], None], memory: Budget | None = None) -> None:
+    def __init__(self, note_dirty: Callable[[RouterSession], None], memory: MemoryBudget | None = None) -> None:
         """`memory` is the node's; without one nobody else shares it."""
         self.router_id = ""
         self.az = ""
@@ -96,7 +96,7 @@ class RouterSession:
         # Small and large answers leave in turn.
         self._large_is_next = False
         self._held: deque[HeldRead] = deque()
-        self._memory = Budget(QUEUED_BYTES_MAX) if memory is None else memory
+        self._memory = MemoryBudget(QUEUED_BYTES_MAX) if memory is None else memory
         # Of `_memory`: large answers that wait, and the frame that is being written.
         self._counted_bytes = self._leaving_bytes = 0
         # When the latest operations arrived.

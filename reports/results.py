@@ -34,7 +34,7 @@ def read_result(path: Path, adapter: TypeAdapter[Result], source: str, version: 
     """The result saved in `path`; `source` says of what, in words. Raises ResultUnreadable, or OSError."""
     try:
         result = adapter.validate_json(texts.read(path))
-    except texts.NotText as error:
+    except texts.TextDecodeError as error:
         raise ResultUnreadable(f"{path} is not the result of {source}: {error}") from error
     except ValidationError as error:
         first = error.errors(include_url=False)[0]

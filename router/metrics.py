@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from router.counts import Counts
 from router.transactions.counting import TransactionCounts
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class Gauges:
     outstanding: Callable[[], dict[str, int]]
     catalog_version: Callable[[], int]
     catalog_reads: Callable[[], int]
-    memory: Budget
+    memory: MemoryBudget
     # By kind.
     transactions: Mapping[str, TransactionCounts]
 

@@ -27,7 +27,7 @@ except TypeError:
     _IS_RECENT = False
 
 
-class _Pieces(io.BytesIO):
+class _YieldingReader(io.BytesIO):
     """Runs Python code for each piece that cbor2 reads. Otherwise it would hold the GIL, and stop the event loop."""
 
     def read(self, size: int | None = -1, /) -> bytes:
@@ -45,7 +45,11 @@ def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = Fal
     if len(data) <= _PIECE_BYTES:
         return cbor2.loads(data, semantic_decoders=tags, max_depth=levels, strict_hashable_types=strict)
     return cbor2.load(
-        _Pieces(data), semantic_decoders=tags, max_depth=levels, strict_hashable_types=strict, read_size=_PIECE_BYTES
+        _YieldingReader(data),
+        semantic_decoders=tags,
+        max_depth=levels,
+        strict_hashable_types=strict,
+        read_size=_PIECE_BYTES,
     )
 
 
@@ -62,7 +66,7 @@ def walk(data: bytes, tags: Tags, levels: int) -> Any:
             opened.pop()
             if not opened:
                 return items[0]
-            opened[-1][2].append(items if major == _ARRAY else _closed(major, argument, items, tags))
+            opened[-1][2].append(items if major == _ARRAY else _decode_map_or_tag(major, argument, items, tags))
         elif len(opened) > levels + 1:
             raise cbor2.CBORDecodeError(f"maximum nesting depth ({levels}) exceeded")
         elif initial in (b"", _BREAK):
@@ -76,7 +80,7 @@ def walk(data: bytes, tags: Tags, levels: int) -> Any:
             items.append(cbor2.load(stream, read_size=1))
 
 
-def _closed(major: int, tag: int, items: list[Any], tags: Tags) -> Any:
+def _decode_map_or_tag(major: int, tag: int, items: list[Any], tags: Tags) -> Any:
     if major == _MAP:
         if len(items) % 2 or any(type(key) not in (str, int) for key in items[::2]):
             raise cbor2.CBORDecodeError("a map key has no value, or is neither text nor an integer")

@@ -15,12 +15,14 @@ TOKEN_VARIABLE = "TRIZONE_FAULT_TOKEN"
 TOKEN_CHARACTERS_MIN = 32
 
 
-class NoToken(Exception):
+class MissingFaultToken(Exception):
     """Fault injection is on, but there is no token to know friends by."""
 
 
 def read_token(folder: Path) -> str:
-    """The token from TRIZONE_FAULT_TOKEN or the file `fault-token` in the cluster's folder. Raises NoToken."""
+    """The token from TRIZONE_FAULT_TOKEN or the file `fault-token` in the cluster's folder. Raises
+    MissingFaultToken.
+    """
     path = folder / TOKEN_FILE
     token = os.environ.get(TOKEN_VARIABLE, "").strip()
     source = TOKEN_VARIABLE
@@ -29,10 +31,10 @@ def read_token(folder: Path) -> str:
         try:
             token = path.read_text(encoding="utf-8").strip()
         except (OSError, UnicodeDecodeError) as error:
-            raise NoToken(
+            raise MissingFaultToken(
                 f"fault injection is enabled, but {path} cannot be read ({error}) and {TOKEN_VARIABLE} is not set; "
                 "start with `trizone up`, which creates the token, or set the variable"
             ) from error
     if len(token) < TOKEN_CHARACTERS_MIN or not token.isascii():
-        raise NoToken(f"the fault token in {source} must be at least {TOKEN_CHARACTERS_MIN} ASCII characters")
+        raise MissingFaultToken(f"the fault token in {source} must be at least {TOKEN_CHARACTERS_MIN} ASCII characters")
     return token

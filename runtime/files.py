@@ -10,20 +10,20 @@ from runtime.system.files import sync_file, sync_folder
 UNLIMITED_BYTES = 1 << 62
 
 
-def write_whole(path: Path, text: str, mode: int = 0o644) -> None:
+def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:
     """Replace `path` with `text` so that a reader, or a power cut, sees the old file or the new one."""
     # Each writer has its own temporary file, because several may replace `path` at once.
-    beside = path.with_name(f"{path.name}.new-{os.urandom(4).hex()}")
+    temporary = path.with_name(f"{path.name}.new-{os.urandom(4).hex()}")
     # It is created with its final mode, so that a secret is never readable by others.
-    handle = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             sync_file(file.fileno())
-        beside.replace(path)
+        temporary.replace(path)
     finally:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     sync_folder(path.parent)
 
 

@@ -72,7 +72,7 @@ def _descriptor(file: TextIO | None) -> int | None:
         return None  # a file in memory
 
 
-def _name_component(component: str) -> structlog.typing.Processor:
+def _component_processor(component: str) -> structlog.typing.Processor:
     """Put the process's name into every line. Not a context variable: those are empty in other threads' callbacks."""
 
     def add(_logger: Any, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
@@ -92,7 +92,7 @@ def configure(*, component: str, level: str = "info", json_lines: bool = True) -
     )
     structlog.configure(
         processors=[
-            _name_component(component),
+            _component_processor(component),
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             structlog.processors.StackInfoRenderer(),

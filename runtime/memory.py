@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 
-class Budget:
+class MemoryBudget:
     """Bytes that requests under way make a process hold, and how many it may hold.
 
     Counted where bytes come in batches or are many. Beyond `large_bytes_max` nothing large is begun, so that what is

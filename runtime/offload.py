@@ -33,8 +33,8 @@ class Offload:
         self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
 
-    def run(self, work: Callable[[], T], ended: Callable[[T | Exception], None], *, may_refuse: bool = True) -> bool:
-        """Do `work` in the thread, then call `ended` on the loop with what it returned or raised.
+    def run(self, work: Callable[[], T], on_done: Callable[[T | Exception], None], *, may_refuse: bool = True) -> bool:
+        """Do `work` in the thread, then call `on_done` on the loop with what it returned or raised.
 
         Returns False and does nothing if `waiting_max` jobs are waiting. Pass `may_refuse=False` only to finish work
         that was accepted earlier, so that the queue stays bounded.
@@ -45,9 +45,9 @@ class Offload:
 
         def finish(result: T | Exception) -> None:
             self._waiting -= 1
-            ended(result)
+            on_done(result)
 
-        def do() -> None:
+        def job() -> None:
             result: T | Exception
             try:
                 result = work()
@@ -55,7 +55,7 @@ class Offload:
                 result = error
             self._loop.call_soon_threadsafe(finish, result)
 
-        self._work.put(do)
+        self._work.put(job)
         if self._thread is None:
             self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             self._thread.start()
@@ -73,7 +73,7 @@ class Offload:
             self._thread.join()
 
     def _serve(self) -> None:
-        while (do := self._work.get()) is not None:
-            do()
+        while (job := self._work.get()) is not None:
+            job()
             # Or the last work, and all it holds, would live until the next.
-            del do
+            del job

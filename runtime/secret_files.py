@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-from runtime.files import write_whole
+from runtime.files import write_atomically
 
 
 class SecretFile(Protocol):
@@ -50,7 +50,7 @@ class DiskSecretFile:
             fcntl.flock(folder, fcntl.LOCK_EX)
             before = self.read()
             if (after := change(before)) != before:
-                write_whole(path, after, stat.S_IRUSR | stat.S_IWUSR)
+                write_atomically(path, after, stat.S_IRUSR | stat.S_IWUSR)
         finally:
             os.close(folder)
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 # The longer marks first: UTF-32's little-endian one begins with UTF-16's.
-_MARKS = (
+_BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF8, "utf-8"),
@@ -23,7 +23,7 @@ _MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 # Without a mark: a text of ours begins with an ASCII character, and its zero bytes tell (YAML 1.2, section 5.2).
-_ZEROS = (
+_ZERO_BYTE_PATTERNS = (
     (re.compile(rb"[^\0]\0\0\0", re.DOTALL), "utf-32-le"),
     (re.compile(rb"\0\0\0[^\0]", re.DOTALL), "utf-32-be"),
     (re.compile(rb"[^\0]\0", re.DOTALL), "utf-16-le"),
@@ -36,7 +36,7 @@ _UNDECODED_FIRST = 0xDC00
 _UNDECODED = re.compile(r"[\udc80-\udcff]")
 
 
-class NotText(ValueError):
+class TextDecodeError(ValueError):
     """Bytes that are no text in an encoding that can be told; `line` is where that shows, from 1."""
 
     def __init__(self, line: int, reason: str) -> None:
@@ -46,25 +46,26 @@ class NotText(ValueError):
 
 
 def decode(data: bytes) -> str:
-    """The text, without its mark. Line ends stay as they are: YAML and JSON take all kinds. Raises NotText."""
+    """The text, without its mark. Line ends stay as they are: YAML and JSON take all kinds. Raises TextDecodeError."""
     encoding, mark_bytes = encoding_of(data[:_HEAD_BYTES])
     try:
         return data[mark_bytes:].decode(encoding)
     except UnicodeDecodeError as error:
         before = error.object[: error.start].decode(encoding)
         line = len(re.findall(r"\r\n|\r|\n", before)) + 1
-        raise NotText(line, undecoded_reason(encoding, error.object[error.start])) from error
+        raise TextDecodeError(line, undecoded_reason(encoding, error.object[error.start])) from error
 
 
 def read(path: Path) -> str:
-    """The text of a file. Raises NotText, or OSError."""
+    """The text of a file. Raises TextDecodeError, or OSError."""
     return decode(path.read_bytes())
 
 
 def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Iterator[str]:
-    """The lines of a text too long to be read at once, each with `\n` as its end; it is the caller who closes `file`.
+    r"""The lines of a text too long to be read at once, each with `\n` as its end; it is the caller who closes `file`.
 
-    What has no end is the last line, or was longer than `characters_max`. Raises NotText, after the lines before it.
+    What has no end is the last line, or was longer than `characters_max`. Raises TextDecodeError, after the lines
+    before it.
     """
     encoding, mark_bytes = encoding_of(file.peek(_HEAD_BYTES)[:_HEAD_BYTES])
     file.read(mark_bytes)
@@ -75,10 +76,10 @@ def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Itera
         while line := text.readline(characters_max):
             number += 1
             if not line.isascii() and (undecoded := _UNDECODED.search(line)):
-                raise NotText(number, undecoded_reason(encoding, ord(undecoded[0]) - _UNDECODED_FIRST))
+                raise TextDecodeError(number, undecoded_reason(encoding, ord(undecoded[0]) - _UNDECODED_FIRST))
             yield line
     except UnicodeDecodeError as error:
-        raise NotText(number + 1, f"not valid {encoding.upper()}: {error.reason}") from error
+        raise TextDecodeError(number + 1, f"not valid {encoding.upper()}: {error.reason}") from error
 
 
 def printable(text: str) -> str:
@@ -104,7 +105,7 @@ def undecoded_reason(encoding: str, byte: int) -> str:
 
 def encoding_of(head: bytes) -> tuple[str, int]:
     """The encoding of a text that begins so, and the length of its mark."""
-    for mark, encoding in _MARKS:
+    for mark, encoding in _BYTE_ORDER_MARKS:
         if head.startswith(mark):
             return encoding, len(mark)
-    return next((encoding for pattern, encoding in _ZEROS if pattern.match(head)), "utf-8"), 0
+    return next((encoding for pattern, encoding in _ZERO_BYTE_PATTERNS if pattern.match(head)), "utf-8"), 0

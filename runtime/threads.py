@@ -57,7 +57,7 @@ class Threads:
         """What `work` returns or raises. It goes on when the caller is cancelled."""
         result: Future[T] = Future()
 
-        def do() -> None:
+        def job() -> None:
             try:
                 result.set_result(work(*arguments))
             except BaseException as error:
@@ -66,7 +66,7 @@ class Threads:
         await self._free.acquire()
         ended = asyncio.wrap_future(result)
         ended.add_done_callback(self._ended)
-        threading.Thread(target=do, name="blocking", daemon=True).start()
+        threading.Thread(target=job, name="blocking", daemon=True).start()
         return await asyncio.shield(ended)
 
     def _ended(self, ended: asyncio.Future[Any]) -> None:

@@ -38,7 +38,7 @@ from router.transactions.counting import TransactionCounts
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.clock import Clock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.root_key import RootKey, open_root_key
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking, Threads
@@ -67,7 +67,7 @@ class RouterCore:
     dispatcher: Dispatcher
     operations: Operations
     # What large requests make this process hold.
-    memory: Budget
+    memory: MemoryBudget
     write_check: WriteCheck
     # By kind: write, read.
     transactions: Mapping[str, TransactionCounts]
@@ -83,9 +83,9 @@ class RouterCore:
         return self.cluster.authorizer
 
 
-def _request_budget(memory_bytes: int) -> Budget:
+def _request_budget(memory_bytes: int) -> MemoryBudget:
     free_bytes = max(memory_bytes - limits.BASE_BYTES, memory_bytes // 4)
-    return Budget(free_bytes // limits.COPIES_OF_REQUESTS)
+    return MemoryBudget(free_bytes // limits.COPIES_OF_REQUESTS)
 
 
 def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:

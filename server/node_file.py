@@ -15,7 +15,7 @@ from typing import Final
 from google.protobuf import json_format
 
 from router.routing.discovery import NodeSources
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.logs import get_logger
 from runtime.threads import Threads
 from topology.addresses import split_address
@@ -55,7 +55,7 @@ class NodeFile:
 
     def _write(self, text: str) -> None:
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        write_whole(self._path, text + "\n")
+        write_atomically(self._path, text + "\n")
 
 
 def _read(path: Path) -> catalog_pb2.Catalog:

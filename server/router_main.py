@@ -14,7 +14,7 @@ import uvloop
 
 from router.access.files import UnusableFile
 from runtime import logs
-from runtime.fault_token import NoToken, read_token
+from runtime.fault_token import MissingFaultToken, read_token
 from server.admin.console import Identity
 from server.cluster_files import add_process_options, load_cluster
 from server.node_file import NodeOptions
@@ -28,7 +28,7 @@ def _fault_token(folder: Path, *, is_enabled: bool) -> str:
     """What the console's fault buttons need. Without it the person at the page is asked."""
     try:
         return read_token(folder) if is_enabled else ""
-    except NoToken as error:
+    except MissingFaultToken as error:
         logs.get_logger().warning("no_fault_token", reason=str(error))
         return ""
 

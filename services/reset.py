@@ -30,7 +30,7 @@ from topology.members import REPLICATION, others_of, own_member
 from topology.reset import is_needed
 from topology.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import EMPTYING_LEVEL, may_command, needs_finished_upgrade
+from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
 
 # How long a job gets to stop, such as a function in the middle of a batch. Then it loses its lease.
 STOP_S_MAX: Final = 3.0
@@ -91,7 +91,7 @@ async def _has_user_errors(cluster: Cluster) -> bool:
 
 
 def _check(cluster: Cluster, request: ResetRequest) -> None:
-    if not may_command(pb.CatalogCommand(reset=pb.Reset()), cluster.copy.level):
+    if not is_command_allowed(pb.CatalogCommand(reset=pb.Reset()), cluster.copy.level):
         raise validation(needs_finished_upgrade("Reset"))
     for table in user_tables(cluster):
         for member in others_of(table.global_table) if table.global_table is not None else ():

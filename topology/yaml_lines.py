@@ -113,7 +113,7 @@ def parse(
                 _Reader(loader, document, as_text, values_max, depth_max, tag_key).read(root, ())
         finally:
             loader.dispose()
-    except texts.NotText as error:
+    except texts.TextDecodeError as error:
         document.problems.append(Problem(error.line, (), error.reason))
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark

@@ -19,13 +19,13 @@ def root() -> str:
     return HERE if os.path.isdir(os.path.join(HERE, "runtime")) else os.path.dirname(HERE)
 
 
-def ordered(path: Sequence[str], first: str, asked: Sequence[str], home: str) -> list[str]:
+def ordered(path: Sequence[str], first: str, pythonpath: Sequence[str], home: str) -> list[str]:
     """`path` with `first` in front, and what PYTHONPATH asked for behind all else.
 
     It stays on the path: some systems name their installed packages there. For the same reason `home`, where this
     package was found, keeps its place.
     """
-    last = {os.path.abspath(entry) for entry in asked} - {home}
+    last = {os.path.abspath(entry) for entry in pythonpath} - {home}
     others = [entry for entry in path if entry != first]
     return [first, *(entry for entry in others if entry not in last), *(entry for entry in others if entry in last)]
 
@@ -34,8 +34,8 @@ def prepare() -> None:
     """Put the path of this process in order, with compiled modules before their sources."""
     # Python itself puts the folder of the script, or with -m the current one, in front, unless it was started with -P.
     path = sys.path if sys.flags.safe_path else sys.path[1:]
-    asked = os.environ.get("PYTHONPATH")
-    sys.path[:] = ordered(path, root(), asked.split(os.pathsep) if asked else [], os.path.dirname(HERE))
+    pythonpath = os.environ.get("PYTHONPATH")
+    sys.path[:] = ordered(path, root(), pythonpath.split(os.pathsep) if pythonpath else [], os.path.dirname(HERE))
     # Only now: before, another project's `runtime` may be found.
     from runtime import compiled
 

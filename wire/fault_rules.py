@@ -13,7 +13,7 @@ from typing import Any
 from wire import faults_pb2 as pb
 
 # Node id -> its rules.
-Rules = dict[str, list[pb.FaultRule]]
+RulesByNode = dict[str, list[pb.FaultRule]]
 
 
 def link_rule(*, for_s: float, id: str = "", peer: str = "", router: str = "", **effects: Any) -> pb.FaultRule:
@@ -32,7 +32,7 @@ def machine_rule(*, for_s: float, id: str = "", **effects: Any) -> pb.FaultRule:
 
 def az_rules(
     name: str, *, nodes: Mapping[str, str], routers: Mapping[str, str], for_s: float, latency_ms: int = 0
-) -> Rules:
+) -> RulesByNode:
     """What every node must be told so that AZ `name` is cut off or, with `latency_ms`, that much later for the others.
 
     `nodes` and `routers` are AZs by id. A cut is kept on both sides: a node that is started again within the time has
@@ -44,7 +44,7 @@ def az_rules(
     prefix = f"slow-{name}" if latency_ms else f"az-{name}"
     effects: dict[str, Any] = {"latency_ms": latency_ms} if latency_ms else {"cut": True}
     peer_direction = pb.FAULT_DIRECTION_OUT if latency_ms else pb.FAULT_DIRECTION_BOTH
-    rules: Rules = {}
+    rules: RulesByNode = {}
     for node, az in nodes.items():
         is_inside = az == name
         own = [

@@ -96,7 +96,7 @@ def storage_format(level: int) -> int:
     return STORAGE_FORMATS[max(known for known in STORAGE_FORMATS if known <= level)]
 
 
-def may_command(command: catalog_pb2.CatalogCommand, level: int) -> bool:
+def is_command_allowed(command: catalog_pb2.CatalogCommand, level: int) -> bool:
     """Whether every process of a cluster at `level` understands the command."""
     if command.tune.tunable in (catalog_pb2.STREAM_DELAY_MS, catalog_pb2.STREAM_RETENTION_MS):
         return level >= STREAMS_LEVEL

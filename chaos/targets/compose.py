@@ -29,7 +29,7 @@ from local.harness.settings import HOST, free_http_port, with_leaders_spread
 from local.harness.waiting import NeverHappened, wait_until
 from local.probe import PROBE_TIMEOUT_S, ask_routers
 from local.status import ClusterStatus
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology import nodes as node_rules
 from topology.account import qualified
 from topology.settings import ClusterSettings, load_settings
@@ -76,7 +76,7 @@ class ComposeTarget:
         # The container that reads it has another user.
         self._config.chmod(0o644)
         self._token = secrets.token_hex(32)
-        write_whole(self.fault_token_path(), f"{self._token}\n")
+        write_atomically(self.fault_token_path(), f"{self._token}\n")
         self.fault_token_path().chmod(0o600)
         self._beside = beside or Beside({}, {})
         others = [*self._beside.images, "grpc", *(f"{router.id}_console" for router in self.settings.routers)]

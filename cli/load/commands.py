@@ -65,7 +65,7 @@ from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
 from local.processes import usable_cores
 from local.tables import FittedTable
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.open_files import raise_open_files
 
 # Besides one connection from each client to each endpoint.
@@ -216,7 +216,7 @@ def compare_results(
     runs = result_of(first), result_of(second)
     found = compare(*runs)
     if report is not None:
-        write_whole(report, render_comparison(*runs, found))
+        write_atomically(report, render_comparison(*runs, found))
     if as_json:
         typer.echo(json.dumps(asdict(found), indent=1))
     else:

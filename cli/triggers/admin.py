@@ -19,7 +19,7 @@ from local.folder import ClusterFolder
 from local.invocation import TRIZONE
 from local.probe import ask_routers, no_router_text
 from runtime.clock import SystemClock
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.spelling import did_you_mean
 from services.jobs.client import Json
 from services.triggers.batches import Failure
@@ -154,7 +154,7 @@ class TriggerOperator:
         path = self.names.path_of(type(named), named.name)
         try:
             path.parent.mkdir(exist_ok=True)
-            write_whole(path, named.model_dump_json() + "\n", mode=_mode(named))
+            write_atomically(path, named.model_dump_json() + "\n", mode=_mode(named))
         except OSError as error:
             hint = f"define it under `{path.parent.name}:` in cluster.yaml, and pass its name to this command"
             raise CommandError(f"cannot write {path}: {error.strerror}", hint=hint) from error

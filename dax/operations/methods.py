@@ -32,7 +32,7 @@ from dax.protocol.replies import Reply
 from dax.protocol.requests import Call, decode_call, json_request
 from dynamo.errors import DynamoError, internal_server_error
 from router.http.server import Dispatching
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking
 from services.jobs.cluster import Cluster
@@ -168,7 +168,7 @@ def methods_of(
     operations: Dispatching,
     reaches_majority: Callable[[], bool],
     tasks: TaskOwner,
-    memory: Budget,
+    memory: MemoryBudget,
 ) -> Methods:
     """The methods of a cache node. `operations` is its router core as clients see it (`reject_remote_regions`)."""
     settings, offload = cluster.settings, cluster.offload

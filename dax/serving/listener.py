@@ -27,7 +27,7 @@ from router.access.files import AccessFiles
 from router.access.gate import Gate
 from router.http.server import Dispatching
 from runtime.logs import get_logger
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster
 from services.jobs.waiting import take_signal
@@ -58,7 +58,7 @@ class DaxListener:
         cluster: Cluster,
         operations: Dispatching,
         reaches_majority: Callable[[], bool],
-        memory: Budget,
+        memory: MemoryBudget,
         access: AccessFiles | None,
         certificates: Certificates | None,
         tasks: TaskOwner,
@@ -80,7 +80,7 @@ class DaxListener:
             copy=cluster.copy,
             clock=cluster.clock,
             tasks=tasks,
-            buffers=Budget(min(BUFFERED_BYTES_MAX, memory.bytes_max)),
+            buffers=MemoryBudget(min(BUFFERED_BYTES_MAX, memory.bytes_max)),
             connections_max=settings.limits.connections_max,
             shared_region=settings.shared_region,
         )

@@ -12,7 +12,7 @@ from dax.serving.permissions import Permissions
 from dax.serving.responder import Responder
 from router.routing.catalog_copy import CatalogCopy
 from runtime.clock import Clock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class DaxServer:
     copy: CatalogCopy
     clock: Clock
     tasks: TaskOwner
-    buffers: Budget
+    buffers: MemoryBudget
     connections_max: int
     # If not empty, it replaces the region of every client.
     shared_region: str = ""

@@ -34,7 +34,7 @@ from local.start.running import Running, running
 from local.starting import in_region
 from local.supervisor import Say, Supervisor
 from local.temporary.cluster import temporary_cluster
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.listening import has_ipv6
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings import ClusterSettings, RouterSettings
@@ -66,7 +66,7 @@ def serve(launch: Launch, link: Path, say: Say) -> None:
             stack.enter_context(control_process(cluster.folder, control))
             say(f"the control API for tests is on port {control_address(cluster.folder).rpartition(':')[2]}")
         routers = [(one.scheme, router) for one in clusters.values() for router in one.routers]
-        write_whole(ready, "".join(f"{scheme} {one.http_host} {one.http_port}\n" for scheme, one in routers))
+        write_atomically(ready, "".join(f"{scheme} {one.http_host} {one.http_port}\n" for scheme, one in routers))
         _describe(clusters, launch, say)
         try:
             if not watch(cluster):
@@ -104,7 +104,7 @@ def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) ->
 
 
 def _write(path: Path, settings: ClusterSettings) -> None:
-    write_whole(path, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
+    write_atomically(path, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
 
 
 def _home_in(db_path: Path, say: Say) -> Path:

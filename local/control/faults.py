@@ -12,7 +12,7 @@ from typing import Final, Literal
 from local.errors import EXIT_USAGE, CommandError
 from local.faults import ANY, OUT
 from topology.settings import REPLICA_DELAY_MS_MAX, ClusterSettings
-from wire.fault_rules import Rules, az_rules, link_rule
+from wire.fault_rules import RulesByNode, az_rules, link_rule
 
 # The longest that a node keeps a fault rule.
 RULE_S: Final = 600.0
@@ -67,13 +67,13 @@ def combined(faults: Iterable[Fault], cluster: str) -> Fault:
     )
 
 
-def rules_of(fault: Fault, settings: ClusterSettings) -> Rules:
+def rules_of(fault: Fault, settings: ClusterSettings) -> RulesByNode:
     """The fault rules of each node.
 
     Routers stay on the healthy side of a cut, because AWS's load balancer sends clients to a zone that works.
     """
     zones = {node.id: node.az for node in settings.nodes}
-    rules: Rules = {node: [] for node in zones}
+    rules: RulesByNode = {node: [] for node in zones}
     for zone in sorted(fault.cut_zones):
         for node, own in az_rules(
             zone, nodes=zones, routers=dict.fromkeys(settings.routing_zones, ""), for_s=RULE_S

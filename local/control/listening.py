@@ -16,7 +16,7 @@ from local.folder import ClusterFolder
 from local.processes import ProcessTable, identify, module_command, send, start, wait_for_end
 from local.start.running import Running
 from local.supervisor import WATCH_INTERVAL_S, Supervisor
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology.addresses import is_loopback, join_address
 
 BACKLOG = 256
@@ -40,7 +40,7 @@ def listen(folder: ClusterFolder, port: int, host: str = "") -> socket.socket:
         raise CommandError(message, hint="choose another port with --control-port", exit_code=EXIT_USAGE) from error
     control_directory(folder).mkdir()
     address = f"{settings.scheme}://{join_address(public, listener.getsockname()[1])}"
-    write_whole(control_directory(folder) / "address", address)
+    write_atomically(control_directory(folder) / "address", address)
     return listener
 
 

@@ -50,7 +50,7 @@ from local.status import ClusterStatus
 from local.supervisor import Supervisor
 from local.survey import Surveyor
 from runtime.clock import SystemClock
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.system.processes import UNREADABLE
 from topology.catalog import bootstrap_catalog
 from topology.certificates import operator_certificates
@@ -143,7 +143,7 @@ class LocalCluster:
         """Replace the users, roles and policies in the access file by this YAML. Routers reload it within a second."""
         current = yaml.safe_load(self.access_file.read_bytes())
         document = {key: current[key] for key in ("session_secret", "root")} | (yaml.safe_load(text) or {})
-        write_whole(self.access_file, yaml.safe_dump(document, sort_keys=False), mode=0o600)
+        write_atomically(self.access_file, yaml.safe_dump(document, sort_keys=False), mode=0o600)
 
     def _ports_of_others(self) -> set[int]:
         others = {data: settings for data, settings in self._open.items() if data != self.data}

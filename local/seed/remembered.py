@@ -12,7 +12,7 @@ from typing import Final
 
 from local.errors import EXIT_USAGE, CommandError
 from local.folder import ClusterFolder
-from runtime.files import write_whole
+from runtime.files import write_atomically
 
 _FILE: Final = "seed.json"
 _LOADING_FILE: Final = "seed.loading"
@@ -64,7 +64,7 @@ def remember_seed(folder: ClusterFolder, source: Source) -> None:
         "variables": dict(source.variables),
         "upload": source.upload and str(source.upload.absolute()),
     }
-    write_whole(folder.path / _FILE, json.dumps(record, indent=1) + "\n")
+    write_atomically(folder.path / _FILE, json.dumps(record, indent=1) + "\n")
 
 
 def remembered_seed(folder: ClusterFolder) -> tuple[Path, ...]:

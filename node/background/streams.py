@@ -36,7 +36,7 @@ class StreamUpkeep:
         self._settings = settings
         self._clock = clock
         # After the longest retention, no record depends on it any more.
-        self._steady_clock = SteadyClock(clock, doubt_s=DAY_MS / 1000)
+        self._steady_clock = SteadyClock(clock, confirm_jump_s=DAY_MS / 1000)
         # By partition and stream. For the catalog's partition: since when a stream is disabled.
         self._ages: dict[tuple[int, int], StreamAges] = {}
         self._catalog = catalog_pb2.Catalog()

@@ -13,7 +13,7 @@ from typing import Final
 
 from node.indexing.pace import IndexPace
 from node.sessions import RouterSession
-from runtime.memory import LARGE_BYTES_MIN, Budget
+from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from wire import data_pb2
 from wire.operation_kinds import URGENT
 
@@ -51,7 +51,7 @@ class Batch:
         self.is_urgent = is_urgent
 
 
-class NodeWrites(Budget):
+class NodeWrites(MemoryBudget):
     """What the partitions of a node share: memory for requests, and the disk that their logs go to."""
 
     __slots__ = ("index_pace", "large_entry_bytes")

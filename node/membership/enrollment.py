@@ -18,7 +18,7 @@ from typing import Final
 
 from node.membership.home import NodeDataDirectory, NodeRecord, Stage
 from node.membership.joining import RETRY_S, JoinFailed, OpenChannel, describe, join
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from runtime.listening import bind_hosts, has_ipv6
 from topology.addresses import join_address, split_address
 from topology.certificates import certificates_in
@@ -98,7 +98,7 @@ async def enroll(options: argparse.Namespace, cluster_id: str, certificates_path
         admitted = next(one for one in layout.nodes if one.disk_id == record.disk_id)
         record = dataclasses.replace(record, id=admitted.id, az=admitted.az)
     if status is not None and options.config is None:
-        write_whole(home.settings, _with_own_certificates(status.settings_json.decode(), certificates_path))
+        write_atomically(home.settings, _with_own_certificates(status.settings_json.decode(), certificates_path))
     home.remember_certificates(certificates_path)
     return Enrollment(home, record, layout)
 

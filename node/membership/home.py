@@ -21,7 +21,7 @@ from typing import Final, Literal
 
 from node.damage import rebuild_begun
 from node.membership.joining import JoinFailed
-from runtime.files import is_finder_file, write_whole
+from runtime.files import is_finder_file, write_atomically
 from topology.certificates import REMEMBERED_FILE, remembered_directory
 
 STORE: Final = "store"
@@ -77,14 +77,14 @@ class NodeDataDirectory:
     def write(self, record: NodeRecord) -> None:
         # Only for its owner, because it will hold items in the clear.
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(self.path / _RECORD, json.dumps(dataclasses.asdict(record), indent=1) + "\n")
+        write_atomically(self.path / _RECORD, json.dumps(dataclasses.asdict(record), indent=1) + "\n")
 
     def remember_certificates(self, directory: str) -> None:
         """For the next start, and for commands that are given this directory. Empty: the cluster does not use TLS."""
         if not directory:
             (self.path / REMEMBERED_FILE).unlink(missing_ok=True)
         elif directory != remembered_directory(self.path):
-            write_whole(self.path / REMEMBERED_FILE, directory + "\n")
+            write_atomically(self.path / REMEMBERED_FILE, directory + "\n")
 
     def clear_store(self) -> None:
         """Delete the store of a removed node. All its partitions have three replicas on other nodes."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from node.machine.lineage import Lineage
 from wire import data_pb2, journal_pb2
-from wire.operation_kinds import KEYED, OF_WHOLE_PARTITION
+from wire.operation_kinds import KEYED, PARTITION_WIDE
 
 
 def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
@@ -20,7 +20,7 @@ def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
     kind = operation.kind
     if kind in KEYED:
         return lineage.has_moved(operation.key)
-    if kind in OF_WHOLE_PARTITION:
+    if kind in PARTITION_WIDE:
         return operation.splits < lineage.splits
     if kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL):
         return not b"" < operation.range.end <= lineage.end

@@ -139,7 +139,7 @@ class PeerLink:
             return
         self._is_flush_due = False
         stream = self._direct
-        if stream is None or self._full_frames or self._overflowed or not stream.takes_more:
+        if stream is None or self._full_frames or self._overflowed or not stream.can_send:
             self._wake.set()
         elif self._frame.messages:
             stream.send(self._take_frame().SerializeToString())

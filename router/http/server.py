@@ -33,7 +33,7 @@ from runtime import compiled
 from runtime.clock import Clock
 from runtime.compression import TooLarge
 from runtime.logs import get_logger
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.offload import Offload
 from wire.router_health import HEALTH_PATH, NO_CATALOG, STOPPING, RouterHealth
 
@@ -90,7 +90,7 @@ class HttpServer:
         identity: tuple[str, str],
         body_bytes_max: int,
         connections_max: int,
-        memory: Budget | None = None,
+        memory: MemoryBudget | None = None,
         sdk_address: str = "",
         answering: Callable[[], str] = lambda: "",
         rest: Callable[[Exchange, bytes, bytes], bool] | None = None,
@@ -126,7 +126,7 @@ class HttpServer:
         self._identity = identity
         self._answering = answering
         self._connections_max = connections_max
-        self._memory = Budget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
+        self._memory = MemoryBudget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
         self.body_bytes_buffered_max = min(limits.BODY_BYTES_BUFFERED_MAX, self._memory.bytes_max // 2)
         # Strangers may take only a part of that.
         self.unverified_bytes_buffered = 0

@@ -23,7 +23,7 @@ from dynamo.limits import (
 )
 from router import limits
 from router.operations.call import Call, ClientWrite
-from runtime.memory import LARGE_BYTES_MIN, Budget
+from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 
 # Their answers are as large as what they find.
 LARGE_READS: Final = frozenset(
@@ -94,7 +94,7 @@ class Admission:
     """The large requests of one router."""
 
     def __init__(
-        self, memory: Budget, now_s: Callable[[], float], call_later: Callable[[int, Callable[[], None]], None]
+        self, memory: MemoryBudget, now_s: Callable[[], float], call_later: Callable[[int, Callable[[], None]], None]
     ) -> None:
         """`call_later` takes milliseconds."""
         self._memory = memory

@@ -249,7 +249,7 @@ class NodeLink:
 
     def _write_now(self) -> None:
         stream = self._direct
-        if stream is None or not stream.takes_more:
+        if stream is None or not stream.can_send:
             self._wake.set()
         elif (frame := self._next_frame()) is not None:
             stream.send(frame.SerializeToString())

@@ -13,7 +13,7 @@ from typing import Final, cast
 from mypy_extensions import mypyc_attr
 
 from wire import data_pb2 as pb
-from wire.operation_kinds import EVENTUAL_READS, GETS, IDEMPOTENT, KEYED, READS, REMEMBERED
+from wire.operation_kinds import DEDUPLICATED, EVENTUAL_READS, GETS, IDEMPOTENT, KEYED, READS
 
 _NONE_TRIED: Final[frozenset[str]] = frozenset()
 # The results with which an operation completes.
@@ -140,7 +140,7 @@ class Pending:
     @property
     def is_remembered(self) -> bool:
         """Whether its partition remembers having applied it."""
-        return self.kind in REMEMBERED and bool(self.request_id)
+        return self.kind in DEDUPLICATED and bool(self.request_id)
 
     @property
     def is_retryable(self) -> bool:

@@ -58,9 +58,9 @@ def locking_process(handle: int) -> int | None:
     """The pid of another process that has a POSIX lock on the file (0 if it is not visible from here), or None."""
     # The kernel defines the layout of struct flock, so the portable mode cannot change it.
     if sys.platform == "linux":
-        asked = struct.pack("@hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-        kind, _, _, _, pid = struct.unpack("@hhqqi4x", fcntl.fcntl(handle, fcntl.F_GETLK, asked))
+        query = struct.pack("@hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+        kind, _, _, _, pid = struct.unpack("@hhqqi4x", fcntl.fcntl(handle, fcntl.F_GETLK, query))
     else:
-        asked = struct.pack("@qqihh", 0, 0, 0, fcntl.F_WRLCK, os.SEEK_SET)
-        _, _, pid, kind, _ = struct.unpack("@qqihh", fcntl.fcntl(handle, fcntl.F_GETLK, asked))
+        query = struct.pack("@qqihh", 0, 0, 0, fcntl.F_WRLCK, os.SEEK_SET)
+        _, _, pid, kind, _ = struct.unpack("@qqihh", fcntl.fcntl(handle, fcntl.F_GETLK, query))
     return None if kind == fcntl.F_UNLCK else int(pid)

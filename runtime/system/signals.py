@@ -18,7 +18,7 @@ _KEYBOARD_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 _SI_KERNEL: Final = 0x80
 
 
-class Received(NamedTuple):
+class ReceivedSignal(NamedTuple):
     number: int
     # The terminal has sent it to the whole process group. Only Linux reports the sender. Elsewhere, this is assumed of
     # every SIGINT and SIGQUIT that arrives while the group is in the foreground.
@@ -26,36 +26,36 @@ class Received(NamedTuple):
 
 
 @contextmanager
-def receiving(numbers: Set[signal.Signals]) -> Iterator[Callable[[float], Received | None]]:
+def receiving(numbers: Set[signal.Signals]) -> Iterator[Callable[[float], ReceivedSignal | None]]:
     """Yield a function that waits at most so many seconds for one of these signals. Call it from the main thread."""
     with ExitStack() as undo:
         if sys.platform == "linux" and USES_LINUX:
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_BLOCK, numbers))
 
-            def take_blocked(timeout_s: float) -> Received | None:
+            def wait_for_blocked(timeout_s: float) -> ReceivedSignal | None:
                 if (info := signal.sigtimedwait(numbers, timeout_s)) is None:
                     return None
-                return Received(info.si_signo, info.si_signo in _KEYBOARD_SIGNALS and info.si_code == _SI_KERNEL)
+                return ReceivedSignal(info.si_signo, info.si_signo in _KEYBOARD_SIGNALS and info.si_code == _SI_KERNEL)
 
-            yield take_blocked
+            yield wait_for_blocked
             return
-        noted, note = os.pipe()
-        undo.callback(os.close, noted)
-        undo.callback(os.close, note)
-        os.set_blocking(note, False)
-        undo.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(note, warn_on_full_buffer=False))
+        read_end, write_end = os.pipe()
+        undo.callback(os.close, read_end)
+        undo.callback(os.close, write_end)
+        os.set_blocking(write_end, False)
+        undo.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(write_end, warn_on_full_buffer=False))
         for number in numbers:
             # A child inherits that a signal is ignored, as under nohup, only as long as it has no handler.
             if signal.getsignal(number) != signal.SIG_IGN:
                 undo.callback(signal.signal, number, signal.signal(number, lambda _number, _frame: None))
-        yield partial(_take_noted, noted, numbers)
+        yield partial(_wait_on_pipe, read_end, numbers)
 
 
-def _take_noted(noted: int, numbers: Set[signal.Signals], timeout_s: float) -> Received | None:
+def _wait_on_pipe(read_end: int, numbers: Set[signal.Signals], timeout_s: float) -> ReceivedSignal | None:
     # Python writes the number of every signal that has a handler to the pipe.
-    if not select.select([noted], [], [], timeout_s)[0] or (number := os.read(noted, 1)[0]) not in numbers:
+    if not select.select([read_end], [], [], timeout_s)[0] or (number := os.read(read_end, 1)[0]) not in numbers:
         return None
-    return Received(number, number in _KEYBOARD_SIGNALS and is_in_foreground())
+    return ReceivedSignal(number, number in _KEYBOARD_SIGNALS and is_in_foreground())
 
 
 def is_in_foreground() -> bool:

@@ -20,7 +20,7 @@ from server.admin.replies import Refusal
 from topology.settings import ClusterSettings
 from wire import faults_pb2 as pb
 from wire.catalog_pb2 import Catalog
-from wire.fault_rules import Rules, az_rules, machine_rule
+from wire.fault_rules import RulesByNode, az_rules, machine_rule
 from wire.tls import Certificates
 
 
@@ -54,7 +54,7 @@ def places_of(settings: ClusterSettings, routing: PartitionMap | None, layout: C
     return Places(zones, settings.routing_zones, addresses)
 
 
-def rules_for(request: Mapping[str, Any], places: Places) -> Rules:
+def rules_for(request: Mapping[str, Any], places: Places) -> RulesByNode:
     """What each node is told for a button. Raises WrongFault."""
     action, target = request.get("action"), str(request.get("target", ""))
     if action in ("kill", "pause") and target not in places.nodes:

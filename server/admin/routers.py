@@ -18,7 +18,7 @@ from server.admin.routes import COUNTERS
 from server.admin.traffic import Counters, checked_counters
 from topology.settings import RouterSettings
 from wire.http_client import HttpClient, http_url
-from wire.router_health import RouterHealth, ask_health
+from wire.router_health import RouterHealth, fetch_health
 from wire.tls import Certificates
 from wire.tls_roles import ROUTER
 
@@ -112,7 +112,7 @@ class HealthReader:
             tls = self._proof.tls()
         except OSError as error:
             return RouterHealth(False, str(error))
-        return ask_health(router.id, self._cluster_id, router.http_host, router.http_port, limits.ANSWER_MAX_S, tls)
+        return fetch_health(router.id, self._cluster_id, router.http_host, router.http_port, limits.ANSWER_MAX_S, tls)
 
     def read(self) -> Mapping[str, RouterHealth]:
         """What each router said last; before its first answer, that it was not heard."""

@@ -15,7 +15,7 @@ from server.admin import limits
 from topology.transaction_view import view_of
 from wire.channels import Channels
 from wire.tls import Certificates
-from wire.transaction_reports import ask_transactions
+from wire.transaction_reports import fetch_transactions
 
 # Half of how often a page asks.
 ANSWER_KEPT_S = 0.5
@@ -37,7 +37,7 @@ class TransactionReports:
         with self._lock:
             if not self._answer or self._now_s() - self._answered_s >= ANSWER_KEPT_S:
                 self._channels.set_addresses(addresses)
-                found = view_of(ask_transactions(self._channels, self._cluster_id, limits.SILENT_AFTER_S))
+                found = view_of(fetch_transactions(self._channels, self._cluster_id, limits.SILENT_AFTER_S))
                 self._answer, self._answered_s = orjson.dumps(found.to_json()), self._now_s()
             return self._answer
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import orjson
 
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from services.jobs.client import Json
 from services.jobs.table import Job
 from services.triggers.batches import Record, event_of
@@ -50,7 +50,7 @@ async def tell(target: str, job: Job, discarded: Discarded, now_ms: int) -> None
 
 def _write(path: Path, message: Json) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(path, orjson.dumps(message).decode() + "\n", mode=0o600)
+    write_atomically(path, orjson.dumps(message).decode() + "\n", mode=0o600)
 
 
 def utc_time(at_ms: int) -> str:

@@ -15,7 +15,7 @@ from topology.transaction_view import view_of
 from topology.transactions import new_id
 from wire import data_pb2 as pb
 from wire.channels import Channels
-from wire.transaction_reports import ask_transactions
+from wire.transaction_reports import fetch_transactions
 
 pytestmark = pytest.mark.unit
 
@@ -65,6 +65,6 @@ def test_a_node_of_an_older_version_is_shown_as_such() -> None:
     server.start()
     try:
         with closing(Channels({"n1": f"127.0.0.1:{port}"})) as channels:
-            assert ask_transactions(channels, "c", 5.0) == {"n1": "runs a version that does not support transactions"}
+            assert fetch_transactions(channels, "c", 5.0) == {"n1": "runs a version that does not support transactions"}
     finally:
         server.stop(0).wait()

@@ -29,7 +29,7 @@ from local.harness.waiting import wait_until
 from local.processes import module_command
 from local.request_faults import RequestFaults
 from local.survey import Surveyor
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from wire import data_pb2, faults_pb2, regions_pb2, replication_pb2
 from wire.http_client import HttpClient, HttpError
 from wire.services import CHANNEL_OPTIONS, REGION_PIPE
@@ -173,7 +173,7 @@ def test_certificates_are_renewed_under_load_without_a_failed_request(cluster: L
         writer, first = pool.submit(write), on_disk()
         assert after_more_writes() == first
         for role in ("node", "router"):
-            write_whole(directory / role / "tls.key", key_text(new_key()), 0o600)
+            write_atomically(directory / role / "tls.key", key_text(new_key()), 0o600)
         assert after_more_writes() == first
         ensure_certificates(cluster.settings, directory, Issuing(renews_all=True, replaces_keys=True))
         assert after_more_writes() == on_disk() != first

@@ -24,7 +24,7 @@ from scripts.compose.prove import PROJECT_PREFIX
 from topology import nodes
 from wire import catalog_pb2, data_pb2
 from wire.channels import BlockingChannel
-from wire.router_health import ask_health
+from wire.router_health import fetch_health
 from wire.services import ADMIN_STATUS
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(600)]
@@ -65,7 +65,7 @@ class Cluster:
         self.project.compose("up", "--detach", "--no-build", *scales, *FOUNDERS, *ROUTERS, *EXTRA_SERVICES.values())
 
     def takes_writes(self) -> bool:
-        health = ask_health("r1", "", *self.address, 2.5)
+        health = fetch_health("r1", "", *self.address, 2.5)
         return health.serves and not health.reason
 
     def put_items(self, prefix: str) -> None:

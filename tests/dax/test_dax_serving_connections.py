@@ -17,7 +17,7 @@ from prometheus_client import CollectorRegistry
 from dax.metrics import DaxCollector
 from dax.protocol.limits import REQUEST_BYTES_MAX
 from dax.serving.limits import Timeouts
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus
 
 pytestmark = pytest.mark.integration
@@ -195,7 +195,7 @@ def test_a_waiting_connection_is_not_read_ahead(port: Port) -> None:
 
 
 def test_large_requests_and_replies_are_refused_while_others_fill_the_buffers() -> None:
-    with dax_port(buffers=Budget(MIB), timeouts=Timeouts(linger_s=1.0)) as port, established(port) as first:
+    with dax_port(buffers=MemoryBudget(MIB), timeouts=Timeouts(linger_s=1.0)) as port, established(port) as first:
         first.send(start_of_put(3 * MIB) + bytes(2 * MIB))
         port.wait_until(lambda: port.server.buffers.used_bytes >= 2 * MIB)
         with established(port) as second, established(port) as third:

@@ -15,7 +15,7 @@ from cli.tail import Position, print_new, tail_file
 from local.errors import CommandError
 from local.folder import ClusterFolder, read_settings
 from local.resolve import Resolved, resolve
-from runtime.files import write_whole
+from runtime.files import write_atomically
 from topology.function_settings import FunctionSettings
 from topology.security_settings import KmsSettings
 from topology.settings import FaultInjectionSettings, load_settings
@@ -191,8 +191,8 @@ def test_the_lock_admits_one_and_names_its_holder(folder: ClusterFolder) -> None
 
 def test_writing_replaces_the_whole_file_and_leaves_no_other(tmp_path: Path) -> None:
     path = tmp_path / "file"
-    write_whole(path, "a" * 100)
-    write_whole(path, "b")
+    write_atomically(path, "a" * 100)
+    write_atomically(path, "b")
     assert path.read_text() == "b"
     assert list(tmp_path.iterdir()) == [path]
 

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from wire.router_health import RouterHealth, ask_health
+from wire.router_health import RouterHealth, fetch_health
 
 pytestmark = pytest.mark.unit
 
@@ -70,5 +70,5 @@ LOST = RouterHealth(True, "cannot reach a majority", "r1", "c-1")
 def test_an_answer_is_health_or_a_reason(
     serving: Callable[[Answers], int], answers: Answers, serves: bool, reason: str
 ) -> None:
-    health = ask_health("r1", "c-1", "127.0.0.1", serving(answers), 10.0)
+    health = fetch_health("r1", "c-1", "127.0.0.1", serving(answers), 10.0)
     assert (health.serves, health.reason, health.takes_writes) == (serves, reason, serves and not reason)

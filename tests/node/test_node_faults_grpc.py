@@ -25,7 +25,7 @@ from replication.messages import Kind, Message
 from replication.transport.grpc import PeerLink, PeerService
 from replication.transport.shaping import KEEPALIVE_S
 from runtime.clock import block_thread
-from runtime.fault_token import NoToken, read_token
+from runtime.fault_token import MissingFaultToken, read_token
 from runtime.pacing import Pacer
 from wire import data_pb2, replication_pb2, services
 from wire.http2.server import PipeServer
@@ -490,12 +490,12 @@ def test_a_stall_and_skewed_clocks() -> None:
 
 def test_where_the_token_comes_from(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TRIZONE_FAULT_TOKEN", raising=False)
-    with pytest.raises(NoToken, match=r"fault-token cannot be read .* TRIZONE_FAULT_TOKEN is not set"):
+    with pytest.raises(MissingFaultToken, match=r"fault-token cannot be read .* TRIZONE_FAULT_TOKEN is not set"):
         read_token(tmp_path)
     (tmp_path / "fault-token").write_text(TOKEN + "\n")
     assert read_token(tmp_path) == TOKEN
     monkeypatch.setenv("TRIZONE_FAULT_TOKEN", "y" * 32)
     assert read_token(tmp_path) == "y" * 32, "the variable wins"
     monkeypatch.setenv("TRIZONE_FAULT_TOKEN", "short")
-    with pytest.raises(NoToken, match="at least 32"):
+    with pytest.raises(MissingFaultToken, match="at least 32"):
         read_token(tmp_path)

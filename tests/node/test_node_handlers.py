@@ -6,7 +6,7 @@ import pytest
 
 from node.leader.handlers import JUDGES
 from wire import data_pb2
-from wire.operation_kinds import JUDGED, MEANINGS
+from wire.operation_kinds import EVALUATED, KIND_PROPERTIES
 
 pytestmark = pytest.mark.unit
 
@@ -14,8 +14,8 @@ pytestmark = pytest.mark.unit
 def test_every_kind_that_is_sent_has_a_meaning() -> None:
     # A CHECK is an action of a transaction and never sent by itself.
     never_sent = {data_pb2.OPERATION_KIND_UNSPECIFIED, data_pb2.CHECK}
-    assert set(MEANINGS) == set(data_pb2.OperationKind.values()) - never_sent
+    assert set(KIND_PROPERTIES) == set(data_pb2.OperationKind.values()) - never_sent
 
 
 def test_every_write_has_a_judge() -> None:
-    assert set(JUDGES) == JUDGED
+    assert set(JUDGES) == EVALUATED

@@ -10,7 +10,7 @@ from indexing_support import item, operation, put
 from dynamo.records import encode_record
 from node import sessions
 from node.memory import BASE_BYTES, PAGES_MAX, plan
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from simulation.quiet import Asker, QuietCluster
 from topology.settings import MIB, load_settings
 from wire import data_pb2
@@ -56,7 +56,7 @@ def asker(cluster: QuietCluster) -> Asker:
     return cluster.asker(cluster.leader(1))
 
 
-def shrink(memory: Budget, bytes_max: int) -> None:
+def shrink(memory: MemoryBudget, bytes_max: int) -> None:
     memory.bytes_max, memory.large_bytes_max = bytes_max, bytes_max * 3 // 4
 
 

@@ -17,7 +17,7 @@ from replication.group import ReplicationSettings
 from topology import balance, progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import LEVEL, STALLED_MOVES_LEVEL, may_command
+from wire.levels import LEVEL, STALLED_MOVES_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -44,7 +44,7 @@ class Leader:
                 if one.id not in self.leaderless:
                     reports[0].led.add(partition=one.id, **(reported(self.now) if one.id in self.stuck else {}))
             for command in self.planner.commands(cluster.catalog, reports, alive, self.now):
-                assert may_command(command, cluster.catalog.level)
+                assert is_command_allowed(command, cluster.catalog.level)
                 assert cluster.state.apply(command).outcome == pb.CATALOG_OK
             for partition in cluster.moving().keys() - set(self.stuck):
                 cluster.complete(partition)

@@ -32,7 +32,7 @@ from router.routing.pending import Failure, Pending
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from server.features import OPERATIONS
 from topology.capacity_settings import CapacitySettings
 from topology.ring import initial_boundaries
@@ -79,7 +79,7 @@ class StoreBench:
         self.served: list[data_pb2.Operation] = []
         self.refuse: dict[int, Failure] = {}  # by partition
         self.authorizer = Authorizer(self.copy, self.clock, lambda arn: arn.endswith("key/managed"))
-        admission = Admission(Budget(1 << 30), lambda: 0.0, self.call_later)
+        admission = Admission(MemoryBudget(1 << 30), lambda: 0.0, self.call_later)
         reader = CatalogReader(self)
         self.operations = Operations(OPERATIONS, reader, self._services_of, admission, self.authorizer.authorize)
         self.partitions = {number: MemoryRows() for number in range(1, PARTITIONS + 1)}

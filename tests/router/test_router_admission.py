@@ -13,7 +13,7 @@ from router import limits
 from router.counts import Subject
 from router.operations.admission import Admission
 from router.operations.call import Call
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 
 pytestmark = pytest.mark.unit
 
@@ -51,7 +51,7 @@ class Door:
         self.now_s = 100.0
         self.timers: list[Callable[[], None]] = []
         self.begun: list[Call] = []
-        self.memory = Budget(memory_bytes)
+        self.memory = MemoryBudget(memory_bytes)
         self.admission = Admission(self.memory, lambda: self.now_s, lambda _delay_ms, call: self.timers.append(call))
 
     def ask(self, name: str, request: dict[str, Any], body_bytes: int = 100) -> Asked:

@@ -26,7 +26,7 @@ from router.routing.pending import Failure, Pending
 from router.transactions.counting import TransactionCounts
 from router.transactions.outcome import Ending, TransactionOutcome
 from runtime.clock import ManualClock, SystemClock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.pacing import Pacer
 from wire import data_pb2 as pb
 
@@ -172,7 +172,7 @@ def test_metrics_say_what_was_counted() -> None:
         outstanding=lambda: {"n1": 5},
         catalog_version=lambda: 6,
         catalog_reads=lambda: 7,
-        memory=Budget(8),
+        memory=MemoryBudget(8),
         transactions={"write": transactions},
     )
     registry.register(RouterCollector(counts, gauges))

@@ -26,7 +26,7 @@ from router.routing.pending import Failure, Pending
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from server.features import OPERATIONS
 from topology.capacity_settings import CapacitySettings
 from topology.ring import initial_boundaries
@@ -56,7 +56,7 @@ class Bench:
 
     def new_operations(self) -> Operations:
         """Over the copy as it is now."""
-        admission = Admission(Budget(1 << 30), lambda: 0.0, self.call_later)
+        admission = Admission(MemoryBudget(1 << 30), lambda: 0.0, self.call_later)
         return Operations(OPERATIONS, CatalogReader(self), self._services_of, admission)
 
     def _services_of(self, operations: Operations) -> Services:

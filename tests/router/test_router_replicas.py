@@ -25,7 +25,7 @@ from services.global_tables.membership import giving_up, hear, next_membership, 
 from topology.members import DEPARTED_MEMBERS_MAX, outbox_name, own_member
 from topology.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import REGIONS_LEVEL, may_command
+from wire.levels import REGIONS_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -173,7 +173,7 @@ def test_of_making_a_replica_and_turning_it_away_the_first_holds() -> None:
     for order in permutations([pb.CatalogCommand(create_table=table), turn_away(2)]):
         bench = Bench()
         assert [bench.apply(command).outcome for command in order] == [pb.CATALOG_OK, pb.CATALOG_CONFLICT]
-        assert not may_command(order[0], REGIONS_LEVEL - 1)
+        assert not is_command_allowed(order[0], REGIONS_LEVEL - 1)
 
 
 def test_only_the_latest_departures_are_remembered() -> None:

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from runtime.files import is_empty, write_whole
+from runtime.files import is_empty, write_atomically
 
 pytestmark = pytest.mark.unit
 
@@ -15,7 +15,7 @@ def test_concurrent_writers_succeed_and_leave_one_complete_file(tmp_path):
     path, texts = tmp_path / "file", [letter * 1000 for letter in "abcdefgh"]
 
     def write_and_read(text):
-        write_whole(path, text)
+        write_atomically(path, text)
         return path.read_text()
 
     with ThreadPoolExecutor(len(texts)) as threads:
@@ -26,7 +26,7 @@ def test_concurrent_writers_succeed_and_leave_one_complete_file(tmp_path):
 def test_a_failed_write_leaves_nothing_behind(tmp_path):
     (tmp_path / "file").mkdir()
     with pytest.raises(IsADirectoryError):
-        write_whole(tmp_path / "file", "text")
+        write_atomically(tmp_path / "file", "text")
     assert list(tmp_path.iterdir()) == [tmp_path / "file"]
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from runtime.memory import LARGE_BYTES_MIN, Budget
+from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from runtime.system.memory import process_memory_bytes
 
 pytestmark = pytest.mark.unit
@@ -87,7 +87,7 @@ def test_other_systems_need_neither_proc_nor_control_groups(tmp_path: Path) -> N
 
 
 def test_large_requests_leave_a_part_to_small_ones() -> None:
-    budget = Budget(1000)
+    budget = MemoryBudget(1000)
     assert budget.has_room(1 << 40), "one of any size may begin when nothing is under way"
     budget.take(750)
     assert (budget.has_room(LARGE_BYTES_MIN), budget.has_room(1)) == (False, True)

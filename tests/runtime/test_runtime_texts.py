@@ -7,7 +7,7 @@ import io
 
 import pytest
 
-from runtime.texts import NotText, decode, lines
+from runtime.texts import TextDecodeError, decode, lines
 
 pytestmark = pytest.mark.unit
 
@@ -44,19 +44,19 @@ def test_short_texts(data: bytes, text: str) -> None:
 def test_a_code_page_is_refused_with_its_line_and_not_guessed(end: str) -> None:
     data = f"a{end}b{end}café{end}".encode("cp1252")
     reason = "line 3: not valid UTF-8: byte 0xe9; save the file as UTF-8"
-    with pytest.raises(NotText, match=reason):
+    with pytest.raises(TextDecodeError, match=reason):
         decode(data)
     read = lines(io.BufferedReader(io.BytesIO(data)), 100)
     assert [next(read), next(read)] == ["a\n", "b\n"]
-    with pytest.raises(NotText, match=reason):
+    with pytest.raises(TextDecodeError, match=reason):
         next(read)
 
 
 def test_a_text_cut_off_in_the_middle_of_a_character_is_refused() -> None:
     data = "\ufeffa\nb".encode("utf-16-le")[:-1]
-    with pytest.raises(NotText, match="line 2"):
+    with pytest.raises(TextDecodeError, match="line 2"):
         decode(data)
-    with pytest.raises(NotText, match="not valid UTF-16-LE"):
+    with pytest.raises(TextDecodeError, match="not valid UTF-16-LE"):
         list(lines(io.BufferedReader(io.BytesIO(data)), 100))
 
 

@@ -34,7 +34,7 @@ from router.access.files import AccessFiles
 from router.access.gate import Gate
 from router.routing.catalog_copy import CatalogCopy
 from runtime.clock import ManualClock, SystemClock
-from runtime.memory import Budget
+from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from topology.dax_settings import DaxSettings, built_in_cache_nodes
 from wire.listening_sockets import ListeningSockets
@@ -98,7 +98,7 @@ class Port:
             copy=copy,
             clock=self.clock,
             tasks=TaskOwner(),
-            **{"buffers": Budget(1 << 30), "connections_max": 100, "timeouts": Timeouts(linger_s=0.02), **limits},
+            **{"buffers": MemoryBudget(1 << 30), "connections_max": 100, "timeouts": Timeouts(linger_s=0.02), **limits},
         )
         self._sockets = ListeningSockets(partial(DaxConnection, self.server), None)
         self.number = self._submit(self._sockets.open("127.0.0.1", 0))(WAIT_S)

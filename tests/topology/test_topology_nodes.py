@@ -7,7 +7,7 @@ from changing_catalog import ChangingCatalog
 
 from topology import nodes
 from wire import catalog_pb2 as pb
-from wire.levels import MEMBERSHIP_LEVEL, may_command
+from wire.levels import MEMBERSHIP_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -117,5 +117,5 @@ def test_the_catalog_moves_only_after_the_upgrade() -> None:
     target = {"n1", "n4"} ^ set(new.catalog.partitions[0].replicas)
     assert old.move(0, *target).outcome == pb.CATALOG_REPLICAS_REFUSED
     assert new.move(0, *target).outcome == pb.CATALOG_OK
-    assert not may_command(pb.CatalogCommand(move_partition={"partition": 0}), MEMBERSHIP_LEVEL - 1)
-    assert may_command(pb.CatalogCommand(move_partition={"partition": 1}), MEMBERSHIP_LEVEL - 1)
+    assert not is_command_allowed(pb.CatalogCommand(move_partition={"partition": 0}), MEMBERSHIP_LEVEL - 1)
+    assert is_command_allowed(pb.CatalogCommand(move_partition={"partition": 1}), MEMBERSHIP_LEVEL - 1)

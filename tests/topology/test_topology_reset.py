@@ -9,7 +9,7 @@ from topology.members import find_departure
 from topology.reset import RETIRED_IDS_MAX, is_needed
 from topology.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
-from wire.levels import EMPTYING_LEVEL, RESET_LEVEL, may_command
+from wire.levels import EMPTYING_LEVEL, RESET_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -94,11 +94,11 @@ def test_a_replica_that_was_being_added_can_no_longer_be_created() -> None:
 
 
 def test_older_programs_never_get_the_command() -> None:
-    assert may_command(reset(1), RESET_LEVEL)
-    assert not may_command(reset(1), RESET_LEVEL - 1)
+    assert is_command_allowed(reset(1), RESET_LEVEL)
+    assert not is_command_allowed(reset(1), RESET_LEVEL - 1)
     for command in (emptying({2: 1}), emptying({}, has_one_router=True), forget_retired(2)):
-        assert may_command(command, EMPTYING_LEVEL)
-        assert not may_command(command, EMPTYING_LEVEL - 1)
+        assert is_command_allowed(command, EMPTYING_LEVEL)
+        assert not is_command_allowed(command, EMPTYING_LEVEL - 1)
 
 
 def emptying(kept: dict[int, int], *, has_one_router: bool = False) -> pb.CatalogCommand:

@@ -122,7 +122,7 @@ VALID = {
     ),
     "reserved bits": (
         {},
-        [frames.credit(RESERVED_BIT, RESERVED_BIT | 1), frames.head(12, 0, 1, RESERVED_BIT | 1) + message()],
+        [frames.window_update(RESERVED_BIT, RESERVED_BIT | 1), frames.head(12, 0, 1, RESERVED_BIT | 1) + message()],
     ),
     "no header table": ({}, [hf.SettingsFrame(settings={1: 0, 999: 1}), data(message(), END)]),
 }

@@ -170,15 +170,15 @@ WRONG = {
     + frames.head(40_000, frames.CONTINUATION, 0, 3)
     + bytes(40_000),
     "a GOAWAY that is too short": frames.head(4, frames.GOAWAY, 0, 0) + bytes(4),
-    "no credit": frames.credit(1, 0),
+    "no credit": frames.window_update(1, 0),
     "credit without a size": frames.head(0, frames.WINDOW_UPDATE, 0, 1),
-    "too much credit": frames.credit(1, frames.WINDOW_BYTES_MAX) * 2,
-    "too much credit for all": frames.credit(0, frames.WINDOW_BYTES_MAX) * 2,
-    "credit for a call that never was": frames.credit(9, 1),
+    "too much credit": frames.window_update(1, frames.WINDOW_BYTES_MAX) * 2,
+    "too much credit for all": frames.window_update(0, frames.WINDOW_BYTES_MAX) * 2,
+    "credit for a call that never was": frames.window_update(9, 1),
     "nothing, again and again": data(b"") * (frames.EMPTY_FRAMES_MAX + 1),
     "questions without end": (frames.head(8, 6, 0, 0) + bytes(8)) * (frames.EMPTY_FRAMES_MAX + 1),
     "settings without end": frames.head(0, 4, 0, 0) * (frames.EMPTY_FRAMES_MAX + 1),
-    "credit in crumbs": frames.credit(1, 1) * (10 * frames.EMPTY_FRAMES_MAX),
+    "credit in crumbs": frames.window_update(1, 1) * (10 * frames.EMPTY_FRAMES_MAX),
     "a setting that is none": frames.head(5, 4, 0, 0) + bytes(5),
 }
 
@@ -296,9 +296,9 @@ def test_messages_are_taken_as_they_come_and_none_behind_the_end_of_their_taker(
         send(b"3")
         with pytest.raises(ending):
             await taking
-        assert (taken, stream.takes_more) == ([1, 2], True)
+        assert (taken, stream.can_send) == ([1, 2], True)
         ends.close()
-        assert not stream.takes_more
+        assert not stream.can_send
 
     asyncio.run(scenario())
 

@@ -13,7 +13,7 @@ from wire import data_pb2 as pb
 from wire import services
 from wire.http2.preface import WAIT_S_MAX
 from wire.http2.server import PipeServer
-from wire.http2.strangers import StrangerLimits
+from wire.http2.strangers import UnauthenticatedLimits
 
 pytestmark = pytest.mark.integration
 
@@ -23,7 +23,7 @@ LARGE = bytes(1 << 20)
 
 
 @asynccontextmanager
-async def serving(limits: StrangerLimits, **options):
+async def serving(limits: UnauthenticatedLimits, **options):
     """Yields the port, and a client whose function returns the peer's address as the server saw it."""
 
     async def status(_request, context) -> pb.NodeStatus:
@@ -32,7 +32,7 @@ async def serving(limits: StrangerLimits, **options):
     def is_authentic(_path, context) -> bool:
         return KEY[0] in context.invocation_metadata()
 
-    server = PipeServer(is_authentic=is_authentic, stranger_limits=limits, **options)
+    server = PipeServer(is_authentic=is_authentic, unauthenticated_limits=limits, **options)
     server.add_generic_rpc_handlers(services.unary_handlers({PATH: (bytes, status)}))
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -56,7 +56,7 @@ async def until_closed(reader, writer) -> None:
 
 def test_only_an_authentic_call_may_be_large() -> None:
     async def scenario() -> None:
-        async with serving(StrangerLimits()) as (_, call):
+        async with serving(UnauthenticatedLimits()) as (_, call):
             assert await call(b"small")
             with pytest.raises(grpc.RpcError):
                 await call(LARGE)
@@ -67,10 +67,10 @@ def test_only_an_authentic_call_may_be_large() -> None:
 
 @pytest.mark.parametrize(
     ("limits", "options"),
-    [(StrangerLimits(count_max=1), {}), (StrangerLimits(), {"connections_max": 2})],
+    [(UnauthenticatedLimits(count_max=1), {}), (UnauthenticatedLimits(), {"connections_max": 2})],
     ids=["too many strangers", "a full port"],
 )
-def test_the_oldest_stranger_makes_room_and_a_client_does_not(limits: StrangerLimits, options: dict) -> None:
+def test_the_oldest_stranger_makes_room_and_a_client_does_not(limits: UnauthenticatedLimits, options: dict) -> None:
     async def scenario() -> None:
         # Unanswered pings must not be what closes the strangers.
         async with serving(limits, ping_timeout_s=600, **options) as (port, call):
@@ -86,7 +86,7 @@ def test_the_oldest_stranger_makes_room_and_a_client_does_not(limits: StrangerLi
 
 def test_a_stranger_is_closed_in_time_and_a_client_is_not() -> None:
     async def scenario() -> None:
-        async with serving(StrangerLimits(duration_s_max=0.5), ping_timeout_s=600) as (port, call):
+        async with serving(UnauthenticatedLimits(duration_s_max=0.5), ping_timeout_s=600) as (port, call):
             address = await call(b"", metadata=KEY, wait_for_ready=True)
             await until_closed(*await stranger(port))
             assert await call(b"", metadata=KEY) == address
@@ -96,7 +96,7 @@ def test_a_stranger_is_closed_in_time_and_a_client_is_not() -> None:
 
 def test_a_stranger_cannot_send_a_large_message_by_compressing_it() -> None:
     async def scenario() -> None:
-        async with serving(StrangerLimits()) as (_, call):
+        async with serving(UnauthenticatedLimits()) as (_, call):
             with pytest.raises(grpc.RpcError, match="RESOURCE_EXHAUSTED"):
                 await call(LARGE, compression=grpc.Compression.Gzip)
             assert await call(LARGE, metadata=KEY, compression=grpc.Compression.Gzip)
@@ -106,10 +106,10 @@ def test_a_stranger_cannot_send_a_large_message_by_compressing_it() -> None:
 
 @pytest.mark.parametrize(
     ("limits", "options"),
-    [(StrangerLimits(count_max=1), {}), (StrangerLimits(), {"connections_max": 1})],
+    [(UnauthenticatedLimits(count_max=1), {}), (UnauthenticatedLimits(), {"connections_max": 1})],
     ids=["too many strangers", "a full port"],
 )
-def test_a_peer_that_does_not_speak_http2_makes_room(limits: StrangerLimits, options: dict) -> None:
+def test_a_peer_that_does_not_speak_http2_makes_room(limits: UnauthenticatedLimits, options: dict) -> None:
     async def scenario() -> None:
         async with serving(limits, http1_refusal=b"no", **options) as (port, call):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)

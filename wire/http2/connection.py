@@ -19,8 +19,8 @@ from h2.exceptions import FlowControlError, FrameTooLargeError, ProtocolError
 from h2.settings import SettingCodes, Settings
 
 from wire.http2 import frames
-from wire.http2.rules import Rules
-from wire.http2.stream import MESSAGE_BYTES_MAX, WINDOW_BYTES, Stream, nobody
+from wire.http2.rules import H2State
+from wire.http2.stream import MESSAGE_BYTES_MAX, WINDOW_BYTES, Stream, noop
 
 Headers = list[tuple[str, str]]
 
@@ -35,7 +35,7 @@ CONNECTION_WINDOW_BYTES: Final = 4 * WINDOW_BYTES
 KEEPALIVE_S: Final = 2.0
 # Its time to answer while no call is open. grpcio then reads its socket every 5 s only: it would not notice the end of
 # the connection either, and its next call would fail.
-IDLE_ANSWER_S: Final = 20.0
+IDLE_PING_TIMEOUT_S: Final = 20.0
 # What h2 has to answer to a peer that does not read.
 UNSENT_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
@@ -47,45 +47,45 @@ class Connection(asyncio.Protocol):
         self,
         *,
         is_client: bool,
-        opened: Callable[[Stream, dict[str, str]], None] = nobody,
+        opened: Callable[[Stream, dict[str, str]], None] = noop,
         ping_timeout_s: float = KEEPALIVE_S,
     ) -> None:
         """`opened` is a server's: it hears of every call. Must be made on the running loop."""
         self._is_client = is_client
         self._ping_timeout_s = ping_timeout_s
         self._loop = asyncio.get_running_loop()
-        self.rules = Rules(H2Configuration(client_side=is_client, header_encoding=None))
+        self.rules = H2State(H2Configuration(client_side=is_client, header_encoding=None))
         wanted = {
             SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES,
             SettingCodes.MAX_FRAME_SIZE: FRAME_BYTES_MAX,
             SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX,
-            SettingCodes.MAX_HEADER_LIST_SIZE: frames.FIRST_FRAME_BYTES,
+            SettingCodes.MAX_HEADER_LIST_SIZE: frames.DEFAULT_FRAME_BYTES,
             SettingCodes.ENABLE_PUSH: 0,
         }
         self.rules.local_settings = Settings(client=is_client, initial_values=wanted)
         self.rules.max_inbound_frame_size = FRAME_BYTES_MAX
         # The server has sent GOAWAY: running calls may finish, new ones need another connection.
         self.is_draining = False
-        self.window = frames.FIRST_WINDOW_BYTES
-        self.frame_bytes = frames.FIRST_FRAME_BYTES
+        self.window = frames.DEFAULT_WINDOW_BYTES
+        self.frame_bytes = frames.DEFAULT_FRAME_BYTES
         self.is_paused = False
         self.has_received = False
         self.streams: dict[int, Stream] = {}
         self.closed: asyncio.Future[None] = self._loop.create_future()
         self.transport: Any = None
-        self._write: Callable[[bytes], None] = nobody
+        self._write: Callable[[bytes], None] = noop
         self._opened = opened
-        self._stream_window = frames.FIRST_WINDOW_BYTES
+        self._stream_window = frames.DEFAULT_WINDOW_BYTES
         self._preface_left = 0 if is_client else frames.PREFACE_BYTES
         # Streams up to this number exist or have ended.
         self._newest_stream = 0
         # Received of a header block that has not ended: until then nothing else may come.
         self._header_bytes = 0
         self._pieces: list[bytes] = []
-        self._have, self._need = 0, frames.HEAD_BYTES
-        self._credit_left, self._owed = CONNECTION_WINDOW_BYTES, 0
+        self._buffered_bytes, self._needed_bytes = 0, frames.HEAD_BYTES
+        self._receive_window, self._consumed_bytes = CONNECTION_WINDOW_BYTES, 0
         self._unfinished_bytes = 0
-        self._budget = frames.Budget()
+        self._budget = frames.EmptyFrameBudget()
         # Checks of keepalive since the peer last said something.
         self._silent_checks = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
         self.transport = transport
         self._write = self.transport.write
         self.rules.initiate_connection()
-        self.rules.increment_flow_control_window(CONNECTION_WINDOW_BYTES - frames.FIRST_WINDOW_BYTES)
+        self.rules.increment_flow_control_window(CONNECTION_WINDOW_BYTES - frames.DEFAULT_WINDOW_BYTES)
         self.flush()
         self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
@@ -105,7 +105,7 @@ class Connection(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         # uvloop raises at a write after this; who still sends hears of the end by `ended`.
-        self._write = nobody
+        self._write = noop
         self._end_all(0)
         if not self.closed.done():
             self.closed.set_result(None)
@@ -126,19 +126,19 @@ class Connection(asyncio.Protocol):
         self.has_received = True
         if self._pieces:
             self._pieces.append(data)
-            self._have += len(data)
-            if self._have < self._need:
+            self._buffered_bytes += len(data)
+            if self._buffered_bytes < self._needed_bytes:
                 return
             data = b"".join(self._pieces)
             self._pieces.clear()
         try:
-            position = self._take_frames(data)
+            position = self._handle_frames(data)
         except ProtocolError as error:
             self._fail(error)
             return
         if position < len(data):
             self._pieces.append(data[position:] if position else data)
-            self._have = len(data) - position
+            self._buffered_bytes = len(data) - position
 
     def _fail(self, error: ProtocolError) -> None:
         # h2 has a GOAWAY ready if it found the error itself.
@@ -151,12 +151,12 @@ class Connection(asyncio.Protocol):
         self._end_all(0)
 
     # ------------------------------------------------------------------ frames
-    def _take_frames(self, data: bytes) -> int:
+    def _handle_frames(self, data: bytes) -> int:
         """Take all whole frames; returns where the rest begins. Raises ProtocolError. Hot path."""
         position, end = 0, len(data)
         if self._preface_left:
             if end < frames.PREFACE_BYTES:
-                self._need = frames.PREFACE_BYTES
+                self._needed_bytes = frames.PREFACE_BYTES
                 return 0
             self.rules.receive_data(data[: frames.PREFACE_BYTES])
             position, self._preface_left = frames.PREFACE_BYTES, 0
@@ -167,37 +167,37 @@ class Connection(asyncio.Protocol):
             body = position + frames.HEAD_BYTES
             following = body + length
             if following > end:
-                self._need = frames.HEAD_BYTES + length
+                self._needed_bytes = frames.HEAD_BYTES + length
                 return position
             kind = data[position + 3]
             if self._header_bytes or (kind != frames.DATA and kind != frames.WINDOW_UPDATE):
-                self._take_rare(data[position:following], kind, data[position + 4])
+                self._handle_with_h2(data[position:following], kind, data[position + 4])
             elif kind == frames.WINDOW_UPDATE:
-                if length != 4 or not self._budget.take_credit():
+                if length != 4 or not self._budget.allow_window_update():
                     raise ProtocolError("malformed or excessive WINDOW_UPDATE frames")
-                self._take_credit(_number_at(data, position + 5), _number_at(data, body))
+                self._handle_window_update(_uint31_at(data, position + 5), _uint31_at(data, body))
             else:
-                self._take_data(data, position, following)
+                self._handle_data(data, position, following)
             position = following
-        self._need = frames.HEAD_BYTES
+        self._needed_bytes = frames.HEAD_BYTES
         return position
 
-    def _take_data(self, data: bytes, position: int, following: int) -> None:
+    def _handle_data(self, data: bytes, position: int, following: int) -> None:
         body = position + frames.HEAD_BYTES
         length = following - body
-        self._credit_left -= length
-        if self._credit_left < 0:
+        self._receive_window -= length
+        if self._receive_window < 0:
             raise FlowControlError("data exceeds the connection's flow-control window")
-        self._owed += length
-        if self._owed > CONNECTION_WINDOW_BYTES // 2:
-            self._write(frames.credit(0, self._owed))
-            self._credit_left += self._owed
-            self._owed = 0
+        self._consumed_bytes += length
+        if self._consumed_bytes > CONNECTION_WINDOW_BYTES // 2:
+            self._write(frames.window_update(0, self._consumed_bytes))
+            self._receive_window += self._consumed_bytes
+            self._consumed_bytes = 0
         flags = data[position + 4]
-        stream_id = _number_at(data, position + 5)
+        stream_id = _uint31_at(data, position + 5)
         stream = self.streams.get(stream_id)
         if stream is None:
-            if not 0 < stream_id <= self._newest_stream or not (length or self._budget.take_empty()):
+            if not 0 < stream_id <= self._newest_stream or not (length or self._budget.allow_empty()):
                 raise ProtocolError(f"DATA frame for an unknown stream, or too many empty frames: stream {stream_id}")
             return  # it has ended, and these frames were under way
         if stream.is_half_closed:
@@ -210,11 +210,11 @@ class Connection(asyncio.Protocol):
             and data[body : body + frames.PREFIX_BYTES] == frames.PREFIX.pack(0, length - frames.PREFIX_BYTES)
         ):
             stream.arrived(data[body + frames.PREFIX_BYTES : following])
-            stream.owe(length)
+            stream.consume_window(length)
             return
-        self._take_piece(data[body:following], flags, stream)
+        self._handle_irregular_data(data[body:following], flags, stream)
 
-    def _take_piece(self, payload: bytes, flags: int, stream: Stream) -> None:
+    def _handle_irregular_data(self, payload: bytes, flags: int, stream: Stream) -> None:
         """DATA that is not just one message."""
         length = len(payload)
         if flags & frames.PADDED:
@@ -228,15 +228,17 @@ class Connection(asyncio.Protocol):
                 return
         if payload:
             stream.received(payload)
-        elif not self._budget.take_empty():
+        elif not self._budget.allow_empty():
             raise ProtocolError("too many empty frames")
         if flags & frames.END_STREAM:
             # h2 has seen none of the messages, but must know that the peer's half is over.
-            self._take_rare(frames.head(0, frames.DATA, frames.END_STREAM, stream.id), frames.DATA, frames.END_STREAM)
+            self._handle_with_h2(
+                frames.head(0, frames.DATA, frames.END_STREAM, stream.id), frames.DATA, frames.END_STREAM
+            )
         else:
-            stream.owe(length)
+            stream.consume_window(length)
 
-    def _take_credit(self, stream_id: int, size: int) -> None:
+    def _handle_window_update(self, stream_id: int, size: int) -> None:
         if stream_id > self._newest_stream:
             raise ProtocolError(f"WINDOW_UPDATE frame for unknown stream {stream_id}")
         streams: list[Stream] = []
@@ -251,63 +253,63 @@ class Connection(asyncio.Protocol):
         if any(stream.window > frames.WINDOW_BYTES_MAX for stream in streams):
             raise FlowControlError("a stream's flow-control window exceeds the maximum")
         for stream in streams:
-            stream.pump()
+            stream.send_queued()
 
-    def _take_rare(self, frame: bytes, kind: int, flags: int) -> None:
-        if not self._budget.take_empty() or self.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+    def _handle_with_h2(self, frame: bytes, kind: int, flags: int) -> None:
+        if not self._budget.allow_empty() or self.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             raise ProtocolError("too many frames without data")
         if kind == frames.GOAWAY and not self._header_bytes:
             # h2 would refuse every frame after it.
-            self._take_goaway(frame)
+            self._handle_goaway(frame)
             return
         if kind in (frames.HEADERS, frames.CONTINUATION):
             if self._header_bytes + len(frame) > HEADER_BLOCK_BYTES_MAX:
                 raise ProtocolError(f"the headers of a call exceed the limit of {HEADER_BLOCK_BYTES_MAX} bytes")
             self._header_bytes = 0 if flags & frames.END_HEADERS else self._header_bytes + len(frame)
-        happened = self.rules.receive_data(frame)
+        h2_events = self.rules.receive_data(frame)
         # First, because a peer may enforce its old settings until it has our acknowledgement of the new ones.
         self.flush()
-        for event in happened:
-            self._happened(event)
+        for event in h2_events:
+            self._handle_event(event)
 
-    def _take_goaway(self, frame: bytes) -> None:
+    def _handle_goaway(self, frame: bytes) -> None:
         """Without an error, the calls that the peer has accepted continue (RFC 9113, 6.8)."""
-        if len(frame) < frames.HEAD_BYTES + 8 or _number_at(frame, 5):
+        if len(frame) < frames.HEAD_BYTES + 8 or _uint31_at(frame, 5):
             raise ProtocolError("a malformed GOAWAY frame")
-        if _number_at(frame, frames.HEAD_BYTES + 4):
+        if _uint31_at(frame, frames.HEAD_BYTES + 4):
             self.transport.close()
             self._end_all(0)
         elif self._is_client:
             # A server has nothing to do: its client closes the connection when it has read all responses.
             self.is_draining = True
-            self._end_all(_number_at(frame, frames.HEAD_BYTES))
+            self._end_all(_uint31_at(frame, frames.HEAD_BYTES))
             self._close_if_drained()
 
-    def _happened(self, event: events.Event) -> None:
+    def _handle_event(self, event: events.Event) -> None:
         if isinstance(event, events.RemoteSettingsChanged):
             self._settings_changed(event)
         elif isinstance(event, events.RequestReceived):
-            self._take_request(event)
+            self._handle_request(event)
         elif isinstance(event, events.ResponseReceived | events.TrailersReceived):
             # A client's trailers only end its half of the stream.
             if self._is_client and event.stream_ended is not None:
-                self._end(event.stream_id, _texts(event.headers))
+                self._end(event.stream_id, _decode_headers(event.headers))
         elif isinstance(event, events.StreamEnded):
             stream = self.streams.get(event.stream_id)
             if stream is not None:
-                self._take_end(stream)
+                self._handle_end_stream(stream)
         elif isinstance(event, events.StreamReset):
             self._end(event.stream_id, None)
 
-    def _take_request(self, event: events.RequestReceived) -> None:
+    def _handle_request(self, event: events.RequestReceived) -> None:
         stream = self.add_stream(event.stream_id)
         if len(self.streams) > STREAMS_MAX:
             self._refuse(stream.id, ErrorCodes.REFUSED_STREAM)
             return
         stream.body_bytes_left = self.rules.take_content_length(stream.id)
-        self._opened(stream, _texts(event.headers))
+        self._opened(stream, _decode_headers(event.headers))
 
-    def _take_end(self, stream: Stream) -> None:
+    def _handle_end_stream(self, stream: Stream) -> None:
         if stream.body_bytes_left > 0:
             self._refuse(stream.id, ErrorCodes.PROTOCOL_ERROR)
             return
@@ -331,7 +333,7 @@ class Connection(asyncio.Protocol):
                 self._stream_window = change.new_value
                 for stream in list(self.streams.values()):
                     stream.window += more
-                    stream.pump()
+                    stream.send_queued()
 
     # ------------------------------------------------------------------ for its streams
     def write_data(self, frame: bytes) -> None:
@@ -339,20 +341,20 @@ class Connection(asyncio.Protocol):
         self._budget.sent += 1
         self._write(frame)
 
-    def give_credit(self, stream_id: int, size: int) -> None:
+    def send_window_update(self, stream_id: int, size: int) -> None:
         """Let the peer send more on a stream."""
-        self._write(frames.credit(stream_id, size))
+        self._write(frames.window_update(stream_id, size))
 
-    def hold(self, size: int) -> bool:
+    def count_unfinished(self, size: int) -> bool:
         """Count bytes of unfinished messages, or release them if negative. False if there are too many now."""
         self._unfinished_bytes += size
         return self._unfinished_bytes <= UNFINISHED_BYTES_MAX
 
     def flush(self) -> None:
         """Write what h2 has to say."""
-        said = self.rules.data_to_send()
-        if said:
-            self._write(said)
+        outgoing = self.rules.data_to_send()
+        if outgoing:
+            self._write(outgoing)
 
     # ------------------------------------------------------------------ calls
     def open_stream(self, headers: Headers) -> Stream:
@@ -381,7 +383,7 @@ class Connection(asyncio.Protocol):
 
     def reset(self, stream: Stream, code: ErrorCodes = ErrorCodes.CANCEL) -> None:
         """End a call from this side at once."""
-        if self._forget(stream.id) is not None and not self.transport.is_closing():
+        if self._remove_stream(stream.id) is not None and not self.transport.is_closing():
             self.rules.reset_stream(stream.id, code)
             self.flush()
             self._close_if_drained()
@@ -393,7 +395,7 @@ class Connection(asyncio.Protocol):
             self.flush()
             self.transport.close()
 
-    def _forget(self, stream_id: int) -> Stream | None:
+    def _remove_stream(self, stream_id: int) -> Stream | None:
         stream = self.streams.pop(stream_id, None)
         if stream is not None:
             stream.is_over = True
@@ -402,10 +404,10 @@ class Connection(asyncio.Protocol):
 
     def finish(self, stream: Stream) -> None:
         """A server has sent the trailers, and the client has said all."""
-        self._forget(stream.id)
+        self._remove_stream(stream.id)
 
     def _end(self, stream_id: int, trailers: dict[str, str] | None) -> None:
-        stream = self._forget(stream_id)
+        stream = self._remove_stream(stream_id)
         if stream is not None:
             stream.ended(trailers)
             self._close_if_drained()
@@ -421,9 +423,9 @@ class Connection(asyncio.Protocol):
 
     def _keep_alive(self) -> None:
         """Ask a peer that has said nothing for a while; one that does not answer, or never spoke, is gone."""
-        asked_for_s = (self._silent_checks - 1) * KEEPALIVE_S
-        answer_s = 0.0 if self._preface_left else self._ping_timeout_s if self.streams else IDLE_ANSWER_S
-        if asked_for_s >= answer_s:
+        since_ping_s = (self._silent_checks - 1) * KEEPALIVE_S
+        timeout_s = 0.0 if self._preface_left else self._ping_timeout_s if self.streams else IDLE_PING_TIMEOUT_S
+        if since_ping_s >= timeout_s:
             self.transport.abort()
             return
         # A connection that has failed may still be waiting for its peer to read.
@@ -431,15 +433,15 @@ class Connection(asyncio.Protocol):
             self.rules.ping(b"trizone.")
             self.flush()
         self._silent_checks += 1
-        self._budget.renew()
+        self._budget.reset()
         self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
 
-def _number_at(data: bytes, position: int) -> int:
+def _uint31_at(data: bytes, position: int) -> int:
     """The 31-bit number that starts there. Hot path."""
     return int.from_bytes(data[position : position + 4], "big") & frames.LOW_31_BITS
 
 
-def _texts(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
+def _decode_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     """As text: gRPC's are ASCII, and what is not must harm nobody."""
     return {name.decode("latin-1"): value.decode("latin-1") for name, value in headers}

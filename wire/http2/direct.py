@@ -22,15 +22,15 @@ def inbox_of(end: object) -> Inbox | None:
 
 
 def stream_of(end: object) -> Stream | None:
-    """Where the same end may send serialized messages, while `takes_more`."""
+    """Where the same end may send serialized messages, while `can_send`."""
     inbox = inbox_of(end)
     return None if inbox is None else inbox.stream
 
 
-async def for_each(frames: AsyncIterator[Any], take: Callable[[Any], None]) -> None:
-    """Hand every frame to `take` until they end. Raises what it raises."""
+async def for_each(frames: AsyncIterator[Any], handle: Callable[[Any], None]) -> None:
+    """Hand every frame to `handle` until they end. Raises what it raises."""
     if isinstance(frames, Inbox):
-        await frames.for_each(take)
+        await frames.for_each(handle)
         return
     async for frame in frames:
-        take(frame)
+        handle(frame)

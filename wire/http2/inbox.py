@@ -56,19 +56,19 @@ class Inbox:
             self._waiter = asyncio.get_running_loop().create_future()
             await self._waiter
         message = self._messages.popleft()
-        self.stream.taken(PREFIX_BYTES + len(message))
+        self.stream.mark_read(PREFIX_BYTES + len(message))
         return self._decode(message)
 
-    async def for_each(self, take: Callable[[Any], None]) -> None:
-        """Hand messages to `take` in the moment in which they come, until they end. Raises what it raises."""
+    async def for_each(self, handle: Callable[[Any], None]) -> None:
+        """Hand messages to `handle` in the moment in which they come, until they end. Raises what it raises."""
         while self._messages:
-            take(await anext(self))
+            handle(await anext(self))
         if not self._is_over:
-            await self._take_on_arrival(take)
+            await self._handle_on_arrival(handle)
         if self._error is not None:
             raise self._error
 
-    async def _take_on_arrival(self, take: Callable[[Any], None]) -> None:
+    async def _handle_on_arrival(self, handle: Callable[[Any], None]) -> None:
         over = self._waiter = asyncio.get_running_loop().create_future()
         decode = self._decode
 
@@ -76,7 +76,7 @@ class Inbox:
             # Cancelled or failed, and the task has not run yet: what follows must not be acted on.
             if not over.done():
                 try:
-                    take(decode(message))
+                    handle(decode(message))
                 except Exception as error:
                     over.set_exception(error)
 

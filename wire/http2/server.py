@@ -25,7 +25,7 @@ from runtime.logs import get_logger
 from wire.http2.connection import KEEPALIVE_S, Connection, Headers
 from wire.http2.inbox import Inbox, until_writable
 from wire.http2.preface import PrefaceReader
-from wire.http2.strangers import StrangerLimits, Strangers
+from wire.http2.strangers import UnauthenticatedConnections, UnauthenticatedLimits
 from wire.http2.stream import MESSAGE_BYTES_MAX, Stream
 from wire.tls import ServerTls
 from wire.tls_listener import TlsListener
@@ -36,7 +36,7 @@ log = get_logger()
 _OK = grpc.StatusCode.OK
 _UNIT_S: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 _LISTEN_BACKLOG = 512
-_STRANGER_LIMITS: Final = StrangerLimits()
+_DEFAULT_LIMITS: Final = UnauthenticatedLimits()
 # Messages are decompressed on the event loop, where a great many empty gzip members would take too long.
 _DECOMPRESSORS: Final[dict[str, Callable[[bytes, int], bytes]]] = {
     "gzip": partial(gunzip, members_max=16),
@@ -130,15 +130,16 @@ class PipeServer:
         tls: ServerTls | None = None,
         connections_max: int | None = None,
         is_authentic: Callable[[str, PipeContext], bool] | None = None,
-        stranger_limits: StrangerLimits = _STRANGER_LIMITS,
+        unauthenticated_limits: UnauthenticatedLimits = _DEFAULT_LIMITS,
     ) -> None:
         """`http1_refusal` is the answer for clients of HTTP/1; without one their connections are closed.
 
         With `tls`, each call is checked against the caller's role (wire.tls_roles). With `is_authentic`, a connection
-        is held to `stranger_limits` until that function has accepted the path and the headers of one of its calls.
+        is held to `unauthenticated_limits` until that function has accepted the path and the headers of one of its
+        calls.
         """
         self._is_authentic = is_authentic
-        self._strangers = Strangers(stranger_limits)
+        self._unauthenticated = UnauthenticatedConnections(unauthenticated_limits)
         self._tls = tls
         self._connections_max = connections_max
         # Connections that have not yet shown which protocol they speak, oldest first.
@@ -197,10 +198,10 @@ class PipeServer:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _first_protocol(self) -> asyncio.Protocol:
-        if self._is_authentic is not None and len(self._undecided) >= self._strangers.limits.count_max:
+        if self._is_authentic is not None and len(self._undecided) >= self._unauthenticated.limits.count_max:
             self._evict_undecided()
         count = len(self._connections) + len(self._undecided)
-        if self._connections_max is not None and count >= self._connections_max and not self._make_room():
+        if self._connections_max is not None and count >= self._connections_max and not self._evict_one():
             return _Refused()
         if not self._http1_refusal:
             return self._accept()
@@ -211,12 +212,12 @@ class PipeServer:
     def _decided(self, reader: PrefaceReader) -> None:
         self._undecided.pop(reader, None)
 
-    def _make_room(self) -> bool:
+    def _evict_one(self) -> bool:
         """Close the oldest of the undecided or of the untrusted connections, whichever are more. False if none."""
-        if self._is_authentic is not None and len(self._undecided) > len(self._strangers.waiting):
+        if self._is_authentic is not None and len(self._undecided) > len(self._unauthenticated.connections):
             self._evict_undecided()
             return True
-        return self._strangers.evict_oldest()
+        return self._unauthenticated.evict_oldest()
 
     def _evict_undecided(self) -> None:
         oldest = next(iter(self._undecided))
@@ -230,22 +231,22 @@ class PipeServer:
         connection = Connection(is_client=False, opened=opened, ping_timeout_s=self._ping_timeout_s)
         self._connections.add(connection)
         connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
-        return connection if self._is_authentic is None else self._strangers.admit(connection)
+        return connection if self._is_authentic is None else self._unauthenticated.admit(connection)
 
     def _begin(self, connection: Connection, stream: Stream, headers: dict[str, str]) -> None:
         details: Any = _Details(headers.get(":path", ""), ())
-        is_stranger = connection in self._strangers.waiting
+        is_unauthenticated = connection in self._unauthenticated.connections
         if (
-            is_stranger
+            is_unauthenticated
             and self._is_authentic
             and self._is_authentic(details.method, PipeContext(connection, stream, headers))
         ):
-            self._strangers.trust(connection)
+            self._unauthenticated.trust(connection)
         method: Any = next((found for one in self._handlers if (found := one.service(details)) is not None), None)
         parse = method.request_deserializer if method is not None else bytes
         bytes_max = self._bytes_max_by_path.get(details.method, self._message_bytes_max)
-        if connection in self._strangers.waiting:
-            bytes_max = min(bytes_max, self._strangers.limits.message_bytes_max)
+        if connection in self._unauthenticated.connections:
+            bytes_max = min(bytes_max, self._unauthenticated.limits.message_bytes_max)
         encoding = headers.get("grpc-encoding", "")
         inbox = Inbox(stream, partial(_decode, parse, encoding, bytes_max))
         stream.message_bytes_max = bytes_max
@@ -267,7 +268,7 @@ class PipeServer:
 class _ServedCall:
     """One call and its handler."""
 
-    __slots__ = ("_checks_role", "_connection", "_context", "_headers", "_inbox", "_is_answered", "_method", "_stream")
+    __slots__ = ("_checks_role", "_connection", "_context", "_headers", "_headers_sent", "_inbox", "_method", "_stream")
 
     def __init__(
         self,
@@ -287,7 +288,7 @@ class _ServedCall:
         self._inbox = inbox
         self._context = PipeContext(connection, stream, headers)
         # The headers of the answer are sent.
-        self._is_answered = False
+        self._headers_sent = False
 
     async def run(self) -> None:
         """Run the handler, and end the call with its status."""
@@ -305,7 +306,7 @@ class _ServedCall:
         with suppress(TimeoutError):
             async with asyncio.timeout(_LAST_WRITES_S_MAX):
                 await until_writable(self._stream, lambda: self._stream.is_over)
-        if self._stream.takes_more:
+        if self._stream.can_send:
             self._end(code, details, http_status)
         else:
             self._connection.reset(self._stream)
@@ -331,28 +332,30 @@ class _ServedCall:
         if request is None:
             raise CallAborted(grpc.StatusCode.INTERNAL, "the request contains no message")
         if method.response_streaming:
-            self._answer([])
+            self._send_headers([])
             # As with grpc.aio a handler yields its answers, or writes them to its context.
             handling = (method.stream_stream or method.unary_stream)(request, self._context)
             await (self._send_all(handling) if isinstance(handling, AsyncIterator) else handling)
             return
-        answer = await method.unary_unary(request, self._context)
-        self._answer([])
-        self._stream.send(method.response_serializer(answer))
+        response = await method.unary_unary(request, self._context)
+        self._send_headers([])
+        self._stream.send(method.response_serializer(response))
 
-    async def _send_all(self, answers: AsyncIterator[Any]) -> None:
-        async for answer in answers:
-            await self._context.write(answer)
+    async def _send_all(self, responses: AsyncIterator[Any]) -> None:
+        async for response in responses:
+            await self._context.write(response)
 
-    def _answer(self, more: Headers, *, is_last: bool = False, http_status: int = 200) -> None:
-        headers: Headers = [] if self._is_answered else [(":status", str(http_status)), *_RESPONSE_HEADERS]
-        self._is_answered = True
+    def _send_headers(self, more: Headers, *, is_last: bool = False, http_status: int = 200) -> None:
+        headers: Headers = [] if self._headers_sent else [(":status", str(http_status)), *_RESPONSE_HEADERS]
+        self._headers_sent = True
         self._connection.send_headers(self._stream, headers + more, is_last=is_last)
 
     def _end(self, code: grpc.StatusCode, details: str, http_status: int) -> None:
         number: Any = code.value[0]
         message = quote(details[:_DETAILS_LENGTH_MAX], safe=" /:;,")
-        self._answer([("grpc-status", str(number)), ("grpc-message", message)], is_last=True, http_status=http_status)
+        self._send_headers(
+            [("grpc-status", str(number)), ("grpc-message", message)], is_last=True, http_status=http_status
+        )
         if self._stream.is_half_closed:
             self._connection.finish(self._stream)
         else:

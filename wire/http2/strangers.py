@@ -13,7 +13,7 @@ from wire.http2.connection import Connection
 
 
 @dataclass(frozen=True, slots=True)
-class StrangerLimits:
+class UnauthenticatedLimits:
     """A connection that exceeds one of these is closed."""
 
     # One more closes the oldest.
@@ -24,42 +24,42 @@ class StrangerLimits:
     message_bytes_max: int = 4 * 1024
 
 
-class Strangers:
+class UnauthenticatedConnections:
     """The untrusted connections of one server, oldest first."""
 
-    def __init__(self, limits: StrangerLimits) -> None:
+    def __init__(self, limits: UnauthenticatedLimits) -> None:
         self.limits = limits
-        self.waiting: dict[Connection, _Probation] = {}
+        self.connections: dict[Connection, _LimitedProtocol] = {}
 
     def admit(self, connection: Connection) -> asyncio.Protocol:
         """The protocol to use for a new connection."""
-        if len(self.waiting) >= self.limits.count_max:
+        if len(self.connections) >= self.limits.count_max:
             self.evict_oldest()
-        self.waiting[connection] = _Probation(connection, self)
-        return self.waiting[connection]
+        self.connections[connection] = _LimitedProtocol(connection, self)
+        return self.connections[connection]
 
     def trust(self, connection: Connection) -> None:
         """Lift the limits."""
-        if (probation := self.waiting.pop(connection, None)) is not None:
-            probation.end()
+        if (limited := self.connections.pop(connection, None)) is not None:
+            limited.end()
 
     def evict_oldest(self) -> bool:
         """Make room for a new connection. False if every connection is trusted."""
-        if not self.waiting:
+        if not self.connections:
             return False
-        self.waiting.pop(next(iter(self.waiting))).abort()
+        self.connections.pop(next(iter(self.connections))).abort()
         return True
 
 
-class _Probation(asyncio.Protocol):
+class _LimitedProtocol(asyncio.Protocol):
     """Stands between a transport and its connection, and counts."""
 
-    def __init__(self, connection: Connection, strangers: Strangers) -> None:
+    def __init__(self, connection: Connection, unauthenticated: UnauthenticatedConnections) -> None:
         self._connection = connection
-        self._strangers = strangers
-        self._bytes_left = strangers.limits.received_bytes_max
+        self._unauthenticated = unauthenticated
+        self._bytes_left = unauthenticated.limits.received_bytes_max
         self._transport: asyncio.Transport | None = None
-        self._timer = asyncio.get_running_loop().call_later(strangers.limits.duration_s_max, self.abort)
+        self._timer = asyncio.get_running_loop().call_later(unauthenticated.limits.duration_s_max, self.abort)
 
     def end(self) -> None:
         self._timer.cancel()
@@ -79,7 +79,7 @@ class _Probation(asyncio.Protocol):
         allowed, rest = data[: self._bytes_left], data[self._bytes_left :]
         self._bytes_left -= len(allowed)
         self._connection.data_received(allowed)
-        if rest and self._connection in self._strangers.waiting:
+        if rest and self._connection in self._unauthenticated.connections:
             self.abort()
         elif rest and self._transport is not None and not self._transport.is_closing():
             self._connection.data_received(rest)
@@ -92,5 +92,5 @@ class _Probation(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self._timer.cancel()
-        self._strangers.waiting.pop(self._connection, None)
+        self._unauthenticated.connections.pop(self._connection, None)
         self._connection.connection_lost(error)

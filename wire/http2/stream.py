@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from h2.exceptions import ProtocolError
 
-from wire.http2.frames import DATA, PREFIX, PREFIX_BYTES, head, whole_message
+from wire.http2.frames import DATA, PREFIX, PREFIX_BYTES, head, message_frame
 
 MESSAGE_BYTES_MAX: Final = 64 * 1024 * 1024
 # What a peer may send on a stream before it hears of us.
@@ -21,11 +21,11 @@ WINDOW_BYTES: Final = 4 * 1024 * 1024
 UNREAD_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
-def nobody(*_: object) -> None:
+def noop(*_: object) -> None:
     """In place of who listens to a stream, before and after its call."""
 
 
-class Line(Protocol):
+class StreamConnection(Protocol):
     """The connection, as its streams see it."""
 
     # Bytes that the peer takes on all streams together, and in one frame.
@@ -37,11 +37,11 @@ class Line(Protocol):
         """Write a DATA frame."""
         ...
 
-    def give_credit(self, stream_id: int, size: int) -> None:
+    def send_window_update(self, stream_id: int, size: int) -> None:
         """Let the peer send more on a stream."""
         ...
 
-    def hold(self, size: int) -> bool:
+    def count_unfinished(self, size: int) -> bool:
         """Count bytes of unfinished messages, or release them if negative. False if there are too many now."""
         ...
 
@@ -50,10 +50,10 @@ class Stream:
     """One call, from either side."""
 
     __slots__ = (
-        "_credit_left",
-        "_line",
-        "_owed",
-        "_waiting",
+        "_connection",
+        "_consumed_bytes",
+        "_queued",
+        "_receive_window",
         "arrived",
         "arrived_compressed",
         "body_bytes_left",
@@ -71,16 +71,16 @@ class Stream:
         "writable",
     )
 
-    def __init__(self, line: Line, stream_id: int, window: int) -> None:
+    def __init__(self, connection: StreamConnection, stream_id: int, window: int) -> None:
         self.id = stream_id
         # What the peer takes now.
         self.window = window
         # Called with each message, when the peer has said all, and once when the call is over: with the trailers, or
         # None when there are none.
-        self.arrived: Callable[[bytes], None] = nobody
-        self.half_closed: Callable[[], None] = nobody
-        self.ended: Callable[[dict[str, str] | None], None] = nobody
-        self.writable: Callable[[], None] = nobody
+        self.arrived: Callable[[bytes], None] = noop
+        self.half_closed: Callable[[], None] = noop
+        self.ended: Callable[[dict[str, str] | None], None] = noop
+        self.writable: Callable[[], None] = noop
         # In place of `arrived` for a compressed message; None: its call allows none.
         self.arrived_compressed: Callable[[bytes], None] | None = None
         # Called once for a message that cannot be taken, with the reason and whether it is the size. Without it, such a
@@ -95,49 +95,49 @@ class Stream:
         self.is_over = False
         # Of a message that comes in several frames.
         self.part = bytearray()
-        self._line = line
-        self._waiting: deque[memoryview] = deque()
-        self._credit_left = WINDOW_BYTES
-        self._owed = 0
+        self._connection = connection
+        self._queued: deque[memoryview] = deque()
+        self._receive_window = WINDOW_BYTES
+        self._consumed_bytes = 0
 
     # ------------------------------------------------------------------ out
     def send(self, message: bytes) -> None:
         """Write a message now, or as soon as the peer gives credit. Hot path."""
-        line = self._line
+        connection = self._connection
         size = len(message) + PREFIX_BYTES
-        if not self._waiting and size <= self.window and size <= line.window and size <= line.frame_bytes:
+        if not self._queued and size <= self.window and size <= connection.window and size <= connection.frame_bytes:
             self.window -= size
-            line.window -= size
-            line.write_data(whole_message(self.id, message))
+            connection.window -= size
+            connection.write_data(message_frame(self.id, message))
             return
-        self._waiting.append(memoryview(PREFIX.pack(0, len(message)) + message))
-        self.pump()
+        self._queued.append(memoryview(PREFIX.pack(0, len(message)) + message))
+        self.send_queued()
 
     @property
     def is_blocked(self) -> bool:
         """Whether the peer, or the socket, takes nothing more for now."""
-        return bool(self._waiting) or self._line.is_paused
+        return bool(self._queued) or self._connection.is_paused
 
     @property
-    def takes_more(self) -> bool:
+    def can_send(self) -> bool:
         """Whether a sender need not wait."""
         return not (self.is_over or self.is_blocked)
 
-    def pump(self) -> None:
+    def send_queued(self) -> None:
         """Send what waits, as far as credit goes."""
-        line, waiting = self._line, self._waiting
-        while waiting:
-            part = waiting[0]
-            size = min(len(part), self.window, line.window, line.frame_bytes)
+        connection, queued = self._connection, self._queued
+        while queued:
+            part = queued[0]
+            size = min(len(part), self.window, connection.window, connection.frame_bytes)
             if size <= 0:
                 return
             self.window -= size
-            line.window -= size
-            line.write_data(head(size, DATA, 0, self.id) + part[:size])
+            connection.window -= size
+            connection.write_data(head(size, DATA, 0, self.id) + part[:size])
             if size == len(part):
-                waiting.popleft()
+                queued.popleft()
             else:
-                waiting[0] = part[size:]
+                queued[0] = part[size:]
         self.writable()
 
     # ------------------------------------------------------------------ in
@@ -147,7 +147,7 @@ class Stream:
             return
         part = self.part
         part += data
-        self._line.hold(len(data))
+        self._connection.count_unfinished(len(data))
         position, end = 0, len(part)
         while end - position >= PREFIX_BYTES:
             flag, length = PREFIX.unpack_from(part, position)
@@ -169,7 +169,7 @@ class Stream:
                 return
             position = following
         del part[:position]
-        if not self._line.hold(-position):
+        if not self._connection.count_unfinished(-position):
             self.reject("too many large messages are arriving on this connection at once", True)
 
     def reject(self, reason: str, is_too_large: bool) -> None:
@@ -178,24 +178,24 @@ class Stream:
         if rejected is None:
             raise ProtocolError(reason)
         self.is_rejected = True
-        self.arrived = nobody
-        self._line.hold(-len(self.part))
+        self.arrived = noop
+        self._connection.count_unfinished(-len(self.part))
         self.part.clear()
         rejected(reason, is_too_large)
 
-    def owe(self, size: int) -> None:
+    def consume_window(self, size: int) -> None:
         """`size` bytes came: give credit for them in large portions, unless they pile up. Raises ProtocolError."""
-        self._credit_left -= size
-        if self._credit_left < 0:
+        self._receive_window -= size
+        if self._receive_window < 0:
             raise ProtocolError("data exceeds the stream's flow-control window")
-        self._owed += size
-        if self._owed > WINDOW_BYTES // 2 and self.unread_bytes <= UNREAD_BYTES_MAX:
-            self._line.give_credit(self.id, self._owed)
-            self._credit_left += self._owed
-            self._owed = 0
+        self._consumed_bytes += size
+        if self._consumed_bytes > WINDOW_BYTES // 2 and self.unread_bytes <= UNREAD_BYTES_MAX:
+            self._connection.send_window_update(self.id, self._consumed_bytes)
+            self._receive_window += self._consumed_bytes
+            self._consumed_bytes = 0
 
-    def taken(self, size: int) -> None:
+    def mark_read(self, size: int) -> None:
         """Somebody took a message of `size` bytes that was counted as unread."""
         self.unread_bytes -= size
         if not self.is_half_closed:
-            self.owe(0)
+            self.consume_window(0)

@@ -105,10 +105,10 @@ class RepeatedCall:
             async with asyncio.timeout(timeout):
                 if stream is not None:
                     with suppress(grpc.aio.AioRpcError, ProtocolError):
-                        return await self._ask(stream, request)
-                return await self._ask(self._open(), request)
+                        return await self._round_trip(stream, request)
+                return await self._round_trip(self._open(), request)
 
-    async def _ask(self, stream: Any, request: Any) -> Any:
+    async def _round_trip(self, stream: Any, request: Any) -> Any:
         try:
             await stream.write(request)
             if (reply := await stream.read()) is grpc.aio.EOF:
@@ -134,8 +134,8 @@ def _as_rpc_errors() -> Iterator[None]:
 async def _exchange(call: PipeCall, request: Any) -> Any:
     await call.write(request)
     call.done_writing()
-    answer = await call.read()
+    response = await call.read()
     # The status comes behind the answer.
-    if answer is grpc.aio.EOF or await call.read() is not grpc.aio.EOF:
+    if response is grpc.aio.EOF or await call.read() is not grpc.aio.EOF:
         raise rpc_error(grpc.StatusCode.INTERNAL, "expected exactly one response message")
-    return answer
+    return response

@@ -16,7 +16,7 @@ from local.seed.inputs import Inputs
 from local.seed.nodes import recast, refusal
 from local.seed.terraform.syntax import Block, Part, Unknown, parse
 from local.seed.terraform.values import decoded
-from runtime.texts import NotText, decode
+from runtime.texts import TextDecodeError, decode
 
 FILE_BYTES_MAX: Final = 1 << 20
 _OVERRIDE: Final = re.compile(r"(?:.*_)?override\.tf(?:\.json)?")
@@ -42,7 +42,7 @@ def text_of(data: bytes, path: Path) -> str:
         raise refusal(str(path), f"a file of a Terraform module can have at most {FILE_BYTES_MAX >> 20} MiB")
     try:
         return decode(data)
-    except NotText as error:
+    except TextDecodeError as error:
         raise refusal(f"{path}:{error.line}", error.reason) from error
 
 
