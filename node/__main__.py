@@ -10,7 +10,7 @@ import sys
 
 from node.configuration import read_options
 from node.startup import run_or_rebuild
-from replication.syncobj import check_engine
+from replication.raft.engine import check_engine
 from runtime import logs
 from runtime.garbage import tune_allocator_for_tls
 from runtime.open_files import allow_open_files

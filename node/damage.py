@@ -18,7 +18,7 @@ from pathlib import Path
 
 from node.storage.damage_errors import is_bad_medium
 from node.storage.errors import StoreDamaged, StoreError
-from replication.records import JournalCorrupt
+from replication.log.records import JournalCorrupt
 from runtime.system.files import sync_file, sync_folder
 
 DAMAGED_FOLDERS_MAX = 3

@@ -19,7 +19,7 @@ from node.machine.state import PartitionState
 from node.range_slices import RangeSlices
 from node.sessions import RouterSession
 from node.storage import keyspace
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from wire import data_pb2
 
 _RANGE_EVENTUAL: Final = data_pb2.RANGE_EVENTUAL

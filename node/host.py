@@ -27,10 +27,10 @@ from node.routers import Routers
 from node.sessions import RouterSession
 from node.transaction_statistics import TransactionStatistics
 from node.turns import Turns
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import Kind, PeerMessage
 from replication.ports import Store
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger

@@ -11,9 +11,9 @@ from typing import Any
 
 import orjson
 
+from replication.log.group_records import retired_groups, stored_groups
+from replication.log.marks import mark_cut, mark_rebuilding, read_mark
 from replication.ports import Family, Store, StoreReader
-from replication.rebuild import mark_cut, mark_rebuilding, read_mark
-from replication.retirement import retired_groups, stored_groups
 from topology.account import account_in
 from topology.ring import PARTITIONS_MAX
 from wire.levels import LEVEL, STORAGE_FORMATS, storage_format

@@ -21,7 +21,7 @@ _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
 # Full memtables wait for their flush while the next ones fill; log and items are written at the same speed.
 _MEMTABLES = 6
-# A log grows beyond its usual length while a follower catches up (replication.truncation).
+# A log grows beyond its usual length while a follower catches up (replication.raft.truncation).
 _LOG_GROWTH_FACTOR = 4
 # An entry on its way to a follower is in the frame, in its encoded form and in gRPC's buffers.
 _COPIES_IN_FLIGHT = 3

@@ -1,7 +1,7 @@
 """Whether anything is under way in the groups of a node, and how long it may sleep when nothing is.
 
 Owned by node.turns; node.timer reads the sleep time. Invariant: quiescence ends before anything reaches a group. `end`
-passes on to the groups the heartbeats that arrived in the meantime (replication.heartbeats).
+passes on to the groups the heartbeats that arrived in the meantime (replication.batching.heartbeats).
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.replicas import Replicas
+from replication.batching.heartbeats import Heartbeats
 from replication.group import ReplicationSettings
-from replication.heartbeats import Heartbeats
 from replication.messages import Message
 from runtime.clock import Clock
 

@@ -24,7 +24,7 @@ from node.ports import Compute
 from node.range_slices import RangeSlices
 from node.sessions import RouterSession
 from node.transaction_statistics import TransactionStatistics
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
 from wire.operation_kinds import EVALUATED, EVENTUAL_READS, READ_ROUNDS, STRONG_READS

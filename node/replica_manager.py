@@ -13,8 +13,8 @@ from node.replicas import NodeParts, Replicas
 from node.routers import Routers
 from node.splitting.births import ChildBirths
 from node.syncs import Syncs
-from replication.raft import RaftReplica
-from replication.shared_appends import SharedAppends
+from replication.batching.appends import SharedAppends
+from replication.raft.replica import RaftReplica
 from wire.levels import SHARED_APPENDS_LEVEL
 
 

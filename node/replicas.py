@@ -25,13 +25,19 @@ from node.replica import Replica
 from node.storage.shared_prefixes import SharedPrefixes
 from node.transaction_statistics import TransactionStatistics
 from replication.group import ReplicaParts
-from replication.journal import GroupJournal
+from replication.log.group_records import (
+    put_known_membership,
+    read_known_membership,
+    retire,
+    retired_groups,
+    stored_groups,
+)
+from replication.log.journal import GroupJournal
+from replication.log.marks import read_mark
 from replication.membership import Membership
 from replication.messages import Kind
 from replication.ports import Host, Store
-from replication.raft import RaftReplica
-from replication.rebuild import read_mark
-from replication.retirement import put_known_membership, read_known_membership, retire, retired_groups, stored_groups
+from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger

@@ -12,7 +12,7 @@ from node.known_catalog import KnownCatalog
 from node.ports import HostSettings
 from node.replica import Replica
 from node.sessions import RouterSession, mark_outdated
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from topology.placement import CATALOG_PARTITION
 from topology.tunables import in_force
 from wire import catalog_pb2

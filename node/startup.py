@@ -28,7 +28,7 @@ from node.process import NodeProcess
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
 from node.storage.rocks import RocksStore
-from replication.records import JournalCorrupt
+from replication.log.records import JournalCorrupt
 from runtime import logs
 from runtime.clock import SystemClock
 from runtime.files import is_empty

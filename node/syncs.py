@@ -12,10 +12,10 @@ from node.durability import Durability
 from node.metrics import NodeMetrics
 from node.ports import HostSettings, Links, Loop
 from node.sync_watch import SyncWatch
+from replication.batching.appends import without
 from replication.messages import Kind, Message
 from replication.ports import Store
-from replication.raft import RaftReplica
-from replication.shared_appends import without
+from replication.raft.replica import RaftReplica
 
 # Target, group and message.
 Held = tuple[str, int, Message]

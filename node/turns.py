@@ -19,10 +19,10 @@ from node.replicas import NodeParts, Replicas
 from node.routers import Routers
 from node.sessions import RouterSession
 from node.syncs import Covered, Syncs
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.appends import SharedAppends
+from replication.batching.heartbeats import ALL_GROUPS
+from replication.batching.read_rounds import ReadRounds
 from replication.messages import Message
-from replication.read_rounds import ReadRounds
-from replication.shared_appends import SharedAppends
 
 
 class Turns:

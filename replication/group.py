@@ -1,7 +1,7 @@
 """What the node knows of one Raft group: what it is made of, its callbacks, its settings and its status.
 
-Implemented by replication.raft. Invariant: everything is called on the node's event loop and returns at once; outcomes
-come by callback, at most once each.
+Implemented by replication.raft.replica. Invariant: everything is called on the node's event loop and returns at once;
+outcomes come by callback, at most once each.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from replication.journal import GroupJournal
+from replication.log.journal import GroupJournal
 from replication.membership import Membership
 from replication.outcomes import Outcome
 from replication.ports import Host, StateMachine
@@ -43,7 +43,7 @@ class ReplicationSettings:
     repair_bytes_per_s: int = 1 << 40
     # Every answer of a follower is a lease for an election time-out.
     read_lease: bool = False
-    # A read round is a lease for replication.read_barrier.SHORT_LEASE_S.
+    # A read round is a lease for replication.raft.read_barrier.SHORT_LEASE_S.
     short_lease: bool = False
     # There are more nodes than cores: what a follower does that no commit needs is taken from the others.
     shares_cores: bool = False

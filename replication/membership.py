@@ -1,8 +1,8 @@
 """Who belongs to a group, and what may change about that at once. Pure.
 
 A membership is a log entry and counts from the moment it is in a log, committed or not; the journal knows which one
-counts where, replication.members lets the engine count by it and replication.raft proposes the next one. Source: Raft
-dissertation (Ongaro 2014) sections 4.1 to 4.2.1; docs/decisions/0013.
+counts where, replication.raft.members lets the engine count by it and replication.raft.replica proposes the next one.
+Source: Raft dissertation (Ongaro 2014) sections 4.1 to 4.2.1; docs/decisions/0013.
 
 Invariant: two memberships that follow each other differ by one voter at most, so that any majority of one meets any
 majority of the other.

@@ -1,6 +1,6 @@
 """What replicas of one group say to each other, and the bytes it becomes.
 
-Made by replication.leading and its bases and by snapshot, carried by replication.transport. Invariant: a message is
+Made by replication.raft.leader and its bases and by snapshot, carried by replication.transport. Invariant: a message is
 complete in itself and carries its term, so that a stale one can always be told (the engine's own acknowledgements carry
 none).
 """
@@ -44,7 +44,7 @@ class Kind(enum.IntEnum):
     TIMEOUT_NOW_REFUSED = 15  # the invited replica is about to stop
     SNAPSHOT_ACK = 14  # `sequence`: chunks received in order; `flag` false: start again
     # 16 and 17 are said between partitions (wire.partition_messages).
-    # A replica that lost its disk (replication.rebuild).
+    # A replica that lost its disk (replication.log.marks).
     REBUILD_REQUEST = 18  # to the leader; `sequence`: the nonce of the life that asks
     REBUILD_CHECK = 19  # from the leader to every other member; `sequence`: the round
     REBUILD_CHECK_OK = 20  # the member follows this leader in this term
@@ -52,16 +52,16 @@ class Kind(enum.IntEnum):
     MEMBER_QUERY = 22
     NOT_A_MEMBER = 23  # of a leader: by its log, of which `index` is committed
     REBUILD_GRANTED = 21  # `sequence`: the nonce; whole when the log reaches `index` and `commit_index` is applied
-    # Of many groups at once, beside their own messages (replication.heartbeats).
+    # Of many groups at once, beside their own messages (replication.batching.heartbeats).
     HEARTBEATS = 24  # `chunk`: the groups, each with what an APPEND without entries would say
     HEARTBEATS_HEARD = 25  # `chunk`: those of them that follow the sender, in the same form
-    # The same for strong reads (replication.read_rounds).
+    # The same for strong reads (replication.batching.read_rounds).
     READ_ROUNDS = 26  # `chunk`: the groups, each with its term and the number of its round
     READ_ROUNDS_CONFIRMED = 27  # `chunk`: those of them that follow the sender, in the same form
-    # And for appends of one new entry (replication.shared_appends).
+    # And for appends of one new entry (replication.batching.appends).
     APPENDS = 28  # `chunk`: the groups, each with what its APPEND would say; `payloads`: the entries
     APPENDS_OK = 29  # `chunk`: those that have them durable, each with what its APPEND_OK would say
-    # Where no majority remembers what it acknowledged (replication.reviving).
+    # Where no majority remembers what it acknowledged (replication.raft.recovery).
     CENSUS_ANSWER = 32  # newest entry (`index`, `log_term`); `sequence`: a census.LogCondition; `flag`: it is a voter
     VOTE_OF_ALL_REQUEST = 33  # as VOTE_REQUEST, and counts only if every voter grants it
 

@@ -1,7 +1,7 @@
 """What became of an entry that was appended to a leader's log: committed, or not known.
 
-Given by replication.raft to the node. Invariant: a proposal that is refused has no outcome: `propose` returns None, and
-nothing was or will be appended. Whoever cannot promise that says UNKNOWN (hashicorp/raft: ErrNotLeader versus
+Given by replication.raft.replica to the node. Invariant: a proposal that is refused has no outcome: `propose` returns
+None, and nothing was or will be appended. Whoever cannot promise that says UNKNOWN (hashicorp/raft: ErrNotLeader versus
 ErrLeadershipLost).
 """
 

@@ -22,9 +22,9 @@ from node.storage.memory import MemoryStore
 from replication.membership import Membership
 from replication.messages import Kind, Message, PeerMessage
 from replication.ports import Family
-from replication.raft import RaftReplica
-from replication.reviving import TERMS_SKIPPED
-from replication.syncobj import FOLLOWER
+from replication.raft.engine import FOLLOWER
+from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.replica import RaftReplica
 from simulation.clock import DriftingClock
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.replay import LogReplay

@@ -253,7 +253,7 @@ _EXTRA_LOADS_PROBABILITY = 0.06
 _REPLACES = {Load.BACKUPS: Load.TRANSFERS, Load.THROTTLED: Load.INDEXES}
 _STREAMS_PROBABILITY = 0.2
 # Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
-# in the smallest chunks leaves a follower with one snapshot after the other (replication.truncation).
+# in the smallest chunks leaves a follower with one snapshot after the other (replication.raft.truncation).
 _BACKUPS_LOG_BYTES_MIN = 20_000
 _NODE_CHANGES_PROBABILITY = 0.5
 _REPLACE_FOUNDERS_PROBABILITY = 0.2

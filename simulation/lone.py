@@ -11,10 +11,10 @@ from collections.abc import Iterator
 
 from node.storage.memory import MemoryStore
 from replication.group import ReplicaParts, ReplicationSettings
-from replication.journal import GroupJournal
+from replication.log.journal import GroupJournal
 from replication.messages import Kind, LogEntry, Message
 from replication.ports import StateInstaller
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.clock import ManualClock
 
 SETTINGS = ReplicationSettings(election_timeout_min_s=0.5, election_timeout_max_s=1.0, heartbeat_s=0.1)

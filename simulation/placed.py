@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Mapping
 
 from node.host import NodeHost
 from node.membership.directory import stored_nodes
-from replication.retirement import stored_groups
+from replication.log.group_records import stored_groups
 from simulation.process import Machine, Process
 from simulation.splits.ranges import stray_record, unrest_of_ranges
 from simulation.world import World

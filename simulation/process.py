@@ -30,7 +30,7 @@ from node.service import transfer_all
 from node.sessions import RouterSession
 from node.storage.errors import StoreError
 from node.timer import HostTimer
-from replication import rebuild
+from replication.log import marks as rebuild
 from replication.messages import PeerMessage
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile

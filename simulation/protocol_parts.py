@@ -25,7 +25,7 @@ from node.storage.memory import MemoryStore
 from node.storage.shared_prefixes import SharedPrefixes
 from node.transaction_statistics import TransactionStatistics
 from replication.outcomes import Outcome
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from router.routing.pending import Failure, Pending
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
@@ -230,7 +230,7 @@ class Partition:
         """There are no snapshots."""
         return False
 
-    # ------------------------------------------------------------------ as replication.raft.RaftReplica
+    # ------------------------------------------------------------------ as replication.raft.replica.RaftReplica
     @property
     def applied_index(self) -> int:
         """The last entry that is applied."""

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from replication.raft import RaftReplica
-from replication.records import FIRST_POSITION
+from replication.log.records import FIRST_POSITION
+from replication.raft.replica import RaftReplica
 from topology.moves import find
 from topology.placement import CATALOG_PARTITION, REPLICAS
 from wire import catalog_pb2

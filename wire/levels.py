@@ -82,7 +82,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL, "forget_retired": EMPTYING_LEVEL}
 )
 
-# From here on nodes take what replication.shared_appends sends.
+# From here on nodes take what replication.batching.appends sends.
 SHARED_APPENDS_LEVEL = 2
 
 # By level, the format of what nodes store (node.identity): a program that cannot read it refuses the data folder.

@@ -18,8 +18,8 @@ from cli.inspection.replicas import Entry, Location, read_applied, read_location
 from cli.inspection.transactions import read_transactions
 from node.storage import keyspace
 from node.storage.shared_rows import tables_section, tokens_section
+from replication.log.records import REGULAR
 from replication.ports import Family
-from replication.records import REGULAR
 from wire import data_pb2, log_pb2
 
 DIFFERENCES_MAX = 1000

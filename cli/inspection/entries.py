@@ -17,9 +17,9 @@ from google.protobuf.message import DecodeError, Message
 from cli.inspection.actions import Action, write_action
 from cli.inspection.names import Names, hidden_index_name
 from cli.inspection.transactions import actions_of_record
-from replication.journal import MEMBERSHIP
+from replication.log.journal import MEMBERSHIP
+from replication.log.records import REGULAR
 from replication.membership import from_entry
-from replication.records import REGULAR
 from runtime.plurals import counted
 from wire import catalog_pb2, log_pb2
 

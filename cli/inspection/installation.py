@@ -17,7 +17,7 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from cli.inspection.findings import Finding, good, problem, warning
-from replication.syncobj import RaftInvariantBroken, check_engine
+from replication.raft.engine import RaftInvariantBroken, check_engine
 
 DISTRIBUTION = "trizone-server"
 LOCK = Path(__file__).parents[2] / "requirements.lock"

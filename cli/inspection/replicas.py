@@ -1,8 +1,8 @@
 """One replica as its node's disk has it: term, vote, members, log, and how far it is applied.
 
 Used by the commands of cli.inspection.commands on the view of a stopped node. Invariant: reads the same records as a
-node does (replication.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told, not
-raised.
+node does (replication.log.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told,
+not raised.
 """
 
 from __future__ import annotations
@@ -21,11 +21,10 @@ from cli.inspection.reading import Gap, Salvage
 from node.machine.generation import ranges_around
 from node.storage import keyspace
 from node.storage.shared_prefixes import stored_prefixes
-from replication.journal import MEMBERSHIP
-from replication.membership import Membership, from_entry
-from replication.ports import Family
-from replication.rebuild import MarkUnreadable, read_mark
-from replication.records import (
+from replication.log.group_records import read_membership, retired_groups, stored_groups
+from replication.log.journal import MEMBERSHIP
+from replication.log.marks import MarkUnreadable, read_mark
+from replication.log.records import (
     FIRST_POSITION,
     LOG_KEY,
     JournalCorrupt,
@@ -36,7 +35,8 @@ from replication.records import (
     log_entry_in,
     log_range,
 )
-from replication.retirement import read_membership, retired_groups, stored_groups
+from replication.membership import Membership, from_entry
+from replication.ports import Family
 from topology.placement import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 

@@ -46,7 +46,8 @@ def next_step(
     those that are to go one that does not follow goes first, for it makes a majority harder to get.
 
     A `lost` voter goes just before its successor is promoted: among four voters, the successor would be indispensable.
-    It goes earlier if the successor `is_rebuilding`, which needs the confirmation of every voter (replication.rebuild).
+    It goes earlier if the successor `is_rebuilding`, which needs the confirmation of every voter
+    (replication.log.marks).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners

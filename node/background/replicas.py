@@ -21,7 +21,7 @@ from node.replica import Replica
 from node.splitting.duties import unconfirmed_child
 from replication.membership import MembershipChange
 from replication.outcomes import Outcome
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from wire import catalog_pb2

@@ -18,8 +18,8 @@ from node.encryption.reader import DecryptingReader
 from node.encryption.rows import RowCipher, hidden_key, partition_key_end
 from node.machine.entries import calls_for_encryption
 from node.storage import keyspace
+from replication.log.records import payload_start
 from replication.ports import Family, FrozenScan, Store, StoreReader
-from replication.records import payload_start
 from runtime.root_key import RootKey
 
 _DATA: Final = Family.DATA

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from node.indexing.cluster import ClusterView
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from wire import log_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage
 

@@ -21,7 +21,7 @@ from node.leader.proposals import Ended
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.errors import StoreError
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage

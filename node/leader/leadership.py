@@ -38,7 +38,7 @@ from node.splitting.leader import SplitLeader
 from node.splitting.range_rule import is_moved, must_ask_parent
 from node.storage.errors import StoreError
 from node.transaction_statistics import TransactionStatistics
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from wire import data_pb2, log_pb2

@@ -16,7 +16,7 @@ from node.machine.entries import LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, S
 from node.sessions import RouterSession
 from node.storage import keyspace
 from replication.outcomes import Outcome
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from wire import data_pb2, log_pb2
 
 # Called with whether the entry was committed.

@@ -2,7 +2,7 @@
 
 Used by node.replica and, for the turns, by node.turns. Such a read changes nothing: it needs the word of a majority
 that this leader still leads, and neither a step of the engine nor a place in the batch. The rounds that get that word
-are shared by all groups (replication.read_rounds).
+are shared by all groups (replication.batching.read_rounds).
 
 Invariant: a round begins after the reads that it confirms arrived, and what they see was written by an earlier turn.
 """
@@ -20,9 +20,9 @@ from node.range_slices import RangeSlices
 from node.sessions import RouterSession
 from node.splitting.range_rule import is_moved
 from node.storage import keyspace
+from replication.batching.read_rounds import ReadRounds
 from replication.messages import Kind, Message
-from replication.raft import RaftReplica
-from replication.read_rounds import ReadRounds
+from replication.raft.replica import RaftReplica
 from wire import data_pb2
 
 

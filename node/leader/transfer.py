@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 
 # How long new writes wait while a leadership is being transferred, before this leader goes on.
 TRANSFER_PAUSE_S: Final = 0.5

@@ -17,8 +17,8 @@ from typing import Final
 
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
+from replication.log.records import stored_payloads
 from replication.ports import Family, Store
-from replication.records import stored_payloads
 from wire import data_pb2, log_pb2
 from wire.changes import encode_timed_write
 

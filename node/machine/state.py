@@ -1,7 +1,8 @@
 """The state machine of one partition: tracks the applied index, switches to installed snapshots and serves reads.
 
-Driven by replication.raft; node.machine.applier performs the writes of each entry. Invariants: an entry that cannot be
-read stops the process, and the applied index is written in the same batch as the effects of the entries (invariant 1).
+Driven by replication.raft.replica; node.machine.applier performs the writes of each entry. Invariants: an entry that
+cannot be read stops the process, and the applied index is written in the same batch as the effects of the entries
+(invariant 1).
 """
 
 from __future__ import annotations

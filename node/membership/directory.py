@@ -15,7 +15,7 @@ from typing import Final
 from replication.ports import Family, Store, StoreReader
 from wire import catalog_pb2
 
-# The first letters must differ from those of the keys in replication.records.
+# The first letters must differ from those of the keys in replication.log.records.
 _KEY: Final = b"peers"
 _MET_KEY: Final = b"seen"
 # Addresses of nodes that connected but are not in this node's catalog.

@@ -19,8 +19,8 @@ import orjson
 
 from node.identity import DataMismatch, identity_in
 from node.membership.joining import CALL_TIMEOUT_S, describe
+from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
-from replication.rebuild import read_mark
 from topology.certificates import certificates_of
 from topology.ring import PARTITIONS_MAX
 from topology.settings import ClusterSettings

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from replication.group import ReplicationSettings
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

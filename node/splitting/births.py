@@ -11,10 +11,10 @@ from functools import partial
 
 from node.machine.entries import SPLIT_ENTRY_START
 from node.replicas import NodeParts, Replicas
-from replication.birth import begin_group, can_begin, inherit_mark
-from replication.raft import RaftReplica
-from replication.records import FIRST_POSITION, REGULAR
-from replication.reviving import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.log.child_groups import begin_group, can_begin, inherit_mark
+from replication.log.records import FIRST_POSITION, REGULAR
+from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 from wire import log_pb2
 

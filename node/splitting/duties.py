@@ -19,7 +19,7 @@ def next_split(
     catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
 ) -> log_pb2.Split | None:
     """The first split of a partition that the catalog has and its log lacks."""
-    # The catalog has such a child only if all replicas have lost the end of their logs (replication.reviving).
+    # The catalog has such a child only if all replicas have lost the end of their logs (replication.raft.recovery).
     wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
     for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:
         if child and lineage.can_split_at(first_hash):

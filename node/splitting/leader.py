@@ -12,7 +12,7 @@ from typing import Final
 from node.leader.proposals import Proposal, Proposals
 from node.leader.transactions import Transactions
 from node.machine.entries import SPLIT_ENTRY_VERSION
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from topology.placement import REPLICAS

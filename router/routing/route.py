@@ -36,7 +36,8 @@ class Route:
     def reads_of(self, pending: Pending, *, avoids_leader: bool) -> tuple[str, ...]:
         """Replicas in the order in which an eventual read is to ask them. Hot path."""
         if pending.avoids_leader and self.leader in self.reads:
-            # Commits wait for the leader's successor in the ring of node ids (replication.leading): it is asked late.
+            # Commits wait for the leader's successor in the ring of node ids (replication.raft.leader): it is asked
+            # late.
             ring = sorted(self.reads)
             place = ring.index(self.leader)
             return tuple(reversed(ring[place:] + ring[:place]))

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 from node.encryption.keys import StoreKeys
 from node.encryption.store import EncryptedStore
 from node.storage.memory import MemoryStore
-from replication.census import LogCondition
-from replication.journal import GroupJournal
-from replication.rebuild import is_marked_cut, read_mark
-from replication.retirement import stored_groups
+from replication.log.group_records import stored_groups
+from replication.log.journal import GroupJournal
+from replication.log.marks import is_marked_cut, read_mark
+from replication.raft.log_survey import LogCondition
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
 

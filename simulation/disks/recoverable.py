@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from replication.census import LogCondition
+from replication.log.group_records import read_known_membership
 from replication.membership import Membership
-from replication.retirement import read_known_membership
+from replication.raft.log_survey import LogCondition
 from simulation.disks.contents import DiskContents
 
 Disks = Mapping[str, DiskContents]

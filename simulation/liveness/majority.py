@@ -9,7 +9,7 @@ import math
 import random
 from collections.abc import Iterator
 
-from replication.census import LogCondition
+from replication.raft.log_survey import LogCondition
 from simulation.cluster import Cluster
 from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import Disks, groups_on, memberships_on

@@ -11,7 +11,7 @@ import orjson
 
 from dynamo.records import record_json
 from node.machine.state import PartitionState
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from services.jobs.table import Job, _job
 from simulation.knobs import Fault
 from simulation.process import Machine, Process

@@ -6,14 +6,14 @@ import random
 from collections.abc import Iterable
 
 from node.storage.memory import MemoryStore
-from replication.census import LogCondition
 from replication.group import ReplicaParts
-from replication.journal import GroupJournal, put_base, put_hard_state
+from replication.log.group_records import put_known_membership, put_membership, retire
+from replication.log.journal import GroupJournal, put_base, put_hard_state
+from replication.log.marks import is_marked_cut, mark_cut, read_mark
 from replication.membership import Membership
 from replication.messages import Message
-from replication.raft import RaftReplica
-from replication.rebuild import is_marked_cut, mark_cut, read_mark
-from replication.retirement import put_known_membership, put_membership, retire
+from replication.raft.log_survey import LogCondition
+from replication.raft.replica import RaftReplica
 from runtime.clock import ManualClock
 from simulation.lone import SETTINGS, ListMachine
 from simulation.model.state import CUT, LOST, NODES, PARENT, WHOLE, Replica

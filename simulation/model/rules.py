@@ -17,12 +17,12 @@ from node.background.replicas import ReplicaDaemon
 from node.leader.leadership import MoveProgress
 from node.placement import Placement
 from node.splitting.births import ChildBirths
-from replication.census import LogCondition, VoterReport, successor
+from replication.log.group_records import stored_groups
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
-from replication.raft import RaftReplica
-from replication.read_barrier import lease_end
-from replication.retirement import stored_groups
+from replication.raft.log_survey import LogCondition, VoterReport, successor
+from replication.raft.read_barrier import lease_end
+from replication.raft.replica import RaftReplica
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.state import CHILD, FOUNDERS, PARENT, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import NamedTuple
 
-from replication.census import LogCondition
 from replication.membership import Membership, first_membership
+from replication.raft.log_survey import LogCondition
 
 NODES = ("a", "b", "c", "d")
 FOUNDERS, MOVED = ("a", "b", "c"), ("a", "b", "d")

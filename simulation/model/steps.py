@@ -11,7 +11,7 @@ from itertools import combinations
 from node.background.moves import TransferLeadership
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind
-from replication.reviving import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
 from simulation.model.rules import (
     Candidacy,
     Rules,

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from node.host import NodeHost
-from replication.raft import RaftReplica
-from replication.read_barrier import SHORT_LEASE_S, lease_end
+from replication.raft.read_barrier import SHORT_LEASE_S, lease_end
+from replication.raft.replica import RaftReplica
 from simulation.clock import DriftingClock
 from simulation.world import World
 

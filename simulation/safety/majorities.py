@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from replication.raft import RaftReplica
-from replication.reviving import INDEXES_SKIPPED
+from replication.raft.recovery import INDEXES_SKIPPED
+from replication.raft.replica import RaftReplica
 from simulation.world import World
 from wire import log_pb2
 

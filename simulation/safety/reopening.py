@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from node.machine.state import PartitionState
-from replication.journal import GroupJournal
+from replication.log.journal import GroupJournal
 from runtime.hybrid_clock import HybridClock
 from simulation.disks.contents import DiskContents
 

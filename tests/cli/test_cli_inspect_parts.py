@@ -24,8 +24,8 @@ from node.encryption.store import EncryptedStore
 from node.storage import keyspace
 from node.storage.errors import StoreDamaged
 from node.storage.memory import MemoryStore
+from replication.log.records import LOG_KEY, REGULAR, seal
 from replication.ports import Family
-from replication.records import LOG_KEY, REGULAR, seal
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
 from wire import catalog_pb2, data_pb2, log_pb2

@@ -17,8 +17,8 @@ from local.harness.settings import HOST
 from local.harness.waiting import wait_until
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
+from replication.log.group_records import retired_groups, stored_groups
 from replication.ports import Family
-from replication.retirement import retired_groups, stored_groups
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

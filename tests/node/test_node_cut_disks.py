@@ -21,7 +21,7 @@ from node.machine.entries import STREAM_ENTRY_VERSION
 from node.splitting.duties import start_splits
 from node.storage.memory import MemoryStore
 from replication.membership import first_membership
-from replication.reviving import INDEXES_SKIPPED
+from replication.raft.recovery import INDEXES_SKIPPED
 from topology.catalog import CatalogState
 from topology.splits import child_at, middle_of
 from wire import catalog_pb2, data_pb2, log_pb2

@@ -14,9 +14,9 @@ from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSA
 from node.machine.state import PartitionState
 from node.storage.memory import MemoryStore
 from node.stream_pages import read_page
-from replication.journal import GroupJournal
+from replication.log.journal import GroupJournal
+from replication.log.records import REGULAR
 from replication.ports import Family
-from replication.records import REGULAR
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2

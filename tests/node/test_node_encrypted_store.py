@@ -17,8 +17,8 @@ from node.machine.entries import ENCRYPTION_ENTRY_VERSION, LOG_ENTRY_VERSION
 from node.storage import keyspace
 from node.storage.errors import StoreDamaged
 from node.storage.memory import MemoryStore
+from replication.log.records import LOG_KEY, REGULAR, SEALED_TERM
 from replication.ports import Family
-from replication.records import LOG_KEY, REGULAR, SEALED_TERM
 from runtime.root_key import RootKey, RootKeyUnavailable
 from runtime.secret_files import MemorySecretFile
 from wire import log_pb2

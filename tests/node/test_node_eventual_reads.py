@@ -12,9 +12,9 @@ from indexing_support import begin, feed_all, item, operation, put
 from dynamo.keys import combined_hash, delimited
 from dynamo.queries.ranges import prefix_end
 from node.eventual_reads import WAIT_S_MAX
-from replication.late_commits import LateCommits
+from replication.log.records import REGULAR
 from replication.messages import Kind
-from replication.records import REGULAR
+from replication.raft.delayed_commits import LateCommits
 from simulation.lone import SETTINGS, Lone
 from simulation.process import Process
 from simulation.quiet import Asker, QuietCluster

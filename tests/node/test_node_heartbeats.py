@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from node.timer import HostTimer
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.group import ReplicationSettings
-from replication.heartbeats import ALL_GROUPS
 from replication.messages import Kind, Message
 from simulation.lone import SETTINGS, Lone
 from simulation.quiet import QuietCluster

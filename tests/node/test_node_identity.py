@@ -7,10 +7,10 @@ import pytest
 
 from node.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
 from node.storage.memory import MemoryStore
+from replication.log.group_records import put_membership
+from replication.log.marks import clear_mark, is_marked_cut, read_mark
 from replication.membership import Membership
 from replication.ports import Family
-from replication.rebuild import clear_mark, is_marked_cut, read_mark
-from replication.retirement import put_membership
 from wire.levels import LEVEL, STORAGE_FORMATS
 
 pytestmark = pytest.mark.unit

@@ -15,8 +15,8 @@ from node.membership.sizes import Share, estimate
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from node.storage.rocks import RocksStore
+from replication.log.group_records import stored_groups
 from replication.ports import Family
-from replication.retirement import stored_groups
 from topology import balance, progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2

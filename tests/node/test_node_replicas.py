@@ -11,10 +11,10 @@ from property_tests import examples
 
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
+from replication.log.group_records import retired_groups, stored_groups
+from replication.log.marks import mark_rebuilding, read_mark
 from replication.messages import Kind, Message
 from replication.ports import Family
-from replication.rebuild import mark_rebuilding, read_mark
-from replication.retirement import retired_groups, stored_groups
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.unit

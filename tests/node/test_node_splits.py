@@ -8,8 +8,8 @@ from moving_support import GROUP, Asker, MovingCluster
 from node.identity import claim
 from node.splitting.duties import start_splits, unrecorded
 from node.storage.memory import MemoryStore
+from replication.log.marks import read_mark
 from replication.ports import Family
-from replication.rebuild import read_mark
 from topology.moves import find
 from wire import catalog_pb2, data_pb2, replication_pb2
 

@@ -9,9 +9,9 @@ import pytest
 from node.durability import Durability
 from node.sessions import RouterSession
 from node.syncs import Held, without_group
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, Kind, Message, PeerMessage
-from replication.progress import SLOW_S
+from replication.raft.progress import SLOW_S
 from simulation.checks import Checks
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS, TABLE_ID, simulated_catalog, to_item

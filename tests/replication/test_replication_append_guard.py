@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replication.append_guard import Action, judge_append
 from replication.messages import LogEntry
+from replication.raft.append_guard import Action, judge_append
 
 pytestmark = pytest.mark.unit
 

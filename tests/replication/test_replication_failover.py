@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 from property_tests import examples
 
-from replication.elections import QUICK_PRE_VOTES_MAX
-from replication.heartbeats import ROUNDS_PER_ELECTION_TIMEOUT
+from replication.batching.heartbeats import ROUNDS_PER_ELECTION_TIMEOUT
 from replication.messages import Kind
+from replication.raft.election import QUICK_PRE_VOTES_MAX
 from simulation.lone import SETTINGS, Lone
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS

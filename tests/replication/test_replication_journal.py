@@ -11,10 +11,10 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from property_tests import examples
 
 from node.storage.memory import MemoryStore
-from replication.journal import GroupJournal
+from replication.log.journal import GroupJournal
+from replication.log.records import FIRST_POSITION, RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
 from replication.messages import LogEntry, Message
 from replication.ports import Family
-from replication.records import FIRST_POSITION, RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
 
 pytestmark = pytest.mark.unit
 

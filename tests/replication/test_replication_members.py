@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from node.storage.memory import MemoryStore
-from replication.journal import MEMBERSHIP_TYPE, GroupJournal
+from replication.log.group_records import read_membership, retire, retired_groups, stored_groups
+from replication.log.journal import MEMBERSHIP_TYPE, GroupJournal
+from replication.log.marks import mark_rebuilding, read_mark
+from replication.log.records import JournalCorrupt
 from replication.membership import (
     ChangeKind,
     Membership,
@@ -19,10 +22,7 @@ from replication.membership import (
 from replication.messages import Kind, LogEntry
 from replication.outcomes import Outcome
 from replication.ports import Family
-from replication.rebuild import mark_rebuilding, read_mark
-from replication.records import JournalCorrupt
-from replication.retirement import read_membership, retire, retired_groups, stored_groups
-from replication.snapshot import encode_pairs
+from replication.raft.snapshot import encode_pairs
 from simulation.lone import SETTINGS, Lone
 
 pytestmark = pytest.mark.unit

@@ -6,7 +6,7 @@ import pytest
 
 from replication.group import ReplicationSettings
 from replication.messages import LogEntry, Message
-from replication.progress import PROBE_RETRY_S, Progress, next_append
+from replication.raft.progress import PROBE_RETRY_S, Progress, next_append
 
 pytestmark = pytest.mark.unit
 

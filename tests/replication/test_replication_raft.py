@@ -7,13 +7,13 @@ import socket
 
 import pytest
 
+from replication.log.records import JournalCorrupt
 from replication.membership import first_membership
 from replication.messages import Kind
 from replication.outcomes import Outcome
-from replication.progress import SLOW_S
-from replication.records import JournalCorrupt
-from replication.snapshot import encode_pairs
-from replication.syncobj import RaftInvariantBroken, check_engine
+from replication.raft.engine import RaftInvariantBroken, check_engine
+from replication.raft.progress import SLOW_S
+from replication.raft.snapshot import encode_pairs
 from simulation.lone import SETTINGS, ListMachine, Lone
 
 pytestmark = pytest.mark.unit

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from replication.read_barrier import ReadBarriers
+from replication.raft.read_barrier import ReadBarriers
 
 pytestmark = pytest.mark.unit
 

@@ -9,12 +9,12 @@ from collections.abc import Mapping
 import pytest
 
 from node.storage.memory import MemoryStore
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.heartbeats import ALL_GROUPS
+from replication.batching.read_rounds import ReadRounds
+from replication.log.marks import mark_rebuilding
 from replication.messages import Kind, Message, decode, encode_into
-from replication.raft import RaftReplica
-from replication.read_barrier import SHORT_LEASE_S
-from replication.read_rounds import ReadRounds
-from replication.rebuild import mark_rebuilding
+from replication.raft.read_barrier import SHORT_LEASE_S
+from replication.raft.replica import RaftReplica
 from simulation.lone import SETTINGS, Lone
 from wire import replication_pb2
 

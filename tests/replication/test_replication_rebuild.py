@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from node.storage.memory import MemoryStore
-from replication import rebuild
-from replication.journal import GroupJournal
+from replication.log import marks as rebuild
+from replication.log.journal import GroupJournal
+from replication.log.marks import ASK_AGAIN_S, MarkUnreadable, mark_rebuilding, read_mark
 from replication.messages import Kind
 from replication.outcomes import Outcome
 from replication.ports import Family
-from replication.rebuild import ASK_AGAIN_S, MarkUnreadable, mark_rebuilding, read_mark
 from simulation.lone import SETTINGS, Lone
 
 pytestmark = pytest.mark.unit

@@ -7,7 +7,7 @@ import pytest
 from node.leader.transfer import TRANSFER_PAUSE_S
 from node.storage import keyspace
 from replication.group import ReplicationSettings
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 from simulation.process import Machine, Process
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS

@@ -6,11 +6,11 @@ import struct
 
 import pytest
 
-from replication.heartbeats import ALL_GROUPS
-from replication.leading import SHARED_ENTRY_BYTES_MAX
+from replication.batching.appends import SharedAppends, without
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, CorruptMessage, Kind, Message, decode, encode_into
-from replication.raft import RaftReplica
-from replication.shared_appends import SharedAppends, without
+from replication.raft.leader import SHARED_ENTRY_BYTES_MAX
+from replication.raft.replica import RaftReplica
 from simulation.lone import SETTINGS, Lone
 from wire import replication_pb2
 

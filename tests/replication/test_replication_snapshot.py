@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from replication.group import ReplicationSettings
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.snapshot import (
+from replication.raft.snapshot import (
     SNAPSHOT_STALL_S,
     SnapshotReceiver,
     SnapshotSender,

@@ -7,12 +7,12 @@ import random
 import pytest
 from property_tests import examples
 
+from replication.batching.appends import SharedAppends
 from replication.membership import ChangeKind, MembershipChange
 from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, LogEntry, Message
-from replication.progress import Progress
-from replication.raft import RaftReplica
-from replication.shared_appends import SharedAppends
-from replication.syncobj import ReplicaNode
+from replication.raft.engine import ReplicaNode
+from replication.raft.progress import Progress
+from replication.raft.replica import RaftReplica
 from simulation.lone import SETTINGS, Lone
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast, pytest.mark.interpreted]

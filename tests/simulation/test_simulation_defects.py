@@ -14,8 +14,8 @@ from node.leader.pending import PendingValues
 from node.leader.proposals import Proposals
 from node.machine.indexes import IndexRecords
 from node.machine.state import PartitionState
-from replication.raft import RaftReplica
-from replication.rebuild import RebuildRequests
+from replication.log.marks import RebuildRequests
+from replication.raft.replica import RaftReplica
 from simulation.knobs import Fault, IndexLimits, Load
 from wire import log_pb2
 

@@ -9,11 +9,11 @@ import pytest
 from node import identity
 from node.background import replicas
 from node.machine.state import PartitionState
-from replication import raft
-from replication.elections import ElectingReplica
-from replication.journal import GroupJournal
-from replication.members import MemberReplica
-from replication.raft import RaftReplica
+from replication.log.journal import GroupJournal
+from replication.raft import replica as raft
+from replication.raft.election import ElectingReplica
+from replication.raft.members import MemberReplica
+from replication.raft.replica import RaftReplica
 from simulation.run import run_seed
 from topology.ring import PARTITIONS_MAX
 

@@ -20,7 +20,7 @@ from node.machine.lineage import Lineage
 from node.machine.state import PartitionState
 from node.splitting import births
 from node.storage import keyspace
-from replication.rebuild import clear_mark
+from replication.log.marks import clear_mark
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Pending
 from router.routing.state import RoutingState

@@ -19,10 +19,10 @@ from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
 from node.storage.memory import MemoryStore
 from replication.group import ReplicationSettings
+from replication.log.group_records import put_known_membership
+from replication.log.marks import mark_rebuilding
 from replication.membership import first_membership
 from replication.messages import Kind, Message
-from replication.rebuild import mark_rebuilding
-from replication.retirement import put_known_membership
 from services.backups.shipping import reachable_time
 from services.backups.upkeep import TOMBSTONE_MS
 from simulation.disks.recoverable import has_voter_before_split

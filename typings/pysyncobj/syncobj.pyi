@@ -6,7 +6,7 @@ createPoller: Callable[[Any], Any]
 createJournal: Callable[[Any], Any]
 
 class SyncObj:
-    # The engine's private state is reached under its mangled names, in replication.syncobj only.
+    # The engine's private state is reached under its mangled names, in replication.raft.engine only.
     def __init__(
         self, selfNode: Any, otherNodes: Any, conf: Any = ..., nodeClass: Any = ..., transportClass: Any = ...
     ) -> None: ...

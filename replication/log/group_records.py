@@ -1,14 +1,14 @@
 """What a node remembers of the groups that it holds, held, and holds no more.
 
-Used by replication.journal, and by node.host at its start and when a group leaves the node. Invariant: a replica that
-goes takes its log, and keeps its term, its vote and how far its log went: a node that comes back to the group must not
-vote twice in a term, nor for a log that lacks what it had acknowledged. A mark of a lost disk (replication.rebuild)
-stays, too.
+Used by replication.log.journal, and by node.host at its start and when a group leaves the node. Invariant: a replica
+that goes takes its log, and keeps its term, its vote and how far its log went: a node that comes back to the group must
+not vote twice in a term, nor for a log that lacks what it had acknowledged. A mark of a lost disk
+(replication.log.marks) stays, too.
 
 Record: META `m group(4)` -> `version(1) crc(4) state(1) Membership`, the membership as of the log's base; state 1: the
-replica is gone, and what placement says of this node does not bring it back.
-META `f group(4)` -> `version(1) crc(4) term(8) index(8)`: the last entry of the log that a replica here once had.
-META `k group(4)` -> `version(1) crc(4) Membership`: the most recent one that the catalog has shown this node.
+replica is gone, and what placement says of this node does not bring it back. META `f group(4)` -> `version(1) crc(4)
+term(8) index(8)`: the last entry of the log that a replica here once had. META `k group(4)` -> `version(1) crc(4)
+Membership`: the most recent one that the catalog has shown this node.
 """
 
 from __future__ import annotations
@@ -17,9 +17,7 @@ import struct
 
 from google.protobuf.message import DecodeError
 
-from replication.membership import Membership, from_wire, to_wire
-from replication.ports import Family, Store, StoreReader
-from replication.records import (
+from replication.log.records import (
     JournalCorrupt,
     base_key,
     floor_key,
@@ -31,6 +29,8 @@ from replication.records import (
     seal,
     unseal,
 )
+from replication.membership import Membership, from_wire, to_wire
+from replication.ports import Family, Store, StoreReader
 from wire import replication_pb2
 
 _POSITION = struct.Struct("<QQ")

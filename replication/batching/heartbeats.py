@@ -18,7 +18,7 @@ from typing import Final
 
 from replication.group import ReplicationSettings
 from replication.messages import Kind, Message
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 
 # Where such messages are addressed to: no group has this number.
 ALL_GROUPS: Final = 0xFFFF_FFFF

@@ -1,7 +1,7 @@
 """One replica and the members of its group: whom it counts, whom it talks to, whom it hears.
 
-Between the engine (replication.syncobj) and the elections (replication.elections). Source: Raft dissertation (Ongaro
-2014) section 4.1.
+Between the engine (replication.raft.engine) and the elections (replication.raft.election). Source: Raft dissertation
+(Ongaro 2014) section 4.1.
 
 Invariant: the newest membership in the log counts, committed or not, and from the same moment everywhere: whatever
 counts votes, copies or confirmations does so by what is here. A leader or a candidate is heard whether it is a member
@@ -16,7 +16,7 @@ from typing import Final
 from replication.group import ReplicaParts, ReplicationSettings
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.syncobj import EngineReplica, ReplicaNode, node_of
+from replication.raft.engine import EngineReplica, ReplicaNode, node_of
 
 # What is said to somebody who asked as a leader or a candidate: it means something only among members.
 ANSWERS: Final = frozenset(

@@ -1,7 +1,8 @@
 """Whether a group whose replicas forgot what they had synced may go on, and with whose log. Pure.
 
-Used by replication.reviving. Syncs that never reached the disks and one power cut leave no majority that remembers: by
-the rules of a lost disk (replication.rebuild) the group would stand still for ever, with nearly all of its data there.
+Used by replication.raft.recovery. Syncs that never reached the disks and one power cut leave no majority that
+remembers: by the rules of a lost disk (replication.log.marks) the group would stand still for ever, with nearly all of
+its data there.
 
 Invariant: only when every voter has said what it has, those that remember everything are no majority (or cannot know
 that they are one), and a majority has a log. Then the newest log is taken: it holds whatever survived anywhere.

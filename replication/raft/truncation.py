@@ -1,7 +1,7 @@
 """How much of a log may go. Pure.
 
-Called by replication.leading after every step. Invariant: only applied entries go; a follower that is catching up is
-waited for, up to a named limit, for else it would need one snapshot after the other under load.
+Called by replication.raft.leader after every step. Invariant: only applied entries go; a follower that is catching up
+is waited for, up to a named limit, for else it would need one snapshot after the other under load.
 """
 
 from __future__ import annotations

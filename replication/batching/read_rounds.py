@@ -4,9 +4,9 @@ Driven by node.leader.reads. A leader must hear from a majority that it still le
 each group that would be a message, its answer and a turn, though in one turn all groups of a node ask the same node.
 
 Invariants: an answer names the groups whose replicas follow the sender, each in the term and with the round that was
-asked for; silence about a group means nothing. What an answer proves is judged by the group (replication.read_barrier).
-A question that says when it left asks for short leases, and an answer that repeats that time grants them: a program
-that knows none does not repeat it.
+asked for; silence about a group means nothing. What an answer proves is judged by the group
+(replication.raft.read_barrier). A question that says when it left asks for short leases, and an answer that repeats
+that time grants them: a program that knows none does not repeat it.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ import struct
 from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final
 
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import Kind, Message
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 
 # Group, the leader's term, the number of the round within the group.
 _ROUND: Final = struct.Struct("<IQQ")

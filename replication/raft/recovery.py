@@ -1,7 +1,7 @@
 """One replica of a group in which no majority remembers: the election by all voters, and how the group goes on.
 
-Between the elections (replication.elections) and the follower's side (replication.following). When a census may end so
-is decided in census; the proof is in docs/decisions/0012.
+Between the elections (replication.raft.election) and the follower's side (replication.raft.follower). When a census may
+end so is decided in census; the proof is in docs/decisions/0012.
 
 Invariant: whoever is elected here has the vote of every voter, in a term above all of theirs, and a log as new as each
 of theirs: nothing that survived anywhere is lost. What was forgotten everywhere is said, and no term, index or id that
@@ -12,13 +12,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from replication.census import LogCondition, VoterReport, successor
-from replication.elections import ElectingReplica
 from replication.group import ReplicaParts
+from replication.log.records import FIRST_POSITION
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.records import FIRST_POSITION
-from replication.syncobj import CANDIDATE, ReplicaNode
+from replication.raft.election import ElectingReplica
+from replication.raft.engine import CANDIDATE, ReplicaNode
+from replication.raft.log_survey import LogCondition, VoterReport, successor
 from runtime.logs import get_logger
 
 # Responses to a census count from this pre-vote on. By then, an ordinary election has succeeded if it can, and the

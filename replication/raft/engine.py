@@ -1,6 +1,6 @@
 """The engine: pysyncobj 0.3.17 behind readable names. The only place that knows its private ones.
 
-Subclassed by replication.members and what builds on it, which add the guards. pysyncobj keeps terms and
+Subclassed by replication.raft.members and what builds on it, which add the guards. pysyncobj keeps terms and
 votes, and the append rule and the commit rule but for the short ways to the same (docs/decisions/0021).
 Invariant: the engine sees only messages that passed a guard, and says only what a guard stamped. The adapter depends on
 private names of the engine, so it refuses to run with any other source (docs/decisions/0003).
@@ -24,10 +24,10 @@ from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
 from replication.group import ReplicaParts, ReplicationSettings
-from replication.journal import MEMBERSHIP_TYPE, GroupJournal
+from replication.log.journal import MEMBERSHIP_TYPE, GroupJournal
+from replication.log.records import REGULAR, JournalCorrupt
 from replication.membership import Membership, to_entry
 from replication.messages import LogEntry
-from replication.records import REGULAR, JournalCorrupt
 
 ENGINE_VERSION: Final = "0.3.17"
 ENGINE_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
@@ -389,7 +389,7 @@ class EngineReplica(engine.SyncObj):
         return None
 
     def _SyncObj__parseChangeClusterRequest(self, _command: bytes) -> None:
-        # The engine's own parser would unpickle the entry (invariant 4): members are replication.members' matter.
+        # The engine's own parser would unpickle the entry (invariant 4): members are replication.raft.members' matter.
         return None
 
     def _SyncObj__sendAppendEntries(self) -> None:

@@ -1,6 +1,6 @@
 """Read index: one quorum round confirms all strong reads that wait for it. Pure.
 
-Used by replication.leading. Source: Raft dissertation (Ongaro 2014) section 6.4. Invariant: a read is confirmed
+Used by replication.raft.leader. Source: Raft dissertation (Ongaro 2014) section 6.4. Invariant: a read is confirmed
 only by a round that started after the read arrived.
 """
 
@@ -13,7 +13,7 @@ from typing import Final
 from replication.group import ReadCallback
 
 # How long a follower that grants a short lease elects nobody. No longer than it waits anyway when its leader's stream
-# ends (replication.elections), so that the promise costs a failover nothing.
+# ends (replication.raft.election), so that the promise costs a failover nothing.
 SHORT_LEASE_S: Final = 0.02
 
 

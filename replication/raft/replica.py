@@ -17,14 +17,14 @@ from itertools import islice
 from typing import Final
 
 from replication.group import GroupStatus, ProposalCallback, ReadCallback
-from replication.leading import LeadingReplica
+from replication.log.records import REGULAR
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind, Message
 from replication.outcomes import Outcome
-from replication.progress import may_hold, period_start
-from replication.read_barrier import SHORT_LEASE_S, lease_end
-from replication.records import REGULAR
-from replication.syncobj import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
+from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
+from replication.raft.leader import LeadingReplica
+from replication.raft.progress import may_hold, period_start
+from replication.raft.read_barrier import SHORT_LEASE_S, lease_end
 from runtime.logs import get_logger
 
 _ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}

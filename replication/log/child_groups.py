@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from replication.journal import GroupJournal, put_base, put_hard_state
+from replication.log.group_records import put_membership
+from replication.log.journal import GroupJournal, put_base, put_hard_state
+from replication.log.marks import clear_mark, mark_rebuilding
+from replication.log.records import cut_key, membership_key
 from replication.membership import first_membership
 from replication.ports import Family, Store
-from replication.rebuild import clear_mark, mark_rebuilding
-from replication.records import cut_key, membership_key
-from replication.retirement import put_membership
 
 
 def can_begin(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:

@@ -10,12 +10,12 @@ from property_tests import examples
 
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
-from replication.census import LogCondition, VoterReport, successor
+from replication.log.group_records import stored_groups
+from replication.log.marks import mark_cut
 from replication.membership import first_membership
-from replication.rebuild import mark_cut
-from replication.retirement import stored_groups
-from replication.reviving import TERMS_SKIPPED
-from replication.syncobj import CANDIDATE, LEADER
+from replication.raft.engine import CANDIDATE, LEADER
+from replication.raft.log_survey import LogCondition, VoterReport, successor
+from replication.raft.recovery import TERMS_SKIPPED
 from simulation.disks.store import SimulatedStore
 from simulation.lone import Lone
 from simulation.process import Machine

@@ -1,7 +1,8 @@
 """Elections of one replica: pre-vote, leader stickiness, check-quorum, leadership transfer.
 
-Between the members (replication.members) and the log guards (replication.following). The engine decides who wins; this
-decides who may try and who is heard. Source: Raft dissertation (Ongaro 2014) sections 3.10, 4.2.3, 6.2 and 9.6.
+Between the members (replication.raft.members) and the log guards (replication.raft.follower). The engine decides who
+wins; this decides who may try and who is heard. Source: Raft dissertation (Ongaro 2014) sections 3.10, 4.2.3, 6.2 and
+9.6.
 
 Invariant: a replica that hears a live leader neither votes nor adopts a candidate's term, so one cut link causes no
 election; a vote leaves only after the sync that covers it; a replica that is being rebuilt has no part in any of it.
@@ -13,12 +14,12 @@ import math
 from typing import Any, Final
 
 from replication.group import ReplicaParts
-from replication.members import MemberReplica
+from replication.log.marks import Rebuild
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.read_barrier import SHORT_LEASE_S
-from replication.rebuild import Rebuild
-from replication.syncobj import CANDIDATE, FOLLOWER, RaftInvariantBroken, ReplicaNode
+from replication.raft.engine import CANDIDATE, FOLLOWER, RaftInvariantBroken, ReplicaNode
+from replication.raft.members import MemberReplica
+from replication.raft.read_barrier import SHORT_LEASE_S
 
 # After a link to the leader broke, the pre-vote starts within this time instead of a full election time-out.
 _LINK_LOST_DELAY_S: Final[tuple[float, ...]] = (SHORT_LEASE_S, 0.15)

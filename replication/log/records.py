@@ -1,8 +1,8 @@
 """The records in which replication keeps its facts: their keys, their version and their checksum.
 
-Used by replication.journal, replication.retirement and replication.rebuild. Invariant: a sealed record's checksum
-covers its key and what follows; one that was flipped in memory or by the disk, or that lies under another key, is never
-taken for one of ours.
+Used by replication.log.journal, replication.log.group_records and replication.log.marks. Invariant: a sealed record's
+checksum covers its key and what follows; one that was flipped in memory or by the disk, or that lies under another key,
+is never taken for one of ours.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from replication.heartbeats import ALL_GROUPS
+from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, Message
-from replication.raft import RaftReplica
+from replication.raft.replica import RaftReplica
 
 
 class _Leaving:

@@ -1,14 +1,14 @@
 """The log of one group: the engine's journal over the node's shared write batch.
 
-Used by replication.syncobj only; beside it the engine's own MemoryJournal is what it replaces. Nothing here does I/O
-while running: entries and the hard state (term, vote) are collected in the batch that the node writes once a loop
+Used by replication.raft.engine only; beside it the engine's own MemoryJournal is what it replaces. Nothing here does
+I/O while running: entries and the hard state (term, vote) are collected in the batch that the node writes once a loop
 turn and syncs in a thread. Invariant: `durable_index` never claims an entry that a finished sync does not cover.
 
 Records: LOG  `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
          META `h group(4)` -> `version(1) crc(4) term(8) vote`
          META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the entry before the first one kept
          META `l group(4)` -> `version(1) crc(4) ms(8)`: since when writes may be missing
-         META `m group(4)`: the membership as of that entry (replication.retirement)
+         META `m group(4)`: the membership as of that entry (replication.log.group_records)
 """
 
 from __future__ import annotations
@@ -23,11 +23,9 @@ from typing import Final, overload
 from google.protobuf.message import DecodeError
 from pysyncobj.journal import Journal
 
-from replication.membership import Membership, first_membership, from_entry
-from replication.messages import LogEntry
-from replication.ports import Family, Host, Store
-from replication.rebuild import clear_mark, is_marked_cut, read_mark
-from replication.records import (
+from replication.log.group_records import put_membership, read_floor, read_membership
+from replication.log.marks import clear_mark, is_marked_cut, read_mark
+from replication.log.records import (
     LOG_KEY,
     RECORD_VERSION,
     SEALED_TERM,
@@ -42,7 +40,9 @@ from replication.records import (
     loss_key,
     seal,
 )
-from replication.retirement import put_membership, read_floor, read_membership
+from replication.membership import Membership, first_membership, from_entry
+from replication.messages import LogEntry
+from replication.ports import Family, Host, Store
 
 # Importing pysyncobj replaces this function, for the whole process, with one that works only on Windows.
 socket.inet_ntop = _socket.inet_ntop
@@ -92,7 +92,7 @@ class GroupJournal(Journal):
         # Of the entry before the first one that can still be sent, and of the newest. Kept beside the list: each turn
         # asks several times, and with many groups every step into the list is a miss of the processor's cache.
         self.first_index = self.last_index = self.last_term = 0
-        # Set while this replica is being rebuilt after a lost disk (replication.rebuild).
+        # Set while this replica is being rebuilt after a lost disk (replication.log.marks).
         self.rebuild_nonce = read_mark(store, group_id)
         self.is_cut = is_marked_cut(store, group_id)
         self._floor = read_floor(store, group_id)
@@ -102,7 +102,7 @@ class GroupJournal(Journal):
         if stored is None:
             put_membership(store, group_id, self._memberships[0])
             host.journal_changed(group_id)
-        # Since when writes may be missing, for good (replication.reviving); 0: none ever were.
+        # Since when writes may be missing, for good (replication.raft.recovery); 0: none ever were.
         self.missing_since_ms = loss_in(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
         self._note_ends()

@@ -1,7 +1,7 @@
 """What a follower does with an append: a pure judgement made before the engine sees the message.
 
-Called by replication.following for every APPEND but those that go on where the log ends. The engine always cuts its log
-after `prevLogIdx`; so a duplicate or delayed append below the tail would throw away entries that were already
+Called by replication.raft.follower for every APPEND but those that go on where the log ends. The engine always cuts its
+log after `prevLogIdx`; so a duplicate or delayed append below the tail would throw away entries that were already
 acknowledged. Invariant: entries that match are never cut, and nothing at or below the commit index is ever replaced
 (Raft section 5.3).
 """

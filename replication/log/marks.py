@@ -1,14 +1,14 @@
 """What a replica that lost its disk must be told before it may vote again, and the mark that says so. Pure.
 
-Used by replication.following (the replica that rebuilds), replication.leading (the leader that answers it), the journal
-and the start of a node. The protocol and its proof: docs/decisions/0012.
+Used by replication.raft.follower (the replica that rebuilds), replication.raft.leader (the leader that answers it), the
+journal and the start of a node. The protocol and its proof: docs/decisions/0012.
 
 Invariant: a marked replica votes for nobody, and nothing it says counts. The mark is durable before the replica says a
 word, and goes only in the batch that makes it true that it has voted for nobody else and holds all it ever
 acknowledged.
 
-Record: META `r group(4)` -> `version(1) nonce(8)`; the nonce tells this life of the replica from its earlier ones.
-META `c group(4)`, empty: beside it, of a replica that forgot only the end of what it had.
+Record: META `r group(4)` -> `version(1) nonce(8)`; the nonce tells this life of the replica from its earlier ones. META
+`c group(4)`, empty: beside it, of a replica that forgot only the end of what it had.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ import struct
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
+from replication.log.records import cut_key, rebuild_key
 from replication.ports import Family, Store, StoreReader
-from replication.records import cut_key, rebuild_key
 
 _MARK = struct.Struct("<BQ")
 MARK_VERSION = 1

@@ -1,7 +1,8 @@
 """One replica as a follower: appends, snapshots and read rounds of a leader, and the rebuild of what a disk lost.
 
-Between the elections (replication.elections, replication.reviving) and the leader's side (replication.leading). What an
-append does is judged in append_guard, a snapshot is staged by snapshot, a rebuild is kept in rebuild.
+Between the elections (replication.raft.election, replication.raft.recovery) and the leader's side
+(replication.raft.leader). What an append does is judged in append_guard, a snapshot is staged by snapshot, a rebuild is
+kept in rebuild.
 
 Invariant: what a follower says of its log is durable before it is said and names its term; while it is being rebuilt
 every word of it says so (`flag`), it confirms nobody, and it holds a vote for its leader in the term in which it ends.
@@ -11,16 +12,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from replication.append_guard import Action, judge_append
 from replication.group import ReplicaParts
-from replication.journal import MEMBERSHIP
-from replication.late_commits import LateCommits
+from replication.log.journal import MEMBERSHIP
+from replication.log.marks import Grant
 from replication.messages import Kind, Message
-from replication.rebuild import Grant
-from replication.reviving import RevivingReplica
-from replication.snapshot import SnapshotReceiver
-from replication.syncobj import FOLLOWER, RaftInvariantBroken, ReplicaNode
-from replication.truncation import OVER_FOR_ABSENT_MAX, times_over
+from replication.raft.append_guard import Action, judge_append
+from replication.raft.delayed_commits import LateCommits
+from replication.raft.engine import FOLLOWER, RaftInvariantBroken, ReplicaNode
+from replication.raft.recovery import RevivingReplica
+from replication.raft.snapshot import SnapshotReceiver
+from replication.raft.truncation import OVER_FOR_ABSENT_MAX, times_over
 from runtime.logs import get_logger
 
 log = get_logger()

@@ -1,7 +1,7 @@
 """One replica as a leader: appends and their acknowledgements, read rounds, snapshots, truncation, granting rebuilds.
 
-Between the follower's side (replication.following) and what the node calls (replication.raft). Flow control is in
-progress, reads are in read_barrier, snapshots in snapshot, the state of rebuilds in rebuild.
+Between the follower's side (replication.raft.follower) and what the node calls (replication.raft.replica). Flow control
+is in progress, reads are in read_barrier, snapshots in snapshot, the state of rebuilds in rebuild.
 
 Invariant: a follower's copy counts only as far as the leader's own is durable, an answer only in the term that it
 names, and what a learner or a replica that is being rebuilt says is good for flow control only.
@@ -13,16 +13,16 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from replication.following import FollowingReplica
 from replication.group import ReplicaParts, ShareAppend
-from replication.journal import MEMBERSHIP
+from replication.log.journal import MEMBERSHIP
+from replication.log.marks import RebuildRequests
 from replication.messages import SHARED_APPEND, Kind, Message
-from replication.progress import Progress, appends_flow, next_append
-from replication.read_barrier import ReadBarriers
-from replication.rebuild import RebuildRequests
-from replication.snapshot import SnapshotSenders
-from replication.syncobj import LEADER, ReplicaNode
-from replication.truncation import OVER_FOR_ABSENT_MAX, entries_to_drop, times_over
+from replication.raft.engine import LEADER, ReplicaNode
+from replication.raft.follower import FollowingReplica
+from replication.raft.progress import Progress, appends_flow, next_append
+from replication.raft.read_barrier import ReadBarriers
+from replication.raft.snapshot import SnapshotSenders
+from replication.raft.truncation import OVER_FOR_ABSENT_MAX, entries_to_drop, times_over
 from runtime.logs import get_logger
 
 log = get_logger()

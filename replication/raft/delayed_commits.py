@@ -1,7 +1,7 @@
 """Commits that a follower has heard of and does not show yet, so that its readers see what stale replicas show. Pure.
 
-Used by replication.following. Raft allows a follower to hear of a commit at any time, so that is all that is delayed:
-entries are stored and acknowledged as ever, and a follower that is to lead knows everything at once.
+Used by replication.raft.follower. Raft allows a follower to hear of a commit at any time, so that is all that is
+delayed: entries are stored and acknowledged as ever, and a follower that is to lead knows everything at once.
 """
 
 from __future__ import annotations
