@@ -84,7 +84,7 @@ class RpcCall:
         """Answer with this JSON."""
         if not self.is_answered:
             self.is_answered = True
-            self.session.answer(self, body)
+            self.session.add_response(self, body)
 
     def fail(self, error: DynamoError) -> None:
         """Answer an error."""
@@ -133,7 +133,7 @@ class Session:
 
     # --- calls ------------------------------------------------------------------------------------------------------
 
-    def take(self, frame: api_pb2.CallFrame) -> None:
+    def handle_frame(self, frame: api_pb2.CallFrame) -> None:
         """Run the calls of one frame. Raises FrameRefused when it has more than may be in flight. Hot path."""
         received_at = self._now_s()
         calls = frame.calls
@@ -212,7 +212,7 @@ class Session:
 
     # --- answers ----------------------------------------------------------------------------------------------------
 
-    def answer(self, call: RpcCall, body: bytes) -> None:
+    def add_response(self, call: RpcCall, body: bytes) -> None:
         """Put a success into the next frame. Hot path."""
         if len(body) > limits.SDK_RESPONSE_BYTES_MAX:
             self.add_error(call, _response_too_large(len(body)))

@@ -69,12 +69,12 @@ def test_an_answer_that_no_message_can_carry_costs_its_call_and_not_the_session(
     session: Session,
 ) -> None:
     RpcCall(session, 1, b"", b"").succeed(bytes(limits.SDK_RESPONSE_BYTES_MAX + 1))
-    session.take(api_pb2.CallFrame(calls=[call(2, "ListTables")]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(2, "ListTables")]))
     assert answers(session) == {1: "AnswerTooLargeException", 2: {"TableNames": ["items"]}}
 
 
 def test_answers_of_a_turn_leave_in_one_frame_in_any_order(bench: Any, session: Session, counts: Counts) -> None:
-    session.take(api_pb2.CallFrame(calls=[call(number) for number in range(1, 9)] + [call(9, "Nonsense")]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(number) for number in range(1, 9)] + [call(9, "Nonsense")]))
     assert (session.in_flight, counts.in_flight) == (8, 8)
     bench.run()
     given = answers(session)
@@ -83,7 +83,7 @@ def test_answers_of_a_turn_leave_in_one_frame_in_any_order(bench: Any, session: 
 
 
 def test_a_call_is_answered_once(bench: Any, session: Session) -> None:
-    session.take(api_pb2.CallFrame(calls=[call(1)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(1)]))
     pending = bench.submitted[0]
     bench.run()
     pending.call.fail(DynamoError("Late", ""))
@@ -96,7 +96,7 @@ def test_a_write_keeps_the_name_that_its_client_gave_it(
     bench: Any, session: Session, is_repeat: bool, owner: int
 ) -> None:
     write = api_pb2.WriteIdentity(request_id=b"r" * 16, issued_at=77, is_repeat=is_repeat)
-    session.take(api_pb2.CallFrame(calls=[call(1, "PutItem", write, Item=ITEM)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(1, "PutItem", write, Item=ITEM)]))
     bench.run()
     (sent,) = bench.served
     assert (sent.request_id, sent.issued_at, sent.owner, sent.is_repeat) == (b"r" * 16, 77, owner, is_repeat)
@@ -111,7 +111,7 @@ def test_a_write_keeps_the_name_that_its_client_gave_it(
     ids=["an operation that is not one write", "an id of another size"],
 )
 def test_a_name_that_nobody_would_remember_is_refused(bench: Any, session: Session, wrong: api_pb2.Call) -> None:
-    session.take(api_pb2.CallFrame(calls=[wrong]))
+    session.handle_frame(api_pb2.CallFrame(calls=[wrong]))
     assert answers(session) == {1: "ValidationException"}
     assert not bench.submitted
 
@@ -119,15 +119,15 @@ def test_a_name_that_nobody_would_remember_is_refused(bench: Any, session: Sessi
 def test_a_write_from_the_far_future_is_refused(bench: Any, session: Session) -> None:
     """Its partition's leader would set its clock by it."""
     write = api_pb2.WriteIdentity(request_id=b"r" * 16, issued_at=(2 * 24 * 3600 * 1000) << 16)
-    session.take(api_pb2.CallFrame(calls=[call(1, "PutItem", write, Item=ITEM)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(1, "PutItem", write, Item=ITEM)]))
     assert answers(session) == {1: "ServiceUnavailable"}
     assert not bench.submitted
 
 
 def test_too_many_calls_are_refused_at_once(monkeypatch: pytest.MonkeyPatch, bench: Any, session: Session) -> None:
     monkeypatch.setattr(limits, "SESSION_CALLS_IN_FLIGHT_MAX", 3)
-    session.take(api_pb2.CallFrame(calls=[call(1), call(2)]))
-    session.take(api_pb2.CallFrame(calls=[call(3), call(4)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(1), call(2)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(3), call(4)]))
     assert answers(session) == {3: "ServiceUnavailable"}
     bench.run()
     assert answers(session).keys() == {1, 2, 4}
@@ -138,7 +138,7 @@ def test_a_frame_of_more_calls_than_may_be_in_flight_is_refused_whole(
 ) -> None:
     monkeypatch.setattr(limits, "SESSION_CALLS_IN_FLIGHT_MAX", 3)
     with pytest.raises(FrameRefused):
-        session.take(api_pb2.CallFrame(calls=[call(number) for number in range(4)]))
+        session.handle_frame(api_pb2.CallFrame(calls=[call(number) for number in range(4)]))
     assert (session.in_flight, counts.in_flight, bench.submitted) == (0, 0, [])
 
 
@@ -151,7 +151,7 @@ def test_few_large_reads_are_under_way_at_once(
 ) -> None:
     monkeypatch.setattr(limits, "SESSION_LARGE_READS_MAX", 2)
     wrong = call(3, "Scan", Limit=-1)  # answered while it begins
-    session.take(api_pb2.CallFrame(calls=[scan(1), scan(2), wrong, wrong, scan(4), scan(5), scan(6), call(7)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[scan(1), scan(2), wrong, wrong, scan(4), scan(5), scan(6), call(7)]))
     assert (len(bench.submitted), session.in_flight) == (3, 8), "two pages, and the item that need not wait"
     frames = []
     while session.in_flight:
@@ -166,7 +166,7 @@ def test_large_reads_that_wait_end_with_their_session(
     monkeypatch: pytest.MonkeyPatch, bench: Any, session: Session, counts: Counts
 ) -> None:
     monkeypatch.setattr(limits, "SESSION_LARGE_READS_MAX", 1)
-    session.take(api_pb2.CallFrame(calls=[scan(1), scan(2), scan(3)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[scan(1), scan(2), scan(3)]))
     session.end()
     assert (session.in_flight, counts.in_flight) == (1, 1)
     bench.run()
@@ -179,7 +179,7 @@ def test_answers_that_nobody_reads_stop_the_reading_of_calls(
 ) -> None:
     monkeypatch.setattr(limits, "ANSWER_FRAME_BYTES_MAX", 3000)
     monkeypatch.setattr(limits, "SESSION_ANSWER_BYTES_MAX", 5000)
-    session.take(api_pb2.CallFrame(calls=[call(number) for number in range(8)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(number) for number in range(8)]))
     bench.run()
     assert not session.has_capacity.is_set()
     frames = []
@@ -190,7 +190,7 @@ def test_answers_that_nobody_reads_stop_the_reading_of_calls(
 
 
 def test_a_session_is_over_when_its_last_answer_has_left(bench: Any, session: Session) -> None:
-    session.take(api_pb2.CallFrame(calls=[call(1)]))
+    session.handle_frame(api_pb2.CallFrame(calls=[call(1)]))
     session.leave()
     assert session.next_frame().is_leaving
     assert not session.is_over
@@ -391,7 +391,7 @@ def test_a_read_that_has_waited_runs_with_the_current_rights(counts: Counts) -> 
     operations = SimpleNamespace(dispatch=lambda _target, one: begun.append(one))
     session = Session(operations, counts, lambda: 0.0, region="us-east-1", host="here", cluster_time=lambda: 50)
     session.caller = UNRESTRICTED
-    session.take(api_pb2.CallFrame(calls=map(scan, range(limits.SESSION_LARGE_READS_MAX + 1))))
+    session.handle_frame(api_pb2.CallFrame(calls=map(scan, range(limits.SESSION_LARGE_READS_MAX + 1))))
     session.caller = NOBODY
     begun[0].succeed(b"{}")
     session.next_frame()
