@@ -65,9 +65,8 @@ LINGER_MS_MAX: Final = 3_000
 # How long a stopping router waits for a TLS client to confirm that its connection is closed.
 TLS_CLOSE_MS_MAX: Final = 250
 
-# --- Large requests (router.operations.admission)
-# ---------------------------------------------------------------------------- What the process has without any request:
-# interpreter, libraries, catalog.
+# --- Large requests (router.operations.admission) --------------------------------------------------------------------
+# Memory that the process uses without any request: the interpreter, the libraries and the catalog.
 BASE_BYTES = 96 * 1024 * 1024
 # A body is there as bytes, as values and as what is sent; an answer in frames, as items, with its head and in a socket.
 COPIES_OF_REQUESTS = 5

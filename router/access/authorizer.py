@@ -44,7 +44,7 @@ _LOCKED_OUT: Final = "The new resource policy will not allow you to update the r
 # A deleted table's stream has lost its resource policy, so reading it needs an action outside `dynamodb:*`.
 _READ_ORPHAN: Final = "trizone:ReadStreamOfDeletedTable"
 # The entry of `Caller.decisions` that has the `_KeyUsage` of the caller's own policies.
-_KEY_USAGE: Final = "mentions"
+_KEY_USAGE: Final = "key usage"
 
 
 class _KeyUsage(NamedTuple):

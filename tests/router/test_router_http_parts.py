@@ -262,11 +262,11 @@ def test_pages_are_not_counted_among_what_holds_others_up_and_a_lost_stream_leav
     assert all(link.send(one) for one in waiting)
     link._take()
     stream = link._stream
-    assert stream.under_way == 5
+    assert stream.in_flight == 5
     assert link._pages_in([pb.Result(id=number) for number in (1, 2, 7)]) == 2
     assert link._pages == {3}
     link.lost()
-    assert (stream.under_way, link._pages) == (0, set())
+    assert (stream.in_flight, link._pages) == (0, set())
 
 
 def test_a_full_queue_refuses_and_takes_again_when_frames_have_left() -> None:

@@ -178,7 +178,7 @@ def test_answers_that_nobody_reads_stop_the_reading_of_calls(
     monkeypatch: pytest.MonkeyPatch, bench: Any, session: Session
 ) -> None:
     monkeypatch.setattr(limits, "ANSWER_FRAME_BYTES_MAX", 3000)
-    monkeypatch.setattr(limits, "SESSION_ANSWER_BYTES_MAX", 5000)
+    monkeypatch.setattr(limits, "SESSION_RESPONSE_BYTES_MAX", 5000)
     session.handle_frame(api_pb2.CallFrame(calls=[call(number) for number in range(8)]))
     bench.run()
     assert not session.has_capacity.is_set()
@@ -205,7 +205,7 @@ def test_a_client_that_does_not_read_is_cut(
 ) -> None:
     """Over real gRPC: its windows fill, nothing more is read from the client, then its session ends."""
     monkeypatch.setattr(limits, "WRITE_STALL_MS_MAX", 200)
-    monkeypatch.setattr(limits, "SESSION_ANSWER_BYTES_MAX", 1 << 20)
+    monkeypatch.setattr(limits, "SESSION_RESPONSE_BYTES_MAX", 1 << 20)
     bench.store("items", {"pk": {"S": "large"}, "text": {"S": "x" * 300_000}})
     asyncio.run(_overload(bench, counts, tmp_path))
 
