@@ -35,7 +35,7 @@ class Acceptor:
         # To be durable before the reply is given. An empty row is deleted.
         self.changes: dict[str, bytes] = {}
 
-    def answer(self, request: pb.JournalRequest) -> pb.JournalReply:
+    def handle(self, request: pb.JournalRequest) -> pb.JournalReply:
         head = self._head
         if request.open and not self._stored_head:
             head.is_open = True

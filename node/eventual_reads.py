@@ -100,7 +100,7 @@ class EventualReads:
         if operation.kind == _RANGE_EVENTUAL:
             self._range_slices.read(self._state, session, operation)
         elif lineage.splits and lineage.has_moved(operation.key):
-            session.answer(operation.id, data_pb2.MOVED, lineage.moved)
+            session.respond(operation.id, data_pb2.MOVED, lineage.moved)
         else:
             item = self._state.get(keyspace.item_key(operation.table_id, operation.key))
             session.respond_to_read(self._state, operation, item)

@@ -39,7 +39,7 @@ class ExpirySession(RouterSession):
             item=expiry.SerializeToString(),
         )
 
-    def answer(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:  # noqa: ARG002
+    def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:  # noqa: ARG002
         """The table is gone, and the item with it."""
         self._waiting.pop(operation_id)(False if status == data_pb2.TABLE_GONE else None)
 

@@ -35,7 +35,7 @@ class PartnerSession(RouterSession):
         self._waiting[operation.id] = sender, message.partition, message.term, message.sequence
         return operation
 
-    def answer(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
+    def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
         """Without further members."""
         self._reply(operation_id, data_pb2.Result(status=status, item=item))
 
@@ -49,5 +49,5 @@ class PartnerSession(RouterSession):
     def _reply(self, operation_id: int, result: data_pb2.Result) -> None:
         node, partition, term, sequence = self._waiting.pop(operation_id)
         body = result.SerializeToString()
-        answer = PartitionMessage(PartitionKind.RESULT, term, partition=self._group_id, sequence=sequence, body=body)
-        self._send(node, partition, answer)
+        reply = PartitionMessage(PartitionKind.RESULT, term, partition=self._group_id, sequence=sequence, body=body)
+        self._send(node, partition, reply)

@@ -151,7 +151,7 @@ class RangeSlices:
             return
         lineage = read.rows.lineage
         if is_moved(lineage, operation):
-            session.answer(operation.id, data_pb2.MOVED, lineage.moved)
+            session.respond(operation.id, data_pb2.MOVED, lineage.moved)
             return
         try:
             self._continue_read(read, int(self._units_left - CALLBACK_UNITS * reserved), started_s, reserved)
@@ -177,7 +177,7 @@ class RangeSlices:
                 stream.read_at_s = started_s
             page = read_page(stream, data_pb2.StreamRead.FromString(operation.item))
             self._units_left -= _UNITS_PER_STREAM_ROW * (1 + len(page.rows))
-            read.session.answer(operation.id, data_pb2.OK, page.SerializeToString())
+            read.session.respond(operation.id, data_pb2.OK, page.SerializeToString())
             return
         if operation.kind in (data_pb2.BASE_READ, data_pb2.VERSIONS_READ):
             read_rows = read_base_page if operation.kind == data_pb2.BASE_READ else read_versioned_page
@@ -187,7 +187,7 @@ class RangeSlices:
                 read.session.refuse(operation.id, data_pb2.UNAVAILABLE)
             else:
                 self._units_left -= _UNITS_PER_STREAM_ROW * (1 + len(base.rows.keys))
-                read.session.answer(operation.id, data_pb2.OK, base.SerializeToString())
+                read.session.respond(operation.id, data_pb2.OK, base.SerializeToString())
             return
         reader = read.reader
         if reader is None:

@@ -140,7 +140,7 @@ class RouterSession:
             self._is_dirty = True
             self._note_dirty(self)
 
-    def answer(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
+    def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
         """Answer one operation without further members."""
         self.in_flight -= 1
         if item:
@@ -156,7 +156,7 @@ class RouterSession:
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
         """Answer a read with an item of `rows`; a large one waits there while the router has much to take."""
         if item is None or len(item) < LARGE_BYTES_MIN or (self._has_room and not self._held):
-            self.answer(operation.id, OK, item or b"")
+            self.respond(operation.id, OK, item or b"")
         else:
             self._memory.pushed_back += 1
             self._held.append(HeldRead(rows, operation.id, operation.table_id, operation.key, self.arrived_at))
@@ -178,11 +178,11 @@ class RouterSession:
             if now - since > HELD_S_MAX:
                 self.refuse(operation_id, data_pb2.OVERLOADED)
             elif rows.lineage.has_moved(key):
-                self.answer(operation_id, data_pb2.MOVED, rows.lineage.moved)
+                self.respond(operation_id, data_pb2.MOVED, rows.lineage.moved)
             elif table_id in rows.dropped_tables:
                 self.refuse(operation_id, data_pb2.TABLE_GONE)
             else:
-                self.answer(operation_id, OK, rows.get(keyspace.item_key(table_id, key)) or b"")
+                self.respond(operation_id, OK, rows.get(keyspace.item_key(table_id, key)) or b"")
 
     def drop_held(self, rows: Rows) -> None:
         """The replica with these rows leaves this node."""
@@ -214,13 +214,13 @@ class RouterSession:
         self._add_bytes(size)
         self._touch()
 
-    def replay_response(self, operation_id: int, answer: data_pb2.Result) -> None:
+    def replay_response(self, operation_id: int, stored: data_pb2.Result) -> None:
         """Answer a write that was applied before as it was answered then."""
         self.in_flight -= 1
-        result = self._results_for(len(answer.item)).add()
-        result.CopyFrom(answer)
+        result = self._results_for(len(stored.item)).add()
+        result.CopyFrom(stored)
         result.id = operation_id
-        self._add_bytes(len(answer.item))
+        self._add_bytes(len(stored.item))
         self._touch()
 
     def respond_to_range(self, operation_id: int, page: Page) -> None:

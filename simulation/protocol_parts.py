@@ -69,7 +69,7 @@ class Session(RouterSession):
         super().__init__(lambda _: None)
         self._answered = answered
 
-    def answer(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
+    def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
         """Without further members."""
         self._answered(operation_id, data_pb2.Result(status=status, item=item))
 

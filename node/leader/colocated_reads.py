@@ -35,7 +35,7 @@ class ColocatedReads:
             item = self._settled_item(action.partition, action.table_id, action.key)
             # Large items are not held while leaders are confirmed: nothing would count their bytes.
             if item is None or (size := size + len(item)) >= LARGE_BYTES_MIN:
-                self._session.answer(operation.id, data_pb2.TRANSACTION_CONFLICT)
+                self._session.respond(operation.id, data_pb2.TRANSACTION_CONFLICT)
                 return
             add(id=action.id, status=OK, item=item)
         self._answers.append((operation.id, answer.SerializeToString()))
@@ -65,6 +65,6 @@ class ColocatedReads:
         answers, self._answers = self._answers, []
         for operation_id, answer in answers:
             if index is None:
-                self._session.answer(operation_id, data_pb2.TRANSACTION_CONFLICT)
+                self._session.respond(operation_id, data_pb2.TRANSACTION_CONFLICT)
             else:
-                self._session.answer(operation_id, OK, answer)
+                self._session.respond(operation_id, OK, answer)

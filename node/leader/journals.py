@@ -33,7 +33,7 @@ def judge_journal(
         return b64decode(orjson.loads(record_json(record))["value"]["B"]) if record else b""
 
     acceptor = Acceptor(stored)
-    decision = Decision(OK, returned=acceptor.answer(request).SerializeToString())
+    decision = Decision(OK, returned=acceptor.handle(request).SerializeToString())
     if not acceptor.changes:
         proposal.readers.append((session, operation.id, decision))
         return

@@ -147,7 +147,7 @@ class Leadership:
         if len(request.partitions) == 1 or is_moved(self._state.lineage, operation):
             return False
         answer = read_together(self._context, request, self._hybrid_clock.next())
-        session.answer(operation.id, data_pb2.OK, answer.SerializeToString())
+        session.respond(operation.id, data_pb2.OK, answer.SerializeToString())
         return True
 
     def is_settled(self, key: bytes) -> bool:
@@ -161,7 +161,7 @@ class Leadership:
     def answer_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
         """The second round, when a majority has confirmed this leader and all that it watched was committed before."""
         is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
-        session.answer(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
+        session.respond(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
 
     def propose(self, own: list[OwnEntry], now: float) -> None:
         """Judge and propose what waits, as far as the log has room; `own` entries of this node go first."""
@@ -307,7 +307,7 @@ class Leadership:
     ) -> None:
         """Send a write to a relative. This follows from applied entries, so it needs no proof of leadership."""
         self._writes.operations -= 1
-        session.answer(operation.id, status, body)
+        session.respond(operation.id, status, body)
 
     def _refuse(self, session: RouterSession, operation: data_pb2.Operation, status: data_pb2.ResultStatus) -> None:
         """Answer a write that is not proposed."""

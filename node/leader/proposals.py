@@ -153,7 +153,7 @@ class Proposal:
         """Tell everybody; `result` is what apply returned."""
         for place, (session, operation_id, decision) in enumerate(self.writers):
             if decision is None and result is None:
-                session.answer(operation_id, OK)
+                session.respond(operation_id, OK)
             else:
                 self._answer_writer(place, session, operation_id, result)
         for place, session, operation_id in self.joined:
@@ -165,17 +165,17 @@ class Proposal:
             # The daemons' commands come first in the entry, then those of waiting routers, in order.
             answers = result[len(result) - len(self.catalog_waiters) :]
             for (session, operation_id), answer in zip(self.catalog_waiters, answers, strict=True):
-                session.answer(operation_id, OK, answer.SerializeToString())
+                session.respond(operation_id, OK, answer.SerializeToString())
 
     def _answer_writer(self, place: int, session: RouterSession, operation_id: int, result: object) -> None:
         decision = self.writers[place][2]
         if isinstance(result, SkippedMutations) and place in result.gone:
-            session.answer(operation_id, data_pb2.TABLE_GONE)
+            session.respond(operation_id, data_pb2.TABLE_GONE)
         elif isinstance(result, SkippedMutations) and place in result.repeated:
             # Asked again, it is answered as it was the first time.
             session.refuse(operation_id, data_pb2.UNKNOWN)
         elif decision is None:
-            session.answer(operation_id, OK)
+            session.respond(operation_id, OK)
         else:
             session.respond_to_write(operation_id, decision)
 

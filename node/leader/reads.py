@@ -50,9 +50,9 @@ def read_when_confirmed(
         for session, operation, _ in reads:
             kind, table_id = operation.kind, operation.table_id
             if kind == data_pb2.CATALOG_READ:
-                session.answer(operation.id, OK, state.get_catalog())
+                session.respond(operation.id, OK, state.get_catalog())
             elif has_split and is_moved(lineage, operation):
-                session.answer(operation.id, data_pb2.MOVED, lineage.moved)
+                session.respond(operation.id, data_pb2.MOVED, lineage.moved)
             elif table_id in dropped_tables:
                 session.refuse(operation.id, data_pb2.TABLE_GONE)
             elif table_id in strong_tables and not operation.flags & data_pb2.BEHIND_JOURNAL:
@@ -60,9 +60,9 @@ def read_when_confirmed(
             elif kind == data_pb2.RANGE_STRONG:
                 range_slices.read(state, session, operation)
             elif kind == data_pb2.STREAM_SHARDS:
-                session.answer(operation.id, OK, state.history.describe(table_id))
+                session.respond(operation.id, OK, state.history.describe(table_id))
             elif kind == data_pb2.RECORDING_STATE:
-                session.answer(operation.id, OK, recording_state(state, table_id).SerializeToString())
+                session.respond(operation.id, OK, recording_state(state, table_id).SerializeToString())
             elif kind == data_pb2.READ_UNCHANGED:
                 answer_watch(session, operation)
             else:

@@ -143,7 +143,7 @@ def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCl
         session.respond_to_read(rows, get("k0", number=number), record)
     assert host.memory.used_bytes >= sessions.WAITING_BYTES_MAX
     host.session_closed(session)
-    session.answer(2000, OK, record)
+    session.respond(2000, OK, record)
     assert host.memory.used_bytes == 0
 
 
@@ -164,8 +164,8 @@ def test_a_small_answer_waits_for_no_more_than_one_short_frame_of_large_ones() -
     session = sessions.RouterSession(lambda _: None)
     item = bytes(sessions.LARGE_FRAME_BYTES_MAX // 4)
     for number in range(16):
-        session.answer(number, OK, item)
-    session.answer(99, OK, b"small")
+        session.respond(number, OK, item)
+    session.respond(99, OK, b"small")
     frames = [session.take_frame() for _ in range(3)]
     ahead = next(position for position, frame in enumerate(frames) if frame.results[0].id == 99)
     assert ahead <= 1

@@ -50,7 +50,7 @@ def show_uncommitted_writes(patch: Patch) -> None:
         if kind == data_pb2.GET_EVENTUAL:
             newest = self.leadership.pending.newest if self.leadership is not None else self.state.get
             item = newest(keyspace.item_key(operation.table_id, operation.key))
-            session.answer(operation.id, data_pb2.OK, item or b"")
+            session.respond(operation.id, data_pb2.OK, item or b"")
             return False
         return original(self, session, operation, kind)
 

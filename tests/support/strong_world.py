@@ -90,7 +90,7 @@ class World:
 
     def answer(self, seat: int, request: pb.JournalRequest) -> pb.JournalReply:
         acceptor = Acceptor(lambda name: self.rows[seat].get(name, b""))
-        reply = acceptor.answer(deepcopy(request))
+        reply = acceptor.handle(deepcopy(request))
         self.rows[seat].update(acceptor.changes)
         return reply
 
