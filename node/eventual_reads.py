@@ -70,7 +70,7 @@ class EventualReads:
         index = feed = 0
         if group.is_leader:
             if self._incoming_feeds and operation.kind == _RANGE_EVENTUAL:
-                feed = self._incoming_feeds.last_with(_key_part(operation))
+                feed = self._incoming_feeds.last_containing(_key_part(operation))
         elif (
             group.journal.last_index > group.applied_index
             and group.leader_node is not None

@@ -330,7 +330,7 @@ class NodeHost:
         """Tell followers of commits and trim the outboxes now, instead of with the next heartbeat or batch."""
         for replica in self.replicas.values():
             if replica.leadership is not None:
-                replica.leadership.indexing.hurry_trims()
+                replica.leadership.indexing.trim_soon()
         self._notify_groups(RaftReplica.hurry_commits)
 
     def hurry_first_elections(self, founding: catalog_pb2.Catalog) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from node.eventual_reads import EventualReads
 from node.expiry import ExpiryDone, ExpirySession
 from node.indexing.cluster import ClusterView
-from node.indexing.held_responses import HeldAnswers
+from node.indexing.held_responses import HeldResponses
 from node.indexing.incoming import IncomingFeeds
-from node.leader.admission import SLOW_COMMIT_S, Arrived, NodeWrites, WriteQueue
+from node.leader.admission import SLOW_COMMIT_S, NodeWrites, QueuedOperation, WriteQueue
 from node.leader.leadership import LeaderParts, Leadership, OwnEntry
-from node.leader.proposals import Ended
+from node.leader.proposals import EntryCallback
 from node.leader.reads import read_when_confirmed
 from node.leader.transfer import Transfer
 from node.machine.state import PartitionState
@@ -58,13 +58,13 @@ class Replica:
         self._cluster = cluster
         self._wall_ms = wall_ms
         self._writes = WriteQueue(proposals_in_flight_max, node_writes)
-        self._reads: list[Arrived] = []
+        self._reads: list[QueuedOperation] = []
         self._own_entries: list[OwnEntry] = []
         self._expiry = ExpirySession()
         self._partners = PartnerSession(group.group_id, cluster.send)
         self._incoming_feeds = IncomingFeeds(group, state, cluster, self.propose_own)
         # They leave also when the leadership is over: what they answer is committed.
-        self._index_responses = HeldAnswers()
+        self._index_responses = HeldResponses()
         self.eventual_reads = EventualReads(group, state, self._incoming_feeds, range_slices)
         self._leader_parts = LeaderParts(
             group=group,
@@ -108,9 +108,9 @@ class Replica:
         leadership = self.leadership
         if leadership is not None:
             if operation.kind == data_pb2.READ_TOGETHER:
-                if leadership.look(session, operation):
+                if leadership.read_first_round(session, operation):
                     return False
-            elif leadership.is_committed(operation.key):
+            elif leadership.is_watch_committed(operation.key):
                 self._reads.append((session, operation, 0))
                 return True
         if self._writes.add(session, operation):
@@ -122,9 +122,9 @@ class Replica:
         if self.leadership is None:
             session.refuse(operation.id, data_pb2.NOT_LEADER, self.group.leader_id)
         else:
-            self.leadership.answer_watch(session, operation)
+            self.leadership.respond_to_watch(session, operation)
 
-    def propose_own(self, entry: log_pb2.LogEntry, ended: Ended | None = None) -> None:
+    def propose_own(self, entry: log_pb2.LogEntry, ended: EntryCallback | None = None) -> None:
         """Let an entry of this node's own (table drops, catalog commands, feeds) go with the next turn.
 
         `ended` is told whether it was committed; False means that it was not or that this is not known.
@@ -153,11 +153,11 @@ class Replica:
         elif self.leadership is None:
             return
         elif message.kind is PartitionKind.RESULT:
-            self.leadership.recovery.answered(message, now)
+            self.leadership.recovery.handle_result(message, now)
         elif message.kind is PartitionKind.DELIVERED:
             self.leadership.indexing.parent_delivered()
         else:
-            self.leadership.indexing.feed_answered(sender, message, now)
+            self.leadership.indexing.handle_feed_response(sender, message, now)
 
     # ------------------------------------------------------------------ what it waits for
     @property
@@ -171,19 +171,19 @@ class Replica:
         if leadership is None:
             return bool(writes)
         # Full: a proposal ends within a turn, which asks again behind it.
-        return writes.may_go or (leadership.indexing.wants_step() and not writes.is_full)
+        return writes.has_ready_writes or (leadership.indexing.wants_step() and not writes.is_full)
 
     @property
     def has_work(self) -> bool:
         """Whether there is anything that a turn may further, now or later."""
         state = self.state
-        is_busy = self.has_arrivals or self.transfer.is_under_way or state.lineage.waits_for_parent
+        is_busy = self.has_arrivals or self.transfer.is_in_progress or state.lineage.waits_for_parent
         return is_busy or bool(state.outbox or state.unfinished_backfills or state.transactions.unfinished)
 
     @property
     def next_event_at(self) -> float:
         """When time alone makes this want a turn."""
-        if self.transfer.is_under_way:
+        if self.transfer.is_in_progress:
             return 0.0
         at = min(self.group.next_event_at(), self._index_responses.next_event_at, self.eventual_reads.next_event_at)
         leadership = self.leadership
@@ -232,17 +232,21 @@ class Replica:
             if self.has_arrivals and not self.group.is_leader:
                 self.refuse_held()
             return
-        under_way = leadership.proposals.under_way
-        if under_way:
-            writes.is_slow = now - under_way[0].proposed_at > SLOW_COMMIT_S
+        in_flight = leadership.proposals.in_flight
+        if in_flight:
+            writes.is_slow = now - in_flight[0].proposed_at > SLOW_COMMIT_S
         if now < self.transfer.paused_until:
             return
         if writes:
-            for session, operation, _ in writes.note_time(now):
+            for session, operation, _ in writes.expire_waiting(now):
                 session.refuse(operation.id, data_pb2.OVERLOADED)
         split = leadership.split
         if not split.is_proposed:
-            if self._own_entries or writes.may_go or (leadership.indexing.wants_step() and not writes.is_full):
+            if (
+                self._own_entries
+                or writes.has_ready_writes
+                or (leadership.indexing.wants_step() and not writes.is_full)
+            ):
                 own, self._own_entries = self._own_entries, []
                 leadership.propose(own, now)
             if split.wanted is not None:
@@ -275,9 +279,9 @@ class Replica:
         if self.leadership is None and group.is_ready_leader:
             self.leadership = Leadership(self._leader_parts)
             self.on_ready_to_lead()
-        if transfer.is_under_way:
+        if transfer.is_in_progress:
             group.ship(is_busy=is_busy, to_all=True)
-            return transfer.advance(now, is_idle=self.leadership is None or not self.leadership.proposals.under_way)
+            return transfer.advance(now, is_idle=self.leadership is None or not self.leadership.proposals.in_flight)
         group.ship(is_busy=is_busy)
         return self.has_arrivals and (self.leadership is not None or not group.is_leader)
 
@@ -300,7 +304,7 @@ class Replica:
         wants_turn = leadership.indexing.batch_written(now)
         leadership.recovery.batch_written(now)
         if answers:
-            leadership.indexing.release_answers(answers, now)
+            leadership.indexing.release_responses(answers, now)
         return wants_turn
 
     def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:

@@ -77,7 +77,7 @@ def run(start: StartOptions) -> None:
             block_cache_bytes=memory.block_cache_bytes,
             wal_recycle_files=storage.wal_recycle_files,
             slots=slots_of_zone(start.node.az, zones, memory.memtable_bytes),
-            takes_cut=storage.on_damage == "rebuild",
+            allows_truncated_log=storage.on_damage == "rebuild",
         )
     except StoreDamaged:
         raise

@@ -147,7 +147,7 @@ class Turns:
             if replicas[group_id].commit():
                 self.writing.add(group_id)
                 self.kick()
-        self.strong_reads.ask(ordered + written + reading, now)
+        self.strong_reads.send_rounds(ordered + written + reading, now)
         self.syncs.write_and_sync()
         for group_id in ordered + committed:
             if replicas[group_id].batch_written(now):

@@ -110,9 +110,9 @@ class ReplicaDaemon:
             reason = f"its new child, partition {child}, is not on a majority of its replicas yet"
         elif step is not None:
             reason = self._change(group, step)
-        if reason is not None and reason != move.told:
+        if reason is not None and reason != move.logged_reason:
             log.info("move_waits", partition=group.group_id, reason=reason)
-        move.told = reason
+        move.logged_reason = reason
         return step is None
 
     def _transfer(self, move: MoveProgress, group: RaftReplica, step: TransferLeadership, now: float) -> str | None:

@@ -83,7 +83,7 @@ class TableDaemon:
         self.encryption = encryption
         self._book = ReportBook()
         self._upgrade = UpgradeWatch()
-        self._coordinator = steps.Coordinator(encryption.secret_of)
+        self._coordinator = steps.EncryptionCoordinator(encryption.secret_of)
         self._streams = StreamUpkeep(host.settings.streams, clock)
         self._wake = asyncio.Event()
         self._proposed: dict[bytes, float] = {}
@@ -330,7 +330,7 @@ class TableDaemon:
         if not self._leads_catalog():
             self._book = ReportBook()
             self._upgrade = UpgradeWatch()
-            self._coordinator = steps.Coordinator(self.encryption.secret_of)
+            self._coordinator = steps.EncryptionCoordinator(self.encryption.secret_of)
             return
         catalog = self._host.catalog
         if catalog is not None:

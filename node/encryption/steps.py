@@ -40,7 +40,7 @@ def add_progress(
             report.encrypting.add(table_id=table.table_id, partition=partition)
 
 
-class Coordinator:
+class EncryptionCoordinator:
     """The decisions of one leader of the catalog."""
 
     def __init__(self, secret_of: Callable[[str], bytes]) -> None:

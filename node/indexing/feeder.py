@@ -18,27 +18,27 @@ from dataclasses import dataclass
 from itertools import dropwhile, islice, takewhile
 from typing import NamedTuple
 
-from node.machine.indexes import Waiting
+from node.machine.indexes import OutboxRecord
 from wire import log_pb2
 
 BATCH_RECORDS_MAX = 512
 # So many records, and so many bytes of them, are sent although the target has not answered for those before.
-HURRIED_RECORDS_MAX = 4
-HURRIED_BYTES_MAX = 8 * 1024
+PIPELINED_RECORDS_MAX = 4
+PIPELINED_BYTES_MAX = 8 * 1024
 # Without an answer for this long the batch is sent again, to the next replica.
-ANSWER_TIMEOUT_S = 1.0
+RESPONSE_TIMEOUT_S = 1.0
 # After a refusal: an election takes a while. Doubled with each one in a row.
 REFUSED_WAIT_MIN_S, REFUSED_WAIT_MAX_S = 0.02, 0.32
 # Records that are too young are looked at this often: the minimum delay may be lowered meanwhile.
-YOUNG_WAIT_MAX_S = 1.0
+DELAY_POLL_S_MAX = 1.0
 # Records leave the outbox by log entries, of which not every batch needs its own.
 TRIM_INTERVAL_S = 0.05
 TRIM_RECORDS_MAX = 1000
 
-Outbox = Mapping[int, deque[Waiting]]
+Outbox = Mapping[int, deque[OutboxRecord]]
 
 
-class Batch(NamedTuple):
+class FeedBatch(NamedTuple):
     """What may be sent to a target now; the sender may take fewer, from the front."""
 
     target: int
@@ -56,7 +56,7 @@ class _Target:
     sent_at: float | None = None  # a batch is under way, since when nothing was heard
     sent_to: int = 0  # its last sequence
     newest: int = 0  # the last sequence that waited when it was made
-    under_way: int = 0  # batches without an answer
+    in_flight: int = 0  # batches without an answer
     not_before: float = 0.0
     refusals: int = 0  # in a row
     offered: Sequence[int] = ()  # what the last batch could hold
@@ -80,7 +80,7 @@ class Feeder:
         self.delay_ms = math.inf
 
     # ------------------------------------------------------------------ sending
-    def due(self, outbox: Outbox, now: float, newest_ms: int | None) -> list[Batch]:
+    def due(self, outbox: Outbox, now: float, newest_ms: int | None) -> list[FeedBatch]:
         """What is to be sent now: records written up to `newest_ms` of wall time, None: whatever their age.
 
         Whoever sends a batch calls `sent`. Sets `next_event_at`, when time alone makes it worth to ask again.
@@ -91,33 +91,33 @@ class Feeder:
             state = self._targets.setdefault(target, _Target())
             if waiting[-1].sequence <= state.applied:
                 continue
-            if state.sent_at is not None and now >= state.sent_at + ANSWER_TIMEOUT_S:
+            if state.sent_at is not None and now >= state.sent_at + RESPONSE_TIMEOUT_S:
                 state.sent_at = None
                 state.node = self._next_replica(target, state.node)
-            wait_until = state.not_before if state.sent_at is None else state.sent_at + ANSWER_TIMEOUT_S
+            wait_until = state.not_before if state.sent_at is None else state.sent_at + RESPONSE_TIMEOUT_S
             if now < wait_until:
                 self._wake_at(wait_until)
-                if newest_ms is not None or not _may_hurry(state, waiting):
+                if newest_ms is not None or not _may_pipeline(state, waiting):
                     continue
             sequences = self._sequences(waiting, state.applied, now, newest_ms)
             if not sequences and newest_ms is not None:
-                sequences = self._stamped_ahead(state, waiting, now, newest_ms)
+                sequences = self._future_records(state, waiting, now, newest_ms)
             if sequences:
                 state.offered, state.newest = sequences, waiting[-1].sequence
-                batches.append(Batch(target, self._choose(target, state), sequences))
+                batches.append(FeedBatch(target, self._choose(target, state), sequences))
         return batches
 
-    def _sequences(self, waiting: deque[Waiting], applied: int, now: float, newest_ms: int | None) -> list[int]:
+    def _sequences(self, waiting: deque[OutboxRecord], applied: int, now: float, newest_ms: int | None) -> list[int]:
         unapplied = dropwhile(lambda record: record.sequence <= applied, waiting)
         if newest_ms is None:
             return [record.sequence for record in islice(unapplied, BATCH_RECORDS_MAX)]
         candidates = list(islice(unapplied, BATCH_RECORDS_MAX))
         old = [record.sequence for record in takewhile(lambda record: record.written_ms <= newest_ms, candidates)]
         if not old:
-            self._wake_at(now + min(YOUNG_WAIT_MAX_S, (candidates[0].written_ms - newest_ms) / 1000))
+            self._wake_at(now + min(DELAY_POLL_S_MAX, (candidates[0].written_ms - newest_ms) / 1000))
         return old
 
-    def _stamped_ahead(self, state: _Target, waiting: deque[Waiting], now: float, newest_ms: int) -> list[int]:
+    def _future_records(self, state: _Target, waiting: deque[OutboxRecord], now: float, newest_ms: int) -> list[int]:
         """Records by a wall clock that was ahead of this one, by hours perhaps: their age counts from when this leader
         saw them first."""
         first = next(dropwhile(lambda record: record.sequence <= state.applied, waiting))
@@ -137,11 +137,11 @@ class Feeder:
     def sent(self, target: int, node: str, last: int, now: float) -> None:
         """A batch is on its way whose last record has the sequence `last`."""
         state = self._targets[target]
-        state.under_way = 1 if state.sent_at is None else state.under_way + 1
+        state.in_flight = 1 if state.sent_at is None else state.in_flight + 1
         if state.sent_at is None:
             state.sent_at = now
         state.node, state.sent_to = node, last
-        self._wake_at(now + ANSWER_TIMEOUT_S)
+        self._wake_at(now + RESPONSE_TIMEOUT_S)
 
     def pause(self) -> None:
         """The outbox is empty: time makes nothing due, and what is known of the targets stays."""
@@ -171,8 +171,8 @@ class Feeder:
         count = bisect_right(state.offered, position)
         self._applied_count += count
         state.offered = state.offered[count:]
-        state.under_way -= 1
-        state.sent_at = now if state.under_way > 0 and state.applied < state.sent_to else None
+        state.in_flight -= 1
+        state.sent_at = now if state.in_flight > 0 and state.applied < state.sent_to else None
         state.node, state.refusals, state.not_before = node, 0, 0.0
         if state.applied > state.trimmed:
             self._trim_at = min(self._trim_at, now + TRIM_INTERVAL_S)
@@ -193,7 +193,7 @@ class Feeder:
         self._wake_at(state.not_before)
 
     # ------------------------------------------------------------------ trimming
-    def hurry_trims(self) -> None:
+    def trim_soon(self) -> None:
         if self._trim_at != math.inf:
             self._trim_at = 0.0
 
@@ -216,7 +216,7 @@ class Feeder:
         return [trim for trim in trims if trim.sequences]
 
 
-def _may_hurry(state: _Target, waiting: deque[Waiting]) -> bool:
+def _may_pipeline(state: _Target, waiting: deque[OutboxRecord]) -> bool:
     """Whether there is something new, and so little without an answer that all of it can be sent once more."""
     if state.sent_at is None or waiting[-1].sequence <= state.newest:
         return False
@@ -228,6 +228,6 @@ def _may_hurry(state: _Target, waiting: deque[Waiting]) -> bool:
         if record.sequence <= state.applied:
             break
         size += record.size
-        if count >= HURRIED_RECORDS_MAX or size > HURRIED_BYTES_MAX:
+        if count >= PIPELINED_RECORDS_MAX or size > PIPELINED_BYTES_MAX:
             return False
     return True

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from node.machine.indexes import SEQUENCE_PLACE_BITS, Waiting
+from node.machine.indexes import SEQUENCE_OFFSET_BITS, OutboxRecord
 
 
 @dataclass(slots=True)
@@ -19,13 +19,13 @@ class _Held:
     """The answers of one log entry."""
 
     index: int
-    answer: Callable[[], None]
+    respond: Callable[[], None]
     # By target partition, the last of its changes.
     needed: dict[int, int]
     until: float = math.inf
 
 
-class HeldAnswers:
+class HeldResponses:
     def __init__(self) -> None:
         self._held: deque[_Held] = deque()
 
@@ -37,23 +37,23 @@ class HeldAnswers:
         """When the first one leaves whatever is there; infinite without any."""
         return self._held[0].until if self._held else math.inf
 
-    def hold(self, index: int, outbox: Mapping[int, deque[Waiting]], answer: Callable[[], None]) -> bool:
+    def hold(self, index: int, outbox: Mapping[int, deque[OutboxRecord]], respond: Callable[[], None]) -> bool:
         """Keep the answers of the entry at `index`, just applied; false when it changes no global index."""
         needed = {
             target: waiting[-1].sequence
             for target, waiting in outbox.items()
-            if waiting[-1].sequence >> SEQUENCE_PLACE_BITS == index
+            if waiting[-1].sequence >> SEQUENCE_OFFSET_BITS == index
         }
         if needed:
-            self._held.append(_Held(index, answer, needed))
+            self._held.append(_Held(index, respond, needed))
         return bool(needed)
 
-    def readdress(self, outbox: Mapping[int, deque[Waiting]]) -> None:
+    def readdress(self, outbox: Mapping[int, deque[OutboxRecord]]) -> None:
         """A target has split, so some changes now wait for its children."""
         needed: dict[int, dict[int, int]] = {one.index: {} for one in self._held}
         for target, waiting in outbox.items():
             for record in waiting:
-                if (last := needed.get(record.sequence >> SEQUENCE_PLACE_BITS)) is not None:
+                if (last := needed.get(record.sequence >> SEQUENCE_OFFSET_BITS)) is not None:
                     last[target] = record.sequence
         for one in self._held:
             one.needed = needed[one.index]
@@ -64,7 +64,7 @@ class HeldAnswers:
         for one in held:
             one.until = min(one.until, now + wait_s)
             if now >= one.until or all(applied_by(target) >= last for target, last in one.needed.items()):
-                one.answer()
+                one.respond()
             else:
                 self._held.append(one)
 
@@ -72,4 +72,4 @@ class HeldAnswers:
         """Let all of them go: nobody here hears how far the targets are."""
         held, self._held = self._held, deque()
         for one in held:
-            one.answer()
+            one.respond()

@@ -46,7 +46,7 @@ class IncomingFeeds:
         feed = log_pb2.IndexFeed.FromString(message.body)
         source, lineage = feed.source, self._state.lineage
         if feed.index_changes[-1].sequence <= self._state.feed_position(source):
-            self._answer(sender, source, accepted=True)
+            self._respond(sender, source, accepted=True)
         elif lineage.splits and any(lineage.has_moved(change.key) for change in feed.index_changes):
             # All of it is refused: a position beyond a change that was left out would make the source drop that change.
             moved = PartitionMessage(PartitionKind.FEED_MOVED, 0, partition=self._state.group_id, body=lineage.moved)
@@ -60,7 +60,7 @@ class IncomingFeeds:
                 del self._feeds[number]
                 if not committed:
                     self._proposed.pop(source, None)
-                self._answer(sender, source, accepted=committed)
+                self._respond(sender, source, accepted=committed)
 
             entry = log_pb2.LogEntry(feeds=[feed])
             if not self._state.encryption.is_started and any(change.is_encrypted for change in feed.index_changes):
@@ -68,7 +68,7 @@ class IncomingFeeds:
                 entry.version = ENCRYPTION_ENTRY_VERSION
             self._propose_own(entry, ended)
         else:
-            self._answer(sender, source, accepted=False)
+            self._respond(sender, source, accepted=False)
 
     def _leave_out_proposed(self, feed: log_pb2.IndexFeed) -> None:
         """What was sent again with newer changes need not be in the log twice: its entry comes before this one's."""
@@ -79,7 +79,7 @@ class IncomingFeeds:
             while feed.index_changes[0].sequence <= proposed:
                 del feed.index_changes[0]
 
-    def last_with(self, part: bytes) -> int:
+    def last_containing(self, part: bytes) -> int:
         """The number of the last feed on its way into this partition that holds `part`; 0: none does."""
         if not part:
             return 0
@@ -89,8 +89,8 @@ class IncomingFeeds:
         """Whether the feed with this number is applied or given up."""
         return feed not in self._feeds
 
-    def _answer(self, sender: str, source: int, *, accepted: bool) -> None:
-        answer = PartitionMessage(
+    def _respond(self, sender: str, source: int, *, accepted: bool) -> None:
+        response = PartitionMessage(
             PartitionKind.FEED_DONE,
             self._group.term,
             partition=self._state.group_id,
@@ -98,4 +98,4 @@ class IncomingFeeds:
             is_accepted=accepted,
             body=b"" if accepted else (self._group.leader_id or "").encode(),
         )
-        self._cluster.send(sender, source, answer)
+        self._cluster.send(sender, source, response)

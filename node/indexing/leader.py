@@ -14,10 +14,10 @@ from dynamo.indexes import IndexDefinition
 from node.indexing.backfill import next_step, units_of
 from node.indexing.backfill_pace import STEP_S, BackfillDebts
 from node.indexing.cluster import ClusterView
-from node.indexing.feeder import Batch, Feeder
-from node.indexing.held_responses import HeldAnswers
+from node.indexing.feeder import FeedBatch, Feeder
+from node.indexing.held_responses import HeldResponses
 from node.indexing.pace import IndexPace
-from node.leader.proposals import Ended
+from node.leader.proposals import EntryCallback
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.errors import StoreError
@@ -43,7 +43,7 @@ STEP_RETRY_MIN_S, STEP_RETRY_MAX_S = 0.5, 60.0
 ASK_PARENT_MIN_S, ASK_PARENT_MAX_S = 0.02, 0.32
 
 # Let an entry go with the partition's next turn.
-ProposeOwn = Callable[[log_pb2.LogEntry, Ended | None], None]
+ProposeOwn = Callable[[log_pb2.LogEntry, EntryCallback | None], None]
 
 
 class IndexLeader:
@@ -99,10 +99,10 @@ class IndexLeader:
         """Writes are about to be judged."""
         self.is_behind = self._pace.is_behind(now)
 
-    def hurry_trims(self) -> None:
+    def trim_soon(self) -> None:
         """Remove the applied changes from the outbox in the next turn."""
         if self._feeder is not None:
-            self._feeder.hurry_trims()
+            self._feeder.trim_soon()
 
     def close(self) -> None:
         """The leadership is over: another node delivers the rest."""
@@ -129,13 +129,13 @@ class IndexLeader:
             self._feeder.pause()
         return may_step
 
-    def release_answers(self, answers: HeldAnswers, now: float) -> None:
+    def release_responses(self, responses: HeldResponses, now: float) -> None:
         """Let go the answers whose changes are applied by their targets, or that waited long enough."""
         if self._target_splits != self._state.feed_targets.splits:
             self._target_splits = self._state.feed_targets.splits
-            answers.readdress(self._state.outbox)
+            responses.readdress(self._state.outbox)
         feeder = self._feeder
-        answers.release(now, self._cluster.index_wait_s, feeder.applied_by if feeder is not None else lambda _: 0)
+        responses.release(now, self._cluster.index_wait_s, feeder.applied_by if feeder is not None else lambda _: 0)
 
     def _ask_parent(self, now: float) -> None:
         self._ask_parent_at = now + self._ask_parent_s
@@ -170,7 +170,7 @@ class IndexLeader:
             self._cluster.send(batch.node, batch.target, message)
         return bool(trims)
 
-    def _feed_of(self, batch: Batch) -> log_pb2.IndexFeed:
+    def _feed_of(self, batch: FeedBatch) -> log_pb2.IndexFeed:
         feed = log_pb2.IndexFeed(source=self._state.group_id)
         size = 0
         for sequence in batch.sequences:
@@ -181,14 +181,14 @@ class IndexLeader:
                 break
         return feed
 
-    def feed_answered(self, sender: str, message: PartitionMessage, now: float) -> None:
+    def handle_feed_response(self, sender: str, message: PartitionMessage, now: float) -> None:
         """A FEED_DONE or FEED_MOVED from a replica of the target."""
         if self._feeder is None:
             return
         if message.kind is PartitionKind.FEED_MOVED:
             children = data_pb2.Moved.FromString(message.body).children
             split = log_pb2.TargetSplit(target=message.partition, children=children)
-            if self._state.feed_targets.is_news(split):
+            if self._state.feed_targets.has_new_children(split):
                 self._propose_own(log_pb2.LogEntry(target_splits=[split]), None)
             self._feeder.refused(message.partition, sender, sender, now)
         elif message.is_accepted:
@@ -218,7 +218,9 @@ class IndexLeader:
                 return index_id
         return None
 
-    def add_step(self, entry: log_pb2.LogEntry, newest: Callable[[bytes, bytes | None], bytes | None]) -> Ended | None:
+    def add_step(
+        self, entry: log_pb2.LogEntry, newest: Callable[[bytes, bytes | None], bytes | None]
+    ) -> EntryCallback | None:
         """Put a step of a backfill into the last entry of a turn; returns what to call when the entry has ended.
 
         `newest` gives what a logical key holds by now, given what the store holds.

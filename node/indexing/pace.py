@@ -11,7 +11,7 @@ from __future__ import annotations
 # until no write of any table is committed in time.
 LARGE_BACKLOG_BYTES = 4 * 1024 * 1024
 # What waits long is held back on purpose (`trizone index delay`), or its partition has no leader: the disks were idle.
-REST_S_MAX = 1.0
+COOLDOWN_S_MAX = 1.0
 
 
 class IndexPace:
@@ -30,7 +30,7 @@ class IndexPace:
             if self._behind_since is None:
                 self._behind_since = now
         elif self._behind_since is not None:
-            self._cooldown_until = now + min(REST_S_MAX, now - self._behind_since)
+            self._cooldown_until = now + min(COOLDOWN_S_MAX, now - self._behind_since)
             self._behind_since = None
 
     def forget(self, size: int) -> None:

@@ -29,16 +29,16 @@ from wire import data_pb2
 LARGE_CHANGES_BYTES = 4 * 1024 * 1024
 
 # The newest row at a logical key.
-Newest = Callable[[bytes], bytes | None]
+ReadNewest = Callable[[bytes], bytes | None]
 
 
-def judge_indexed(
+def evaluate_indexed(
     operation: data_pb2.Operation,
     old: bytes | None,
     indexes: Sequence[IndexDefinition],
     evaluator: Evaluator,
     *,
-    newest: Newest,
+    newest: ReadNewest,
     locate: Locate,
     is_overloaded: bool,
     is_behind: bool = False,
@@ -78,7 +78,10 @@ def judge_indexed(
         return Decision(data_pb2.UNAVAILABLE), None
     if operation.flags and (throttled := _throttled_indexes(operation, effects, owner_of or locate)):
         return Decision(data_pb2.THROTTLED, index_units=throttled), None
-    decision.index_units, decision.collection_bytes = tuple(effects.units), _reported(operation, effects)
+    decision.index_units, decision.collection_bytes = (
+        tuple(effects.units),
+        _reported_collection_bytes(operation, effects),
+    )
     return decision, effects
 
 
@@ -98,7 +101,7 @@ def _throttled_indexes(
     )
 
 
-def _reported(operation: data_pb2.Operation, effects: Effects) -> int:
+def _reported_collection_bytes(operation: data_pb2.Operation, effects: Effects) -> int:
     if effects.collection is None or not operation.flags & data_pb2.RETURN_COLLECTION_SIZE:
         return 0
     return effects.collection[2]

@@ -35,15 +35,15 @@ HELD_BYTES_MAX = 64 * 1024 * 1024
 
 # Where the answer goes, the operation, and the bytes that a write is charged with until it is in the log. A plain
 # tuple: a named one takes ten times as long to make.
-Arrived = tuple[RouterSession, data_pb2.Operation, int]
+QueuedOperation = tuple[RouterSession, data_pb2.Operation, int]
 
 
-class Batch:
+class WriteGroup:
     """Writes that wait for a turn since the same moment."""
 
     __slots__ = ("is_large", "is_urgent", "since", "writes")
 
-    def __init__(self, since: float, writes: list[Arrived], is_large: bool, is_urgent: bool = False) -> None:
+    def __init__(self, since: float, writes: list[QueuedOperation], is_large: bool, is_urgent: bool = False) -> None:
         self.since = since
         self.writes = writes
         self.is_large = is_large
@@ -70,21 +70,21 @@ class _Lane:
 
     def __init__(self, *, is_large: bool) -> None:
         self.is_large = is_large
-        self.new: list[Arrived] = []
-        self.old: deque[Batch] = deque()
+        self.new: list[QueuedOperation] = []
+        self.old: deque[WriteGroup] = deque()
 
     def __bool__(self) -> bool:
         return bool(self.new or self.old)
 
-    def note_time(self, now: float, late: list[Arrived]) -> None:
+    def expire_waiting(self, now: float, late: list[QueuedOperation]) -> None:
         """Note since when new writes wait, and move those that waited too long to `late`."""
         if self.new:
-            self.old.append(Batch(now, self.new, self.is_large))
+            self.old.append(WriteGroup(now, self.new, self.is_large))
             self.new = []
         while self.old and now - self.old[0].since > WAIT_S_MAX:
             late += self.old.popleft().writes
 
-    def clear(self) -> list[Arrived]:
+    def clear(self) -> list[QueuedOperation]:
         """All of them, oldest first; they wait no more."""
         writes = [arrived for batch in self.old for arrived in batch.writes] + self.new
         self.old.clear()
@@ -106,9 +106,9 @@ class WriteQueue:
         self._counted_bytes = 0
         self._small = _Lane(is_large=False)
         self._large = _Lane(is_large=True)
-        self._urgent: list[Arrived] = []
+        self._urgent: list[QueuedOperation] = []
         # A write that was deferred (node.leader.evaluator). It goes first, and nothing goes while it is paused.
-        self._deferred: Batch | None = None
+        self._deferred: WriteGroup | None = None
         self._is_paused = False
         # How many are in these four: every turn of every replica asks whether any is.
         self._waiting = 0
@@ -126,7 +126,7 @@ class WriteQueue:
         return self._waiting > 0
 
     @property
-    def may_go(self) -> bool:
+    def has_ready_writes(self) -> bool:
         """Whether something waits for which the log has room."""
         return (
             self._waiting > 0
@@ -172,7 +172,9 @@ class WriteQueue:
         self.count()
         return True
 
-    def _take(self, writes: list[Arrived], session: RouterSession, operation: data_pb2.Operation, size: int) -> None:
+    def _take(
+        self, writes: list[QueuedOperation], session: RouterSession, operation: data_pb2.Operation, size: int
+    ) -> None:
         self._waiting += 1
         self.operations += 1
         self.held_bytes += size
@@ -193,17 +195,17 @@ class WriteQueue:
         self.held_bytes += held_bytes
         self.count()
 
-    def note_time(self, now: float) -> list[Arrived]:
+    def expire_waiting(self, now: float) -> list[QueuedOperation]:
         """Note since when new writes wait; returns those that waited too long, which wait no more."""
-        late: list[Arrived] = []
-        self._small.note_time(now, late)
+        late: list[QueuedOperation] = []
+        self._small.expire_waiting(now, late)
         if self._large:
-            self._large.note_time(now, late)
+            self._large.expire_waiting(now, late)
         if late:
             self._release(late)
         return late
 
-    def next_batch(self) -> Batch | None:
+    def next_batch(self) -> WriteGroup | None:
         """The oldest writes whose time was noted and for which there is room, to be judged; None without any."""
         if not self._waiting or self._is_paused:
             return None
@@ -215,7 +217,7 @@ class WriteQueue:
         if self._urgent:
             urgent, self._urgent = self._urgent, []
             self._waiting -= len(urgent)
-            return Batch(0.0, urgent, is_large=False, is_urgent=True)
+            return WriteGroup(0.0, urgent, is_large=False, is_urgent=True)
         for lane in (self._small, self._large):
             if lane.old and self.has_room(is_large=lane.is_large):
                 batch = lane.old.popleft()
@@ -223,7 +225,7 @@ class WriteQueue:
                 return batch
         return None
 
-    def put_back(self, batch: Batch, position: int) -> None:
+    def put_back(self, batch: WriteGroup, position: int) -> None:
         """Let what was taken last wait on, from `position` of the batch on."""
         rest = batch.writes[position:]
         self._waiting += len(rest)
@@ -231,12 +233,12 @@ class WriteQueue:
             self._urgent = rest + self._urgent
         elif rest:
             lane = self._large if batch.is_large else self._small
-            lane.old.appendleft(Batch(batch.since, rest, batch.is_large))
+            lane.old.appendleft(WriteGroup(batch.since, rest, batch.is_large))
 
-    def defer(self, batch: Batch, position: int) -> None:
+    def defer(self, batch: WriteGroup, position: int) -> None:
         """The same, but nothing is handed out until `resume`, and then the write at `position` comes first."""
         self.put_back(batch, position + 1)
-        self._deferred = Batch(batch.since, [batch.writes[position]], batch.is_large, batch.is_urgent)
+        self._deferred = WriteGroup(batch.since, [batch.writes[position]], batch.is_large, batch.is_urgent)
         self._waiting += 1
         self._is_paused = True
 
@@ -244,7 +246,7 @@ class WriteQueue:
         """The deferred write can be judged again."""
         self._is_paused = False
 
-    def clear(self) -> list[Arrived]:
+    def clear(self) -> list[QueuedOperation]:
         """Everything that waits for a turn; it waits no more."""
         writes = self._urgent + self._small.clear() + self._large.clear()
         if self._deferred is not None:
@@ -253,7 +255,7 @@ class WriteQueue:
         self._release(writes)
         return writes
 
-    def _release(self, writes: list[Arrived]) -> None:
+    def _release(self, writes: list[QueuedOperation]) -> None:
         self._waiting -= len(writes)
         self.operations -= len(writes)
         self.held_bytes -= sum([size for _, _, size in writes])

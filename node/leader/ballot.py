@@ -10,15 +10,15 @@ from typing import Final
 
 from node.evaluate import OK, Decision, depends_on_item
 from node.indexing.changes import Effects
-from node.indexing.writes import judge_indexed
+from node.indexing.writes import evaluate_indexed
 from node.leader.pending import Draft
 from node.leader.transactions import OpenVote
-from node.leader.write_context import WriteContext, is_written
+from node.leader.write_context import WriteContext, resolve_changes
 from node.storage import keyspace
 from wire import data_pb2, log_pb2
 
 # Not of the request but of the moment: nothing is voted, and who asks again later may be told better.
-_OF_THE_MOMENT: Final = frozenset((data_pb2.OVERLOADED, data_pb2.UNAVAILABLE))
+_TRANSIENT_STATUSES: Final = frozenset((data_pb2.OVERLOADED, data_pb2.UNAVAILABLE))
 # Index changes of one entry: they must fit into a frame beside the items.
 CHANGES_BYTES_MAX: Final = 16 * 1024 * 1024
 
@@ -34,10 +34,10 @@ class Ballot:
         "_draft",
         "answer",
         "effects",
-        "is_alone",
-        "is_no",
+        "is_single_partition",
         "status",
         "vote",
+        "votes_no",
         "yes",
     )
 
@@ -47,7 +47,7 @@ class Ballot:
         self._changes_bytes = 0
         self._conflicts: list[tuple[int, bytes]] = []
         partitions = request.partitions[:]
-        self.is_alone = len(partitions) == 1
+        self.is_single_partition = len(partitions) == 1
         self.vote = log_pb2.TransactionVote(id=request.id, partitions=partitions)
         # What the leader keeps of the vote, unless it turns out to be a no.
         self.yes = OpenVote([], [], time, None, partitions[0] == context.state.group_id)
@@ -60,30 +60,30 @@ class Ballot:
         self.answer = self.vote.answer
         # Of the writes of the vote, in their order.
         self.effects: list[Effects | None] = []
-        self.is_no = False
+        self.votes_no = False
         # Other than OK: it cannot be judged now.
         self.status: data_pb2.ResultStatus = OK
         for action in request.actions[:]:
-            self._judge(action)
+            self._evaluate(action)
         self.yes.keys += self._checked
         # Counted only now: a deferred transaction is judged again from its first action.
         for table_id, item_key in self._conflicts:
             context.transactions.statistics.note_conflict(table_id, item_key)
-        if self.is_no:
+        if self.votes_no:
             del self.vote.writes[:]
             del self.vote.checks[:]
 
-    def _judge(self, action: data_pb2.Operation) -> None:
+    def _evaluate(self, action: data_pb2.Operation) -> None:
         table_id, item_key = action.table_id, action.key
         key = keyspace.item_key(table_id, item_key)
         decision, effects = self._decide(action, table_id, item_key, key)
-        if decision.status in _OF_THE_MOMENT:
+        if decision.status in _TRANSIENT_STATUSES:
             self.status = decision.status
         elif decision.status != OK:
-            self.is_no = True
+            self.votes_no = True
         if decision.status != OK or action.flags:
             decision.fill(self.answer.actions.add(id=action.id))
-        if not (decision.changes or is_written(self._context, action, key, decision)):
+        if not (decision.changes or resolve_changes(self._context, action, key, decision)):
             self._checked.append(key)
             self.vote.checks.add(table_id=table_id, key=item_key)
             return
@@ -104,7 +104,7 @@ class Ballot:
             return Decision(data_pb2.TABLE_GONE), None
         if table_id in context.state.history.closed_tables:
             return Decision(data_pb2.UNAVAILABLE), None
-        if context.transactions.locks.is_held(key):
+        if context.transactions.locks.announce_write(key):
             self._conflicts.append((table_id, item_key))
             return Decision(data_pb2.TRANSACTION_CONFLICT), None
         if kind != data_pb2.CHECK and context.state.history.refuses(table_id):
@@ -119,7 +119,7 @@ class Ballot:
 
     def _decide_indexed(self, action: data_pb2.Operation, old: bytes | None) -> tuple[Decision, Effects | None]:
         context = self._context
-        decision, effects = judge_indexed(
+        decision, effects = evaluate_indexed(
             action,
             old,
             context.state.indexes[action.table_id],

@@ -24,7 +24,7 @@ class ColocatedReads:
         self._replicas = replicas
         self._session = session
         self._partitions: set[int] = set()
-        self._answers: list[tuple[int, bytes]] = []
+        self._responses: list[tuple[int, bytes]] = []
         self._unconfirmed = 0
 
     def read(self, operation: data_pb2.Operation) -> None:
@@ -38,7 +38,7 @@ class ColocatedReads:
                 self._session.respond(operation.id, data_pb2.TRANSACTION_CONFLICT)
                 return
             add(id=action.id, status=OK, item=item)
-        self._answers.append((operation.id, answer.SerializeToString()))
+        self._responses.append((operation.id, answer.SerializeToString()))
 
     def _settled_item(self, partition: int, table_id: int, item_key: bytes) -> bytes | None:
         """The record, empty without one; None: the store may not have the last word."""
@@ -62,8 +62,8 @@ class ColocatedReads:
         self._unconfirmed -= 1
         if index is not None and self._unconfirmed:
             return
-        answers, self._answers = self._answers, []
-        for operation_id, answer in answers:
+        responses, self._responses = self._responses, []
+        for operation_id, answer in responses:
             if index is None:
                 self._session.respond(operation_id, data_pb2.TRANSACTION_CONFLICT)
             else:

@@ -14,22 +14,22 @@ from typing import Final
 
 from node.evaluate import FINAL_STATUSES, RESPONSE_FLAGS, Decision, depends_on_item, measure_put
 from node.indexing.changes import Effects
-from node.indexing.writes import judge_indexed
+from node.indexing.writes import evaluate_indexed
 from node.leader.evaluator import Deferred
-from node.leader.journals import judge_journal, judge_trial
-from node.leader.merges import judge_merge
+from node.leader.journals import handle_journal, handle_try_writes
+from node.leader.merges import handle_merge
 from node.leader.pending import PendingValues
 from node.leader.proposals import Proposal
-from node.leader.recordings import judge_mark
-from node.leader.transaction_handlers import TRANSACTION_JUDGES
-from node.leader.write_context import Judge, WriteContext, add_effects, is_written
+from node.leader.recordings import handle_recording_mark
+from node.leader.transaction_handlers import TRANSACTION_HANDLERS
+from node.leader.write_context import OperationHandler, WriteContext, add_effects, resolve_changes
 from node.machine.requests import REQUEST_ID_BYTES
 from node.sessions import RouterSession
 from node.storage import keyspace
 from wire import catalog_pb2, data_pb2
 
 
-def judge_item(
+def handle_item_write(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """A write of one item."""
@@ -37,21 +37,21 @@ def judge_item(
     key = keyspace.item_key(table_id, item_key)
     pending = context.pending
     if table_id in context.state.history.closed_tables:
-        _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.UNAVAILABLE))
+        _finish_without_write(pending, proposal, session, operation, Decision(data_pb2.UNAVAILABLE))
         return
-    if context.guards and key in context.guards and context.transactions.locks.is_held(key):
+    if context.guards and key in context.guards and context.transactions.locks.announce_write(key):
         context.transactions.statistics.note_conflict(table_id, item_key)
-        _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.TRANSACTION_CONFLICT))
+        _finish_without_write(pending, proposal, session, operation, Decision(data_pb2.TRANSACTION_CONFLICT))
         return
     if context.state.history.refuses(table_id):
-        _end_unchanged(pending, proposal, session, operation, Decision(data_pb2.HISTORY_FULL))
+        _finish_without_write(pending, proposal, session, operation, Decision(data_pb2.HISTORY_FULL))
         return
     item: bytes | None
     decision: Decision | None = None
     effects: Effects | None = None
     indexes = context.state.indexes.get(table_id)
     if indexes is not None:
-        decision, effects = judge_indexed(
+        decision, effects = evaluate_indexed(
             operation,
             pending.newest(key),
             indexes,
@@ -62,8 +62,8 @@ def judge_item(
             is_overloaded=context.indexing.is_overloaded,
             is_behind=context.indexing.is_behind,
         )
-        if not is_written(context, operation, key, decision):
-            _end_unchanged(pending, proposal, session, operation, decision)
+        if not resolve_changes(context, operation, key, decision):
+            _finish_without_write(pending, proposal, session, operation, decision)
             return
         item = decision.item
     elif not depends_on_item(operation):
@@ -72,8 +72,8 @@ def judge_item(
         item, decision = operation.item, measure_put(pending.newest(key))
     else:
         decision = context.evaluator.decide(operation, pending.newest(key))
-        if not is_written(context, operation, key, decision):
-            _end_unchanged(pending, proposal, session, operation, decision)
+        if not resolve_changes(context, operation, key, decision):
+            _finish_without_write(pending, proposal, session, operation, decision)
             return
         item = decision.item
     if item is None:
@@ -93,10 +93,10 @@ def judge_item(
     proposal.size += len(key)
     proposal.keys.append(key)
     proposal.writers.append((session, operation.id, decision))
-    pending.under_way[key] = (item, proposal)
+    pending.in_flight[key] = (item, proposal)
 
 
-def _end_unchanged(
+def _finish_without_write(
     pending: PendingValues,
     proposal: Proposal,
     session: RouterSession,
@@ -112,11 +112,13 @@ def _end_unchanged(
         proposal.readers.append((session, operation.id, decision))
         return
     # Not among the pending values: a merge would take it for a write that beats its own.
-    proposal.add_verdict(operation, pending.newest(keyspace.item_key(operation.table_id, operation.key)), decision)
+    proposal.add_unchanged_write(
+        operation, pending.newest(keyspace.item_key(operation.table_id, operation.key)), decision
+    )
     proposal.writers.append((session, operation.id, decision))
 
 
-def judge_rows(
+def handle_rows(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """Plain puts and deletes of a batch as one write: an index wants each item to be written for itself.
@@ -131,7 +133,7 @@ def judge_rows(
         proposal.readers.append((session, operation.id, Decision(data_pb2.HISTORY_FULL)))
     else:
         _charge_old_images(context, proposal, operation.table_id, _keys_of(operation))
-        context.pending.under_way.update(proposal.add_rows(session, operation))
+        context.pending.in_flight.update(proposal.add_rows(session, operation))
 
 
 def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
@@ -150,7 +152,7 @@ def _keys_of(operation: data_pb2.Operation) -> Iterator[bytes]:
         yield table + key
 
 
-def judge_load(
+def handle_load(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """A write of a restore or an import. A deposed worker's may come when clients have the table already."""
@@ -158,7 +160,7 @@ def judge_load(
         kind = operation.kind
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT
         try:
-            JUDGES[operation.kind](context, proposal, session, operation)
+            HANDLERS[operation.kind](context, proposal, session, operation)
         except Deferred:
             operation.kind = kind
             raise
@@ -166,7 +168,7 @@ def judge_load(
         proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
 
 
-def judge_disk_shortage(
+def handle_disk_shortage(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """Tell a worker why its job must not write now, if there is a reason."""
@@ -174,7 +176,7 @@ def judge_disk_shortage(
     proposal.readers.append((session, operation.id, Decision(data_pb2.OK, returned=shortage.encode())))
 
 
-def judge_catalog_command(
+def handle_catalog_command(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """The catalog judges it when it is applied."""
@@ -183,19 +185,19 @@ def judge_catalog_command(
 
 
 # By kind, everything that is judged (wire.operation_kinds).
-JUDGES: Final[Mapping[int, Judge]] = {
-    data_pb2.PUT: judge_item,
-    data_pb2.UPDATE: judge_item,
-    data_pb2.DELETE: judge_item,
-    data_pb2.EXPIRE: judge_item,
-    data_pb2.WRITE_ROWS: judge_rows,
-    data_pb2.CATALOG_COMMAND: judge_catalog_command,
-    data_pb2.LOAD_ROWS: judge_load,
-    data_pb2.LOAD_ITEM: judge_load,
-    data_pb2.DISK_SHORTAGE: judge_disk_shortage,
-    data_pb2.RECORDING_MARK: judge_mark,
-    data_pb2.MERGE: judge_merge,
-    data_pb2.JOURNAL: judge_journal,
-    data_pb2.TRY_WRITES: judge_trial,
-    **TRANSACTION_JUDGES,
+HANDLERS: Final[Mapping[int, OperationHandler]] = {
+    data_pb2.PUT: handle_item_write,
+    data_pb2.UPDATE: handle_item_write,
+    data_pb2.DELETE: handle_item_write,
+    data_pb2.EXPIRE: handle_item_write,
+    data_pb2.WRITE_ROWS: handle_rows,
+    data_pb2.CATALOG_COMMAND: handle_catalog_command,
+    data_pb2.LOAD_ROWS: handle_load,
+    data_pb2.LOAD_ITEM: handle_load,
+    data_pb2.DISK_SHORTAGE: handle_disk_shortage,
+    data_pb2.RECORDING_MARK: handle_recording_mark,
+    data_pb2.MERGE: handle_merge,
+    data_pb2.JOURNAL: handle_journal,
+    data_pb2.TRY_WRITES: handle_try_writes,
+    **TRANSACTION_HANDLERS,
 }

@@ -12,7 +12,7 @@ import orjson
 from dynamo.records import encode_record, record_json
 from node.acceptor import Acceptor
 from node.evaluate import OK, Decision
-from node.indexing.writes import judge_indexed
+from node.indexing.writes import evaluate_indexed
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
 from node.sessions import RouterSession
@@ -21,7 +21,7 @@ from topology.journals import SCHEMA, row_key
 from wire import data_pb2, journal_pb2
 
 
-def judge_journal(
+def handle_journal(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """JOURNAL."""
@@ -43,10 +43,10 @@ def judge_journal(
         rows.keys.append(SCHEMA.item_key_of_key(attributes))
         rows.items.append(encode_record(attributes | {"value": {"B": b64encode(value).decode()}}) if value else b"")
     operation.item = rows.SerializeToString()
-    context.pending.under_way.update(proposal.add_rows(session, operation, decision))
+    context.pending.in_flight.update(proposal.add_rows(session, operation, decision))
 
 
-def judge_trial(
+def handle_try_writes(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """TRY_WRITES."""
@@ -76,6 +76,6 @@ def _decide(context: WriteContext, table_id: int, write: data_pb2.Operation, old
     if indexes is None:
         return context.evaluator.decide(write, old)
     newest, locate, is_overloaded = context.pending.newest, context.cluster.locate, context.indexing.is_overloaded
-    return judge_indexed(
+    return evaluate_indexed(
         write, old, indexes, context.evaluator, newest=newest, locate=locate, is_overloaded=is_overloaded
     )[0]

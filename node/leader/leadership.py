@@ -21,12 +21,12 @@ from node.evaluate import Decision
 from node.indexing.cluster import ClusterView
 from node.indexing.leader import IndexLeader, ProposeOwn
 from node.indexing.pace import IndexPace
-from node.leader.admission import Batch, WriteQueue
+from node.leader.admission import WriteGroup, WriteQueue
 from node.leader.evaluator import Deferred, Evaluator
-from node.leader.handlers import JUDGES
+from node.leader.handlers import HANDLERS
 from node.leader.pending import PendingValues
-from node.leader.proposals import Ended, Proposal, Proposals
-from node.leader.recovery import Recovery
+from node.leader.proposals import EntryCallback, Proposal, Proposals
+from node.leader.recovery import TransactionRecovery
 from node.leader.transaction_handlers import read_together
 from node.leader.transactions import Transactions
 from node.leader.write_context import WriteContext
@@ -52,7 +52,7 @@ PROPOSAL_BYTES_MAX: Final = 1024 * 1024
 EVALUATION_S_MAX: Final = 3.0
 
 # An entry of this node's own, and who wants to know whether it was committed.
-OwnEntry = tuple[log_pb2.LogEntry, Ended | None]
+OwnEntry = tuple[log_pb2.LogEntry, EntryCallback | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +86,7 @@ class MoveProgress:
     since: float | None = None
     transferred_at: float = -math.inf
     # Why it got no further when last looked at: said once, not every time.
-    told: str | None = None
+    logged_reason: str | None = None
 
 
 class Leadership:
@@ -122,7 +122,7 @@ class Leadership:
         self.proposals = Proposals(group, parts.writes, self.pending.entry_ended, parts.answer_when_indexed)
         self.move = MoveProgress()
         transactions = Transactions(state, self.pending, parts.statistics)
-        self.recovery = Recovery(state, transactions, parts.cluster, group, parts.wall_ms)
+        self.recovery = TransactionRecovery(state, transactions, parts.cluster, group, parts.wall_ms)
         self.split = SplitLeader(group, self.proposals, transactions, parts.hybrid_clock)
         self._wake = parts.wake
         # In this turn.
@@ -134,14 +134,14 @@ class Leadership:
 
     def close(self) -> None:
         """It is over: everybody who waited for its entries has been told that their outcome is not known."""
-        assert not self.proposals.under_way
+        assert not self.proposals.in_flight
         self.indexing.close()
         self._evaluator.close()
         self._writes.resume()
         # Only a leader keeps it true.
         self._state.history.is_full = False
 
-    def look(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
+    def read_first_round(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Answer the first round of a read of several partitions at once: its second round proves what it saw."""
         request = data_pb2.Transaction.FromString(operation.item)
         if len(request.partitions) == 1 or is_moved(self._state.lineage, operation):
@@ -152,13 +152,13 @@ class Leadership:
 
     def is_settled(self, key: bytes) -> bool:
         """Whether no transaction holds an item and no write of it is under way, as that of one that has just ended."""
-        return key not in self.pending.under_way and not self._context.transactions.locks.has_holder(key)
+        return key not in self.pending.in_flight and not self._context.transactions.locks.has_holder(key)
 
-    def is_committed(self, read_id: bytes) -> bool:
+    def is_watch_committed(self, read_id: bytes) -> bool:
         """Whether nothing that a read watches is still under way."""
-        return self.pending.under_way.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
+        return self.pending.in_flight.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
 
-    def answer_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
+    def respond_to_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
         """The second round, when a majority has confirmed this leader and all that it watched was committed before."""
         is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
         session.respond(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
@@ -180,7 +180,7 @@ class Leadership:
                 self.proposals.append(proposal, now)
                 proposal = Proposal(self._hybrid_clock.next())
             proposal.is_large = batch.is_large
-            proposal = self._judge_batch(proposal, batch, now)
+            proposal = self._evaluate_batch(proposal, batch, now)
         proposal = self._add_backfill_step(proposal, now)
         if not proposal.is_empty:
             self.proposals.append(proposal, now)
@@ -190,7 +190,7 @@ class Leadership:
         if proposal.readers:
             self.proposals.confirm(proposal.readers)
 
-    def _judge_batch(self, proposal: Proposal, batch: Batch, now: float) -> Proposal:
+    def _evaluate_batch(self, proposal: Proposal, batch: WriteGroup, now: float) -> Proposal:
         """Judge until the log has no room; the rest waits."""
         context, term, dropped_tables = self._context, self._term, self._state.dropped_tables
         known, lineage = self._evaluator.known, self._state.lineage
@@ -206,14 +206,14 @@ class Leadership:
             try:
                 meant_for = operation.term
                 is_special = (meant_for and meant_for != term) or operation.is_repeat or operation.owner
-                if is_special and self._needs_no_judging(proposal, session, operation):
+                if is_special and self._handle_without_evaluation(proposal, session, operation):
                     pass
                 elif has_split and is_moved(lineage, operation):
                     self._redirect(session, operation, data_pb2.MOVED, lineage.moved)
                 elif dropped_tables and operation.table_id in dropped_tables:
                     proposal.readers.append((session, operation.id, Decision(data_pb2.TABLE_GONE)))
                 else:
-                    JUDGES[operation.kind](context, proposal, session, operation)
+                    HANDLERS[operation.kind](context, proposal, session, operation)
             except Deferred:
                 if batch.is_urgent or now - batch.since <= EVALUATION_S_MAX:
                     proposal.held_bytes -= size
@@ -260,14 +260,16 @@ class Leadership:
         if self._writes.is_full or not self.indexing.wants_step():
             return proposal
         proposal = self._next_if_full(proposal, now)
-        ended = self.indexing.add_step(proposal.entry, self.pending.newer)
+        ended = self.indexing.add_step(proposal.entry, self.pending.newest_or)
         if ended is not None:
             proposal.size += proposal.entry.backfill_steps[-1].ByteSize()
             proposal.holds_own = True
             proposal.ended.append(ended)
         return proposal
 
-    def _needs_no_judging(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
+    def _handle_without_evaluation(
+        self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+    ) -> bool:
         """Whether a write is for another leader, or was sent before and is applied, under way or forgotten."""
         if operation.kind == data_pb2.CATALOG_COMMAND:
             return False
@@ -275,9 +277,9 @@ class Leadership:
             # Its router may have asked another leader since, and believed what that one answered.
             self._refuse(session, operation, data_pb2.NOT_LEADER)
             return True
-        return bool(operation.is_repeat or operation.owner) and self._answer_again(proposal, session, operation)
+        return bool(operation.is_repeat or operation.owner) and self._handle_retry(proposal, session, operation)
 
-    def _answer_again(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
+    def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Whether a write that was sent before needs no judging: it is applied, under way, or of a forgotten time."""
         request_id = operation.request_id
         answer = self._state.replay_response(request_id)
@@ -286,10 +288,10 @@ class Leadership:
             self._writes.operations -= 1
             session.replay_response(operation.id, answer)
             return True
-        for under_way in (proposal, *self.proposals.under_way):
-            place = under_way.place_of(request_id)
+        for in_flight in (proposal, *self.proposals.in_flight):
+            place = in_flight.position_of(request_id)
             if place is not None:
-                under_way.joined.append((place, session, operation.id))
+                in_flight.joined.append((place, session, operation.id))
                 return True
         forgotten = self._state.forgotten_time
         if forgotten and operation.issued_at <= forgotten:

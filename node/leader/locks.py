@@ -33,12 +33,12 @@ class Locks:
     __slots__ = ("_watches", "guards")
 
     def __init__(self) -> None:
-        # Only to be tested for a key; what a hit means says `is_held`.
+        # Only to be tested for a key; what a hit means says `announce_write`.
         self.guards: dict[bytes, _Guard] = {}
         # By the id of a read: since which hybrid time it watches, and what; nothing when a key has changed.
         self._watches: dict[bytes, tuple[int, list[bytes]]] = {}
 
-    def is_held(self, key: bytes) -> bool:
+    def announce_write(self, key: bytes) -> bool:
         """Whether a transaction has locked a key; reads that watch it are told that it changes."""
         guard = self.guards.get(key)
         if guard is None:
@@ -57,7 +57,7 @@ class Locks:
     def hold(self, keys: Iterable[bytes], transaction_id: bytes) -> None:
         """Lock keys that nobody holds."""
         for key in keys:
-            self.is_held(key)
+            self.announce_write(key)
             self.guards.setdefault(key, _Guard()).holder = transaction_id
 
     def release(self, keys: Iterable[bytes]) -> None:
@@ -83,7 +83,7 @@ class Locks:
     def end_watches_from(self, first_hash: bytes) -> None:
         """Tell the reads that watch an item from this hash on that it has changed."""
         for key in [key for key in self.guards if keyspace.without_table(key) >= first_hash]:
-            self.is_held(key)
+            self.announce_write(key)
 
     def watched_by(self, read_id: bytes) -> list[bytes]:
         """The keys that a read watches; none when one has changed."""

@@ -12,7 +12,7 @@ from node.evaluate import OK, Decision
 from node.indexing.changes import Effects
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
-from node.leader.write_context import WriteContext, add_effects, settled_effects
+from node.leader.write_context import WriteContext, add_effects, unconditional_effects
 from node.machine.region_outbox import RegionOutbox
 from node.sessions import RouterSession
 from node.storage import keyspace
@@ -49,14 +49,16 @@ class _Winners:
         context, item_key, version_key = self._context, self._items_start + key, self._versions_start + key
         if not self._beats_known(item_key, version_key, version):
             return
-        under_way = context.pending.under_way
-        if item_key in under_way:
+        in_flight = context.pending.in_flight
+        if item_key in in_flight:
             # A write of this region gets its version when it is applied, and none below this time. By the next try this
             # merge has raised the clock, so an item that is written all the time cannot hold up the sender.
-            time_min = max(under_way[item_key][1].hybrid_time, self._outbox.last_position + 1)
-            if version_key in under_way or time_of(version) >= time_min:
+            time_min = max(in_flight[item_key][1].hybrid_time, self._outbox.last_position + 1)
+            if version_key in in_flight or time_of(version) >= time_min:
                 self.is_complete = False
-        elif self.size_bytes >= MERGE_BYTES_MAX or (context.guards and context.transactions.locks.is_held(item_key)):
+        elif self.size_bytes >= MERGE_BYTES_MAX or (
+            context.guards and context.transactions.locks.announce_write(item_key)
+        ):
             self.is_complete = False
         else:
             if not item or self._table_id in context.state.indexes:
@@ -79,7 +81,7 @@ class _Winners:
     def _replace(self, key: bytes, item_key: bytes, item: bytes) -> None:
         old = self.newest[item_key] if item_key in self.newest else self._draft.newest(item_key) or b""
         self.size_bytes += len(old)
-        effects = settled_effects(self._context, self._draft, self._table_id, key, old, item)
+        effects = unconditional_effects(self._context, self._draft, self._table_id, key, old, item)
         if effects is not None:
             self.effects.append(effects)
             self.size_bytes += effects.size
@@ -99,7 +101,7 @@ def _refusal(context: WriteContext, outbox: RegionOutbox, merge: data_pb2.Merge)
     return data_pb2.OVERLOADED if table_id in context.state.indexes and context.indexing.is_behind else OK
 
 
-def judge_merge(
+def handle_merge(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """MERGE. It makes a mutation also when nothing wins: that carries the clock and the epoch."""
@@ -120,7 +122,7 @@ def judge_merge(
         add_effects(context.pending, proposal, mutation, effects)
     for key, value in winners.newest.items():
         proposal.keys.append(key)
-        context.pending.under_way[key] = (value, proposal)
+        context.pending.in_flight[key] = (value, proposal)
     proposal.size += winners.size_bytes
     answer = data_pb2.MergeAnswer(is_complete=winners.is_complete).SerializeToString()
     proposal.writers.append((session, operation.id, Decision(OK, returned=answer)))

@@ -14,30 +14,30 @@ from node.storage import keyspace
 
 
 class PendingValues:
-    __slots__ = ("_stored", "under_way")
+    __slots__ = ("_stored", "in_flight")
 
     def __init__(self, stored: Callable[[bytes], bytes | None]) -> None:
         self._stored = stored
         # By logical key what is judged and not yet applied (nothing or no bytes: no row), and the last entry with it.
-        self.under_way: dict[bytes, tuple[bytes | None, Proposal]] = {}
+        self.in_flight: dict[bytes, tuple[bytes | None, Proposal]] = {}
 
     def newest(self, key: bytes) -> bytes | None:
         """What a logical key holds by now."""
-        pending = self.under_way.get(key)
+        pending = self.in_flight.get(key)
         return (pending[0] or None) if pending is not None else self._stored(key)
 
-    def newer(self, key: bytes, stored: bytes | None) -> bytes | None:
+    def newest_or(self, key: bytes, stored: bytes | None) -> bytes | None:
         """The same for who has read what the store holds."""
-        pending = self.under_way.get(key)
+        pending = self.in_flight.get(key)
         return (pending[0] or None) if pending is not None else stored
 
     def entry_ended(self, proposal: Proposal) -> None:
         """What it held is stored by now, or will never be."""
-        under_way = self.under_way
+        in_flight = self.in_flight
         for key in proposal.keys:
-            pending = under_way.get(key)
+            pending = in_flight.get(key)
             if pending is not None and pending[1] is proposal:
-                del under_way[key]
+                del in_flight[key]
 
 
 class Draft:

@@ -20,15 +20,15 @@ from replication.raft.replica import RaftReplica
 from wire import data_pb2, log_pb2
 
 # Called with whether the entry was committed.
-Ended = Callable[[bool], None]
+EntryCallback = Callable[[bool], None]
 
 
 class Proposal:
     """One log entry under way."""
 
     __slots__ = (
-        "_looked_at",
-        "_places",
+        "_indexed_count",
+        "_positions",
         "_sealed",
         "catalog_waiters",
         "ended",
@@ -68,11 +68,11 @@ class Proposal:
         self.readers: list[tuple[RouterSession, int, Decision]] = []
         self.catalog_waiters: list[tuple[RouterSession, int]] = []
         # What this node itself wants to know of its entries: whether they are committed.
-        self.ended: list[Ended] = []
+        self.ended: list[EntryCallback] = []
         self.holds_own = False
         # Request id -> place, as far as somebody asked.
-        self._places: dict[bytes, int] = {}
-        self._looked_at = 0
+        self._positions: dict[bytes, int] = {}
+        self._indexed_count = 0
         # The entry as it is in the log, until somebody asks for a place. None: it is still being filled.
         self._sealed: bytes | None = None
 
@@ -102,7 +102,7 @@ class Proposal:
         self.keys += keys
         return zip(keys, zip(rows.items, repeat(self), strict=False), strict=False)
 
-    def add_verdict(self, operation: data_pb2.Operation, item: bytes | None, decision: Decision) -> None:
+    def add_unchanged_write(self, operation: data_pb2.Operation, item: bytes | None, decision: Decision) -> None:
         """Add a write that leaves `item` as it is, for its request id and its answer to be remembered."""
         self.mutations.add(
             table_id=operation.table_id,
@@ -133,31 +133,31 @@ class Proposal:
         del self.entry, self.mutations
         return payload
 
-    def place_of(self, request_id: bytes) -> int | None:
+    def position_of(self, request_id: bytes) -> int | None:
         """The place of the mutation with this request id; None: it is not in this entry."""
         if self._sealed is None:
-            self._note_places(self.entry)
+            self._index_positions(self.entry)
         elif self._sealed:
-            self._note_places(log_pb2.LogEntry.FromString(self._sealed))
+            self._index_positions(log_pb2.LogEntry.FromString(self._sealed))
             self._sealed = b""
-        return self._places.get(request_id)
+        return self._positions.get(request_id)
 
-    def _note_places(self, entry: log_pb2.LogEntry) -> None:
+    def _index_positions(self, entry: log_pb2.LogEntry) -> None:
         mutations = entry.mutations
         # Each is looked at once for all repeats: after a lost stream there may be thousands.
-        for place in range(self._looked_at, len(mutations)):
-            self._places[mutations[place].request_id] = place
-        self._looked_at = len(mutations)
+        for place in range(self._indexed_count, len(mutations)):
+            self._positions[mutations[place].request_id] = place
+        self._indexed_count = len(mutations)
 
-    def answer_committed(self, result: object) -> None:
+    def respond_committed(self, result: object) -> None:
         """Tell everybody; `result` is what apply returned."""
         for place, (session, operation_id, decision) in enumerate(self.writers):
             if decision is None and result is None:
                 session.respond(operation_id, OK)
             else:
-                self._answer_writer(place, session, operation_id, result)
+                self._respond_to_writer(place, session, operation_id, result)
         for place, session, operation_id in self.joined:
-            self._answer_writer(place, session, operation_id, result)
+            self._respond_to_writer(place, session, operation_id, result)
         for session, operation_id, decision in self.readers:
             session.respond_to_write(operation_id, decision)
         if self.catalog_waiters:
@@ -167,7 +167,7 @@ class Proposal:
             for (session, operation_id), answer in zip(self.catalog_waiters, answers, strict=True):
                 session.respond(operation_id, OK, answer.SerializeToString())
 
-    def _answer_writer(self, place: int, session: RouterSession, operation_id: int, result: object) -> None:
+    def _respond_to_writer(self, place: int, session: RouterSession, operation_id: int, result: object) -> None:
         decision = self.writers[place][2]
         if isinstance(result, SkippedMutations) and place in result.gone:
             session.respond(operation_id, data_pb2.TABLE_GONE)
@@ -179,7 +179,7 @@ class Proposal:
         else:
             session.respond_to_write(operation_id, decision)
 
-    def answer_not_committed(self, leader: str | None) -> None:
+    def respond_not_committed(self, leader: str | None) -> None:
         """Tell everybody that it is not known whether the entry will be, and that what it only proved is refused."""
         for session, operation_id, _ in self.writers:
             session.refuse(operation_id, data_pb2.UNKNOWN)
@@ -194,7 +194,7 @@ class Proposal:
 class Proposals:
     """The entries of one leadership that are appended and have not ended, oldest first."""
 
-    __slots__ = ("_answer_when_indexed", "_group", "_on_ended", "_writes", "under_way")
+    __slots__ = ("_group", "_on_ended", "_respond_when_indexed", "_writes", "in_flight")
 
     def __init__(
         self,
@@ -210,8 +210,8 @@ class Proposals:
         self._group = group
         self._writes = writes
         self._on_ended = on_ended
-        self._answer_when_indexed = answer_when_indexed
-        self.under_way: deque[Proposal] = deque()
+        self._respond_when_indexed = answer_when_indexed
+        self.in_flight: deque[Proposal] = deque()
 
     def append(self, proposal: Proposal, now: float) -> None:
         """Append an entry to the log."""
@@ -224,14 +224,14 @@ class Proposals:
         more = max(0, proposal.size - proposal.held_bytes)
         proposal.held_bytes += more
         self._writes.proposed(proposal.size, more, is_large=proposal.is_large)
-        self.under_way.append(proposal)
+        self.in_flight.append(proposal)
 
     def _ended(self, proposal: Proposal, outcome: Outcome, result: object) -> None:
-        under_way, writes = self.under_way, self._writes
-        if under_way and under_way[0] is proposal:
-            under_way.popleft()
+        in_flight, writes = self.in_flight, self._writes
+        if in_flight and in_flight[0] is proposal:
+            in_flight.popleft()
         else:
-            under_way.remove(proposal)
+            in_flight.remove(proposal)
         self._on_ended(proposal)
         writes.operations -= proposal.operations
         writes.proposed(-proposal.size, -proposal.held_bytes, is_large=proposal.is_large)
@@ -239,25 +239,25 @@ class Proposals:
         for ended in proposal.ended:
             ended(outcome is Outcome.COMMITTED)
         if outcome is Outcome.COMMITTED:
-            self._answer_when_indexed(proposal.index, lambda: proposal.answer_committed(result))
+            self._respond_when_indexed(proposal.index, lambda: proposal.respond_committed(result))
         else:
-            proposal.answer_not_committed(self._group.leader_id)
+            proposal.respond_not_committed(self._group.leader_id)
 
     def confirm(self, readers: list[tuple[RouterSession, int, Decision]]) -> None:
         """Answer decisions that store nothing: leadership must be proven and what they saw must be committed."""
-        group, under_way, writes = self._group, self.under_way, self._writes
+        group, in_flight, writes = self._group, self.in_flight, self._writes
         # Of the last write that they may have seen. The log may end with entries about its members, and those are
         # no proposals of this partition.
-        needed_index = under_way[-1].index if under_way else 0
+        needed_index = in_flight[-1].index if in_flight else 0
 
         def confirmed(index: int | None) -> None:
             if index is None:
                 writes.operations -= len(readers)
                 for session, operation_id, _ in readers:
                     session.refuse(operation_id, data_pb2.NOT_LEADER, group.leader_id)
-            elif group.applied_index < needed_index and under_way:
+            elif group.applied_index < needed_index and in_flight:
                 # They saw a write that is still under way: they are true only if it commits.
-                waiting = next(proposal for proposal in under_way if proposal.index >= needed_index)
+                waiting = next(proposal for proposal in in_flight if proposal.index >= needed_index)
                 waiting.readers += readers
             else:
                 writes.operations -= len(readers)

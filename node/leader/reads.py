@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from node.evaluate import OK
-from node.leader.admission import Arrived
+from node.leader.admission import QueuedOperation
 from node.leader.recordings import recording_state
 from node.machine.state import PartitionState
 from node.range_slices import RangeSlices
@@ -30,12 +30,12 @@ def read_when_confirmed(
     group: RaftReplica,
     state: PartitionState,
     range_slices: RangeSlices,
-    reads: list[Arrived],
-    answer_watch: Callable[[RouterSession, data_pb2.Operation], None],
+    reads: list[QueuedOperation],
+    respond_to_watch: Callable[[RouterSession, data_pb2.Operation], None],
 ) -> None:
     """Answer reads that arrived as soon as a majority has confirmed their leader.
 
-    `answer_watch` answers the second round of a transaction that reads.
+    `respond_to_watch` answers the second round of a transaction that reads.
     """
 
     def confirmed(index: int | None) -> None:
@@ -64,14 +64,14 @@ def read_when_confirmed(
             elif kind == data_pb2.RECORDING_STATE:
                 session.respond(operation.id, OK, recording_state(state, table_id).SerializeToString())
             elif kind == data_pb2.READ_UNCHANGED:
-                answer_watch(session, operation)
+                respond_to_watch(session, operation)
             else:
                 session.respond_to_read(state, operation, state.get(keyspace.item_key(table_id, operation.key)))
 
     group.read_barrier(confirmed)
 
 
-class Reading(Protocol):
+class ReadablePartition(Protocol):
     """A partition that such reads wait in."""
 
     def begin_reads(self, now: float) -> bool:
@@ -80,7 +80,7 @@ class Reading(Protocol):
 
 
 class StrongReads:
-    def __init__(self, partitions: Mapping[int, Reading], rounds: ReadRounds) -> None:
+    def __init__(self, partitions: Mapping[int, ReadablePartition], rounds: ReadRounds) -> None:
         self._partitions = partitions
         self._rounds = rounds
         # Partitions in which such reads arrived, or wait for the next round.
@@ -107,11 +107,11 @@ class StrongReads:
                 dirty.add(group_id)
         return begun
 
-    def ask(self, group_ids: Sequence[int], now: float) -> None:
+    def send_rounds(self, group_ids: Sequence[int], now: float) -> None:
         """Send the rounds that reads of these groups wait for."""
         self._rounds.begin(group_ids, now)
 
-    def take(self, sender: str, message: Message, now: float) -> bool:
+    def receive(self, sender: str, message: Message, now: float) -> bool:
         """Take the READ_ROUNDS of leaders on another node, or what it confirmed. True: other reads want a turn."""
         if message.kind is Kind.READ_ROUNDS:
             self._rounds.asked(sender, message)

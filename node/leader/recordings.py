@@ -39,7 +39,7 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
     )
 
 
-def judge_mark(
+def handle_recording_mark(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """RECORDING_MARK. It makes an entry in any case: that moves the closed time of a quiet partition."""

@@ -29,9 +29,9 @@ log = get_logger()
 OPEN_S_MAX: Final = 0.5
 OTHERS_WAIT_S: Final = 0.2
 # How long a committed transaction may wait for the word that all partitions have applied it.
-UNTOLD_S_MAX: Final = 5.0
+UNCONFIRMED_S_MAX: Final = 5.0
 # Without an answer for this long another replica is asked; after a refusal sooner.
-ANSWER_TIMEOUT_S: Final = 0.3
+RESPONSE_TIMEOUT_S: Final = 0.3
 REFUSED_WAIT_S: Final = 0.03
 
 
@@ -85,7 +85,7 @@ class _Attempt:
         return operation
 
 
-class Term(Protocol):
+class HasTerm(Protocol):
     """The Raft group, as far as it says which leadership this is."""
 
     @property
@@ -94,22 +94,22 @@ class Term(Protocol):
         ...
 
 
-class Recovery:
+class TransactionRecovery:
     """The transactions that one leadership brings to their end."""
 
     __slots__ = (
-        "_asked",
         "_attempts",
         "_cluster",
         "_due",
         "_group",
         "_ids",
         "_inherited",
+        "_recent_votes",
+        "_sent",
         "_state",
         "_transactions",
-        "_untold",
+        "_unconfirmed",
         "_wall_ms",
-        "_young",
     )
 
     def __init__(
@@ -117,7 +117,7 @@ class Recovery:
         state: PartitionState,
         transactions: Transactions,
         cluster: ClusterView,
-        group: Term,
+        group: HasTerm,
         wall_ms: Callable[[], int],
     ) -> None:
         self._state = state
@@ -130,21 +130,21 @@ class Recovery:
         self._due: list[tuple[float, bytes]] = []
         # Those that are committed here and wait for their next look: then nobody will say that all have applied them.
         # Not by their age: a wall clock that was set back makes them young for hours.
-        self._untold: set[bytes] = set()
+        self._unconfirmed: set[bytes] = set()
         self._attempts: dict[bytes, _Attempt] = {}
         # By operation id: transaction, step and partition.
-        self._asked: dict[int, tuple[bytes, _Step, int]] = {}
+        self._sent: dict[int, tuple[bytes, _Step, int]] = {}
         self._inherited = list(state.transactions.unfinished)
         transactions.opened = []
         # Votes of this leadership, turn by turn, with when they are OPEN_S_MAX old: nearly all have ended by then.
-        self._young: deque[tuple[float, list[bytes]]] = deque()
+        self._recent_votes: deque[tuple[float, list[bytes]]] = deque()
 
     @property
     def next_event_at(self) -> float:
         """When time alone makes this want a turn."""
         at = self._due[0][0] if self._due else math.inf
-        if self._young:
-            at = min(at, self._young[0][0])
+        if self._recent_votes:
+            at = min(at, self._recent_votes[0][0])
         for attempt in self._attempts.values():
             at = min(at, *[request.send_at for request in attempt.waiting.values()])
         return at
@@ -154,61 +154,61 @@ class Recovery:
         transactions = self._transactions
         while self._inherited:
             transaction_id = self._inherited.pop()
-            heappush(self._due, (self._first_look_at(transaction_id, now), transaction_id))
+            heappush(self._due, (self._first_inspection_at(transaction_id, now), transaction_id))
         if transactions.opened:
-            self._young.append((now + OPEN_S_MAX, transactions.opened))
+            self._recent_votes.append((now + OPEN_S_MAX, transactions.opened))
             transactions.opened = []
-        while self._young and self._young[0][0] <= now:
-            at, opened = self._young.popleft()
+        while self._recent_votes and self._recent_votes[0][0] <= now:
+            at, opened = self._recent_votes.popleft()
             for transaction_id in opened:
                 if (vote := transactions.open.get(transaction_id)) is not None:
-                    heappush(self._due, (at + self._deference_s(vote), transaction_id))
+                    heappush(self._due, (at + self._extra_wait_s(vote), transaction_id))
                 elif transaction_id in self._state.transactions.unfinished:
                     heappush(self._due, (at, transaction_id))
         while self._due and self._due[0][0] <= now:
-            self._look_at(heappop(self._due)[1], now)
+            self._inspect(heappop(self._due)[1], now)
         if not self._attempts:
             return
         for attempt in list(self._attempts.values()):
             if attempt.transaction_id in self._state.transactions.unfinished:
-                self._ask(attempt, now)
+                self._send_requests(attempt, now)
             else:
                 # Somebody else did it.
                 self._end(attempt)
 
-    def _deference_s(self, opened: OpenVote) -> float:
+    def _extra_wait_s(self, opened: OpenVote) -> float:
         return 0.0 if opened.is_first else OTHERS_WAIT_S
 
-    def _first_look_at(self, transaction_id: bytes, now: float) -> float:
+    def _first_inspection_at(self, transaction_id: bytes, now: float) -> float:
         vote = self._transactions.open.get(transaction_id)
         if vote is None:
-            self._untold.add(transaction_id)
-            return now + UNTOLD_S_MAX
-        wait_s = OPEN_S_MAX + self._deference_s(vote)
+            self._unconfirmed.add(transaction_id)
+            return now + UNCONFIRMED_S_MAX
+        wait_s = OPEN_S_MAX + self._extra_wait_s(vote)
         # Of one from before an election the leader that is gone may have waited already.
         age_s = (self._wall_ms() - (vote.time >> 16)) / 1000
         return now + max(0.0, wait_s - max(0.0, age_s))
 
-    def _look_at(self, transaction_id: bytes, now: float) -> None:
+    def _inspect(self, transaction_id: bytes, now: float) -> None:
         row = self._state.transactions.unfinished.get(transaction_id)
         if row is None and transaction_id in self._transactions.open:
             # The vote is not committed yet: it will be locked here all the same.
             heappush(self._due, (now + OTHERS_WAIT_S, transaction_id))
             return
-        is_untold = transaction_id in self._untold
-        self._untold.discard(transaction_id)
+        is_unconfirmed = transaction_id in self._unconfirmed
+        self._unconfirmed.discard(transaction_id)
         if row is None or transaction_id in self._attempts:
             return
         vote = row.vote
         attempt = _Attempt(transaction_id, tuple(vote.partitions))
         if not row.is_applied:
             if transaction_id not in self._transactions.open:
-                heappush(self._due, (now + UNTOLD_S_MAX, transaction_id))  # its end is under way
+                heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))  # its end is under way
                 return
             attempt.begin(_Step.VOTE)
-        elif not is_untold:
-            self._untold.add(transaction_id)
-            heappush(self._due, (now + UNTOLD_S_MAX, transaction_id))
+        elif not is_unconfirmed:
+            self._unconfirmed.add(transaction_id)
+            heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))
             return
         else:
             attempt.time = vote.answer.time
@@ -216,14 +216,14 @@ class Recovery:
         log.info("transaction_recovery", partition=self._state.group_id, transaction=transaction_id.hex())
         self._attempts[transaction_id] = attempt
 
-    def _ask(self, attempt: _Attempt, now: float) -> None:
+    def _send_requests(self, attempt: _Attempt, now: float) -> None:
         for partition, request in list(attempt.waiting.items()):
             if now < request.send_at:
                 continue
             request.node = self._next_node(partition, request.node)
-            request.send_at = now + ANSWER_TIMEOUT_S
+            request.send_at = now + RESPONSE_TIMEOUT_S
             operation_id = next(self._ids)
-            self._asked[operation_id] = attempt.transaction_id, attempt.step, partition
+            self._sent[operation_id] = attempt.transaction_id, attempt.step, partition
             message = PartitionMessage(
                 PartitionKind.OPERATION,
                 self._group.term,
@@ -234,20 +234,20 @@ class Recovery:
             # A partition that this node leads may answer at once, and so change what is waited for.
             self._cluster.send(request.node, partition, message)
 
-    def _next_node(self, partition: int, asked: str) -> str:
+    def _next_node(self, partition: int, previous: str) -> str:
         """Whom to ask: who is believed to lead, then one replica after the other."""
         replicas = self._cluster.replicas_of(partition)
-        if not asked:
+        if not previous:
             return self._cluster.leader_of(partition) or replicas[0]
-        return replicas[(replicas.index(asked) + 1) % len(replicas)] if asked in replicas else replicas[0]
+        return replicas[(replicas.index(previous) + 1) % len(replicas)] if previous in replicas else replicas[0]
 
-    def answered(self, message: PartitionMessage, now: float) -> None:
+    def handle_result(self, message: PartitionMessage, now: float) -> None:
         """The RESULT of another partition, or of this one."""
         if message.term != self._group.term:
             # An earlier leadership here asked, which counted its operations as this one does: the vote on one
             # transaction would be taken for that on another.
             return
-        transaction_id, step, partition = self._asked.pop(message.sequence, (b"", _Step.VOTE, 0))
+        transaction_id, step, partition = self._sent.pop(message.sequence, (b"", _Step.VOTE, 0))
         attempt = self._attempts.get(transaction_id)
         if attempt is None or attempt.step is not step or partition not in attempt.waiting:
             return
@@ -256,7 +256,7 @@ class Recovery:
             request = attempt.waiting[partition]
             request.send_at = now + REFUSED_WAIT_S
             if result.leader:
-                request.node = self._before(partition, result.leader)
+                request.node = self._replica_before(partition, result.leader)
             return
         del attempt.waiting[partition]
         if step is _Step.VOTE:
@@ -272,13 +272,15 @@ class Recovery:
             else:
                 self._end(attempt)
 
-    def _before(self, partition: int, node: str) -> str:
+    def _replica_before(self, partition: int, node: str) -> str:
         """The replica after which `_next_node` asks `node`."""
         replicas = self._cluster.replicas_of(partition)
         return replicas[replicas.index(node) - 1] if node in replicas else ""
 
     def _end(self, attempt: _Attempt) -> None:
         del self._attempts[attempt.transaction_id]
-        self._asked = {
-            operation_id: asked for operation_id, asked in self._asked.items() if asked[0] != attempt.transaction_id
+        self._sent = {
+            operation_id: previous
+            for operation_id, previous in self._sent.items()
+            if previous[0] != attempt.transaction_id
         }

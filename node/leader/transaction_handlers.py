@@ -16,7 +16,7 @@ from node.leader.ballot import Ballot
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
 from node.leader.transactions import OpenVote
-from node.leader.write_context import Judge, WriteContext, add_effects, settled_effects
+from node.leader.write_context import OperationHandler, WriteContext, add_effects, unconditional_effects
 from node.sessions import RouterSession
 from node.splitting.range_rule import has_moved_part
 from node.storage import keyspace
@@ -24,7 +24,7 @@ from topology.transactions import ID_BYTES
 from wire import data_pb2, log_pb2
 
 
-def judge_transaction(
+def handle_transact(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """TRANSACT: vote, or say again what was voted."""
@@ -48,7 +48,7 @@ def judge_transaction(
     if closed_from and len(request.partitions) > 1 and has_moved_part(request, partition, closed_from):
         proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
         return
-    refused = transactions.token_answer(request, time)
+    refused = transactions.token_rejection(request, time)
     if refused is not None:
         vote = log_pb2.TransactionVote(id=request.id, partitions=request.partitions, answer=refused)
         transactions.add_vote(proposal, session, operation, vote)
@@ -61,25 +61,27 @@ def judge_transaction(
     if ballot.status != OK:
         proposal.readers.append((session, operation.id, Decision(ballot.status)))
         return
-    if ballot.is_no:
+    if ballot.votes_no:
         answer.vote = data_pb2.VOTE_NO
         transactions.add_vote(proposal, session, operation, vote)
         return
-    answer.vote = data_pb2.VOTE_APPLIED if ballot.is_alone else data_pb2.VOTE_YES
+    answer.vote = data_pb2.VOTE_APPLIED if ballot.is_single_partition else data_pb2.VOTE_YES
     answer.time = time
-    if ballot.is_alone:
-        _write(context, proposal, ballot.yes)
+    if ballot.is_single_partition:
+        _add_pending_items(context, proposal, ballot.yes)
         _add_effects(context, proposal, vote.writes[:], ballot.effects)
     transactions.add_vote(proposal, session, operation, vote, ballot.yes)
 
 
-def judge_end(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def handle_transaction_end(
+    context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
+) -> None:
     """TRANSACTION_END: apply or forget what was voted. Who has not voted by a cancellation votes no."""
     transactions, transaction_id, time = context.transactions, operation.key, operation.issued_at
     vote = transactions.open.get(transaction_id)
     if vote is None:
         if not time and transactions.answer(transaction_id) is None and not transactions.is_forgotten(transaction_id):
-            _refuse(context, proposal, session, operation)
+            _vote_no(context, proposal, session, operation)
         else:
             # It has ended before, perhaps in an entry under way.
             proposal.readers.append((session, operation.id, Decision(OK)))
@@ -92,13 +94,13 @@ def judge_end(context: WriteContext, proposal: Proposal, session: RouterSession,
         effects = _effects_now(context, vote)
     end = transactions.add_end(proposal, session, operation.id, transaction_id, time)
     if time:
-        _write(context, proposal, vote)
+        _add_pending_items(context, proposal, vote)
     if any(effects):
         _add_effects(context, proposal, [end.effects.add() for _ in effects], effects)
         proposal.size += end.ByteSize()
 
 
-def judge_question(
+def handle_vote_query(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """TRANSACTION_ASK: the vote again. Who has not voted votes no by this."""
@@ -110,15 +112,15 @@ def judge_question(
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))
     else:
-        _refuse(context, proposal, session, operation)
+        _vote_no(context, proposal, session, operation)
 
 
-def _refuse(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
+def _vote_no(context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> None:
     vote = log_pb2.TransactionVote(id=operation.key, answer=data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO))
     context.transactions.add_vote(proposal, session, operation, vote)
 
 
-def judge_applied(
+def handle_applied_everywhere(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """TRANSACTIONS_APPLIED: they may be forgotten when their time has come."""
@@ -127,7 +129,7 @@ def judge_applied(
     record.applied_everywhere.extend([ids[at : at + ID_BYTES] for at in range(0, len(ids), ID_BYTES)])
 
 
-def judge_read(
+def handle_read_together(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """READ_TOGETHER: the items as of this moment, unless a transaction holds one."""
@@ -164,7 +166,7 @@ def read_together(context: WriteContext, request: data_pb2.Transaction, time: in
     return answer
 
 
-def judge_watch(
+def handle_read_unchanged(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """READ_UNCHANGED: whether all that the first round saw is still so."""
@@ -180,16 +182,18 @@ def _effects_now(context: WriteContext, vote: OpenVote) -> list[Effects | None]:
     for key, item in zip(vote.keys, vote.items, strict=False):
         (table_id,) = keyspace.table_ids_of([key])
         old = context.evaluator.newest(key) if table_id in context.state.indexes else None
-        found.append(settled_effects(context, draft, table_id, keyspace.without_table(key), old or b"", item or b""))
+        found.append(
+            unconditional_effects(context, draft, table_id, keyspace.without_table(key), old or b"", item or b"")
+        )
     return found
 
 
-def _write(context: WriteContext, proposal: Proposal, vote: OpenVote) -> None:
+def _add_pending_items(context: WriteContext, proposal: Proposal, vote: OpenVote) -> None:
     """From now on the items of the vote are the newest."""
-    under_way = context.pending.under_way
+    in_flight = context.pending.in_flight
     for place, item in enumerate(vote.items):
         proposal.keys.append(vote.keys[place])
-        under_way[vote.keys[place]] = (item, proposal)
+        in_flight[vote.keys[place]] = (item, proposal)
 
 
 def _add_effects(
@@ -204,11 +208,11 @@ def _add_effects(
 
 
 # By kind.
-TRANSACTION_JUDGES: Final[Mapping[int, Judge]] = {
-    data_pb2.TRANSACT: judge_transaction,
-    data_pb2.TRANSACTION_END: judge_end,
-    data_pb2.TRANSACTION_ASK: judge_question,
-    data_pb2.TRANSACTIONS_APPLIED: judge_applied,
-    data_pb2.READ_TOGETHER: judge_read,
-    data_pb2.READ_UNCHANGED: judge_watch,
+TRANSACTION_HANDLERS: Final[Mapping[int, OperationHandler]] = {
+    data_pb2.TRANSACT: handle_transact,
+    data_pb2.TRANSACTION_END: handle_transaction_end,
+    data_pb2.TRANSACTION_ASK: handle_vote_query,
+    data_pb2.TRANSACTIONS_APPLIED: handle_applied_everywhere,
+    data_pb2.READ_TOGETHER: handle_read_together,
+    data_pb2.READ_UNCHANGED: handle_read_unchanged,
 }

@@ -94,24 +94,24 @@ class Transactions:
 
     def answer(self, transaction_id: bytes) -> bytes | None:
         """What this partition has said of a transaction, perhaps in an entry under way; None: nothing, or forgotten."""
-        pending = self._pending.under_way.get(keyspace.transaction_key(transaction_id))
+        pending = self._pending.in_flight.get(keyspace.transaction_key(transaction_id))
         if pending is not None:
             return pending[0]
-        answer = self._state.transaction_answer(transaction_id)
+        answer = self._state.transaction_response(transaction_id)
         return answer.SerializeToString() if answer is not None else None
 
     def is_forgotten(self, transaction_id: bytes) -> bool:
         """Whether this partition may have voted on a transaction that it does not know."""
         return begun_of(transaction_id) < self._state.transactions.forgotten_time
 
-    def token_answer(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
+    def token_rejection(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
         """The no for a token that stands for another transaction; None: it is free, or kept elsewhere."""
         if not request.HasField("token") or request.partitions[0] != self._state.group_id:
             return None
         claim = request.token
         answer = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO)
-        under_way = self._pending.under_way.get(keyspace.token_key(0, claim.key))
-        digest = self._claims.get(claim.key) or (under_way[0] if under_way is not None else None)
+        in_flight = self._pending.in_flight.get(keyspace.token_key(0, claim.key))
+        digest = self._claims.get(claim.key) or (in_flight[0] if in_flight is not None else None)
         if digest:
             is_same = digest == claim.digest
             answer.token = data_pb2.TOKEN_IN_PROGRESS if is_same else data_pb2.TOKEN_MISMATCH
@@ -138,16 +138,16 @@ class Transactions:
     ) -> None:
         """Put the vote into the entry; its answer leaves with the commit. `yes` describes a vote that is not a no."""
         transaction_id, answer, size = vote.id, vote.answer, vote.ByteSize()
-        said, encoded = answer.vote, answer.SerializeToString()
-        self.statistics.votes[said] += 1
+        choice, encoded = answer.vote, answer.SerializeToString()
+        self.statistics.votes[choice] += 1
         proposal.add_record(size, session, operation.id, Decision(OK, returned=encoded)).vote.CopyFrom(vote)
-        self._note(proposal, keyspace.transaction_key(transaction_id), encoded)
+        self._add_pending(proposal, keyspace.transaction_key(transaction_id), encoded)
         if yes is None:
             return
-        if said == data_pb2.VOTE_YES:
+        if choice == data_pb2.VOTE_YES:
             self._open(transaction_id, yes, size)
         elif yes.token is not None:
-            self._note_token(proposal, yes.token)
+            self._add_pending_token(proposal, yes.token)
 
     def _open(self, transaction_id: bytes, opened: OpenVote, size: int) -> None:
         self.open[transaction_id] = opened
@@ -170,16 +170,16 @@ class Transactions:
         if opened.token is not None:
             del self._claims[opened.token[0]]
             if time:
-                self._note_token(proposal, opened.token)
+                self._add_pending_token(proposal, opened.token)
         locked_ms = max(0, proposal.hybrid_time - opened.time) >> 16
         table_ids = keyspace.table_ids_of(opened.keys)
         self.statistics.note_end(EndedTransaction(transaction_id, self._state.group_id, time, locked_ms, table_ids))
         return end
 
-    def _note_token(self, proposal: Proposal, token: tuple[bytes, bytes]) -> None:
+    def _add_pending_token(self, proposal: Proposal, token: tuple[bytes, bytes]) -> None:
         """Until the entry is applied the store does not have the token yet."""
-        self._note(proposal, keyspace.token_key(0, token[0]), token[1])
+        self._add_pending(proposal, keyspace.token_key(0, token[0]), token[1])
 
-    def _note(self, proposal: Proposal, key: bytes, value: bytes) -> None:
+    def _add_pending(self, proposal: Proposal, key: bytes, value: bytes) -> None:
         proposal.keys.append(key)
-        self._pending.under_way[key] = (value, proposal)
+        self._pending.in_flight[key] = (value, proposal)

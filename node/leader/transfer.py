@@ -26,7 +26,7 @@ class Transfer:
         self._is_invited = False
 
     @property
-    def is_under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Whether one was started and neither happened nor was given up."""
         return self.paused_until > 0.0
 

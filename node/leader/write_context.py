@@ -48,10 +48,10 @@ class WriteContext:
         self.guards = transactions.locks.guards
 
 
-Judge = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Operation], None]
+OperationHandler = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Operation], None]
 
 
-def is_written(context: WriteContext, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
+def resolve_changes(context: WriteContext, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
     """Whether a decision stores something; in a global table it is made to, if a client's write changes nothing.
 
     Such a write needs a version like any other: it may have to beat one that is on its way from another region.
@@ -64,7 +64,7 @@ def is_written(context: WriteContext, operation: data_pb2.Operation, key: bytes,
     return decision.changes
 
 
-def settled_effects(
+def unconditional_effects(
     context: WriteContext, draft: Draft, table_id: int, key: bytes, old: bytes, new: bytes
 ) -> Effects | None:
     """What a write that cannot be refused any more does to indexes; an empty record is no item."""
@@ -92,4 +92,4 @@ def add_effects(
         index_id, collection_key, size = effects.collection
         key = keyspace.item_key(index_id, collection_key)
         proposal.keys.append(key)
-        pending.under_way[key] = (collection_row(size) if size else None, proposal)
+        pending.in_flight[key] = (collection_row(size) if size else None, proposal)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.machine.entries import UNREMEMBERED_VERSION, SkippedMutations, answers_of
+from node.machine.entries import UNREMEMBERED_VERSION, SkippedMutations, responses_of
 from node.machine.generation import Generation
 from node.machine.history import BY_CLIENT, BY_EXPIRY, BY_LOAD, BY_OTHERS, History
-from node.machine.indexes import SEQUENCE_PLACE_BITS
-from node.machine.requests import REQUEST_ID_BYTES, Remembered
+from node.machine.indexes import SEQUENCE_OFFSET_BITS
+from node.machine.requests import REQUEST_ID_BYTES, RequestRecord
 from node.storage import keyspace
 from replication.ports import Family
 from wire import data_pb2, log_pb2
@@ -45,12 +45,12 @@ class EntryApplier:
         prefix, dropped = self._prefix, self._dropped_tables
         indexes = self._index_records
         indexed = indexes.definitions
-        sequence = index << SEQUENCE_PLACE_BITS
+        sequence = index << SEQUENCE_OFFSET_BITS
         gone: set[int] = set()
         repeated: set[int] = set()
         applied = self._requests.applied
         remembers = entry.version != UNREMEMBERED_VERSION
-        remembered = Remembered(index, hybrid_time, [])
+        remembered = RequestRecord(index, hybrid_time, [])
         request_ids = remembered.request_ids
         head, head_table, met_table = b"", -1, -1
         for position, mutation in enumerate(entry.mutations[:]):
@@ -58,7 +58,7 @@ class EntryApplier:
             if table_id != met_table:
                 met_table = table_id
                 if table_id in self._history.deferring:
-                    self._history.meet_table(table_id)
+                    self._history.note_table_write(table_id)
             # A write that lost the race against DropTable must not recreate a row of the dropped table.
             if dropped and table_id in dropped:
                 gone.add(position)
@@ -85,7 +85,7 @@ class EntryApplier:
             self.written_index = index
         is_plain = entry.is_plain
         if request_ids:
-            self._requests.remember(prefix, remembered, {} if is_plain else answers_of(entry, gone | repeated))
+            self._requests.remember(prefix, remembered, {} if is_plain else responses_of(entry, gone | repeated))
         if not is_plain:
             self._drop(entry)
             self._apply_index_records(entry, sequence)
@@ -109,7 +109,7 @@ class EntryApplier:
     def _apply_merge(self, table_id: int, head: bytes, merge: data_pb2.Merge) -> None:
         rows, outbox, origin = merge.rows, self._history.outboxes.get(table_id), BY_LOAD if merge.is_load else BY_OTHERS
         keys, items, time = rows.keys[:], rows.items[:], self._hybrid_time
-        if table_id in self._history.told:
+        if table_id in self._history.recording_each_write:
             for key, item in zip(keys, items, strict=False):
                 self._history.record(table_id, head + key, item, time, time, origin)
         # A merge spans 200 ms and can write a hot item many times. Streams get every write, the store only the last.
@@ -122,7 +122,7 @@ class EntryApplier:
 
     def _write(self, table_id: int, key: bytes, item: bytes, origin: int = BY_CLIENT, commit_time: int = 0) -> None:
         """Store an item at a physical key, or delete it if `item` is empty. Transactions pass their `commit_time`."""
-        if table_id in self._history.told:
+        if table_id in self._history.recording_each_write:
             self._history.record(table_id, key, item, self._hybrid_time, commit_time or self._hybrid_time, origin)
         self._store_item(key, item)
 
@@ -141,7 +141,7 @@ class EntryApplier:
             if table_id in self._dropped_tables:
                 continue
             key = self._rows_prefix + keyspace.item_key(table_id, write.key)
-            commit_time = mutation.end.time if table_id in self._history.told else 0
+            commit_time = mutation.end.time if table_id in self._history.recording_each_write else 0
             self._write(table_id, key, b"" if write.deleted else write.item, commit_time=commit_time)
             if effects is not None and table_id in indexes.definitions:
                 indexes.write_rows(self._rows_prefix, effects.local_writes)

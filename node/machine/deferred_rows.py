@@ -144,9 +144,9 @@ class DeferringRecords(StreamRecords):
     def _count_up_to(self, position: int) -> int:
         return bisect_right(self._deferred, position, key=_position_of)
 
-    def _position_behind(self, position: int) -> int:
+    def _position_after(self, position: int) -> int:
         if position < self._stored_position:
-            return self._stored_position_behind(position)
+            return self._stored_position_after(position)
         return self._deferred[self._count_up_to(position)].position
 
     def _row_up_to(self, position: int) -> tuple[int, int, int]:
@@ -157,7 +157,7 @@ class DeferringRecords(StreamRecords):
         return row.position, len(self._changes_of(row.payload)), row.written_bytes
 
 
-def defer_again(
+def restore_deferred_rows(
     by_table: dict[int, list[DeferringRecords]],
     store: Store,
     group_id: int,

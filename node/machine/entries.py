@@ -55,7 +55,7 @@ def calls_for_encryption(payload_start: bytes) -> bool:
     return payload_start.startswith(_ENCRYPTION_ENTRY_START)
 
 
-def answers_of(entry: log_pb2.LogEntry, skipped: set[int]) -> dict[bytes, data_pb2.Result]:
+def responses_of(entry: log_pb2.LogEntry, skipped: set[int]) -> dict[bytes, data_pb2.Result]:
     """The responses to remember, by request id. Responses that belong to no applied mutation are ignored."""
     mutations = entry.mutations
     return {

@@ -17,12 +17,12 @@ class FeedTargets:
         # How many splits are known.
         self.splits = 0
 
-    def is_news(self, split: log_pb2.TargetSplit) -> bool:
+    def has_new_children(self, split: log_pb2.TargetSplit) -> bool:
         return len(split.children) > len(self._children.get(split.target, []))
 
     def learn(self, split: log_pb2.TargetSplit) -> bool:
         """Take note of a target's children. Returns whether there is a new one."""
-        if not self.is_news(split):
+        if not self.has_new_children(split):
             return False
         self._children[split.target] = [(child.first_hash, child.partition) for child in split.children]
         self._parents.update({child.partition: split.target for child in split.children})

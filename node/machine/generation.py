@@ -12,9 +12,9 @@ from itertools import chain
 from typing import Final
 
 from node.machine.encryption import EncryptionMarks
-from node.machine.indexes import IndexRecords, Waiting, waiting_in
+from node.machine.indexes import IndexRecords, OutboxRecord, decode_outbox_record
 from node.machine.lineage import Lineage
-from node.machine.requests import Remembered, RequestMemory, remembered_in
+from node.machine.requests import RequestMemory, RequestRecord, decode_request_record
 from node.machine.transactions import TransactionRecords
 from node.storage import keyspace
 from node.storage.shared_rows import Section, delete_share, share_of, tables_section, tokens_section
@@ -44,8 +44,8 @@ class Generation:
     def load(
         self,
         own: dict[bytes, bytes],
-        outbox: list[tuple[int, Waiting]],
-        requests: list[Remembered | int],
+        outbox: list[tuple[int, OutboxRecord]],
+        requests: list[RequestRecord | int],
         transactions: Iterable[tuple[bytes, bytes]],
     ) -> None:
         """Fill the caches. `own` holds the partition's own records (table 0), by logical key."""
@@ -62,8 +62,8 @@ class Generation:
     def load_stored(self) -> dict[bytes, bytes]:
         """Fill the caches from the store, and return the partition's own records."""
         own = self.stored_records()
-        outbox = [waiting_in(key, value) for key, value in self._scan_outbox_family(keyspace.OUTBOX)]
-        requests = [remembered_in(key, value) for key, value in self._scan_outbox_family(keyspace.REQUESTS)]
+        outbox = [decode_outbox_record(key, value) for key, value in self._scan_outbox_family(keyspace.OUTBOX)]
+        requests = [decode_request_record(key, value) for key, value in self._scan_outbox_family(keyspace.REQUESTS)]
         self.load(own, outbox, requests, self._scan_outbox_family(keyspace.TRANSACTIONS))
         return own
 

@@ -52,7 +52,7 @@ class History:
         self.deferring: dict[int, list[DeferringRecords]] = {}
         self._not_deferring: dict[int, list[StreamRecords]] = {}
         # Those that are told of each write of the entry that is being applied, and that entry if it is deferrable.
-        self.told = self.recording
+        self.recording_each_write = self.recording
         self._payload = b""
         # Of `recording` the outbox, by the id of a global table.
         self.outboxes: dict[int, RegionOutbox] = {}
@@ -70,7 +70,7 @@ class History:
         self._changed: dict[int, StreamRecords] = {}
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
         for key, value in store.scan(Family.HISTORY, start, end):
-            self._list(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
+            self._update_lookups(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
 
     @property
     def size_bytes(self) -> int:
@@ -104,19 +104,21 @@ class History:
     def begin_entry(self, payload: bytes) -> None:
         """Its writes follow. `payload`: the entry if it is deferrable, else empty."""
         self._payload = payload
-        self.told = self._not_deferring if payload else self.recording
+        self.recording_each_write = self._not_deferring if payload else self.recording
 
-    def meet_table(self, table_id: int) -> None:
+    def note_table_write(self, table_id: int) -> None:
         """The entry has writes of a table of `deferring`, with or without effect."""
         if self._payload:
             for stream in self.deferring[table_id]:
                 self._changed[stream.stream_id] = stream
 
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
-        """The item at this key of the store, in a table of `told`, becomes `new`; empty: it goes. Hot path."""
+        """The item at this key of the store, in a table of `recording_each_write`, becomes `new`; empty: it goes. Hot
+        path.
+        """
         item_key = key[keyspace.ITEM_HEAD_BYTES :]
         old = self._replace(key, new) if self.reads_old_items(table_id) else b""
-        for stream in self.told[table_id]:
+        for stream in self.recording_each_write[table_id]:
             if stream.for_archive:
                 if stream.needs_old_item:
                     stream.add_timed(item_key, old, commit_time, hybrid_time)
@@ -194,7 +196,7 @@ class History:
         elif which == "roll_over" and stream.is_open and stream.stored.shards[-1].start == command.shard_start:
             stream.stored.rollovers = max(stream.stored.rollovers, command.roll_over)
             stream.open_shard(hybrid_time)
-        self._list(stream)
+        self._update_lookups(stream)
         if which == "drop":
             self._changed.pop(stream.stream_id, None)
             self.streams.pop(stream.stream_id).drop()
@@ -225,7 +227,7 @@ class History:
             self.streams[stream_id] = kind(self._store, self._prefix, stream_id, stored)
         return self.streams[stream_id]
 
-    def _list(self, stream: StreamRecords) -> None:
+    def _update_lookups(self, stream: StreamRecords) -> None:
         """Let `recording` have the stream exactly if it records."""
         table_id = stream.stored.table_id
         streams = [other for other in self.recording.pop(table_id, []) if other is not stream]
@@ -233,7 +235,7 @@ class History:
             streams.append(stream)
         if streams:
             self.recording[table_id] = streams
-        self._list_deferring(table_id, streams)
+        self._update_deferring(table_id, streams)
         self.outboxes.pop(table_id, None)
         for tables in (self._reading_old_items, self.strong_tables, self.closed_tables):
             tables.discard(table_id)
@@ -249,7 +251,7 @@ class History:
             if outbox.stored.view.is_strong or outbox.stored.is_sealed:
                 self.closed_tables.add(table_id)
 
-    def _list_deferring(self, table_id: int, streams: list[StreamRecords]) -> None:
+    def _update_deferring(self, table_id: int, streams: list[StreamRecords]) -> None:
         self.deferring.pop(table_id, None)
         self._not_deferring.pop(table_id, None)
         for stream in streams:

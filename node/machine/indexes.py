@@ -26,11 +26,11 @@ log = get_logger()
 
 _DATA, _OUTBOX = Family.DATA, Family.OUTBOX
 # A sequence is the log index of the entry and the place of the change in it.
-SEQUENCE_PLACE_BITS: Final = 24
+SEQUENCE_OFFSET_BITS: Final = 24
 HYBRID_TIME_BYTES: Final = 8
 
 
-class Waiting(NamedTuple):
+class OutboxRecord(NamedTuple):
     """One record of the outbox."""
 
     sequence: int
@@ -58,7 +58,7 @@ class IndexRecords:
         # Source partition -> the last sequence of its outbox applied here.
         self.feed_positions: dict[int, int] = {}
         # Target partition -> what waits for it, in ascending sequence.
-        self.outbox: dict[int, deque[Waiting]] = {}
+        self.outbox: dict[int, deque[OutboxRecord]] = {}
         self.outbox_count = 0
         self.outbox_bytes = 0
 
@@ -75,17 +75,17 @@ class IndexRecords:
             elif key.startswith(keyspace.TARGET_SPLIT):
                 self.targets.learn(log_pb2.TargetSplit.FromString(value))
 
-    def load_outbox(self, records: Iterable[tuple[int, Waiting]]) -> None:
+    def load_outbox(self, records: Iterable[tuple[int, OutboxRecord]]) -> None:
         """Note what a stored outbox holds, in the order of its keys: targets and what waits for them."""
         for target, record in records:
             self._note_waiting(target, record)
 
-    def _note_waiting(self, target: int, record: Waiting) -> None:
+    def _note_waiting(self, target: int, record: OutboxRecord) -> None:
         self._enqueue(target, record)
         self.outbox_count += 1
         self.outbox_bytes += record.size
 
-    def _enqueue(self, target: int, record: Waiting) -> None:
+    def _enqueue(self, target: int, record: OutboxRecord) -> None:
         if self.targets.splits:
             target = self.targets.owner(target, record.ring_hash)
         waiting = self.outbox.get(target)
@@ -197,7 +197,7 @@ class IndexRecords:
                 key = keyspace.outbox_key(change.target, sequence)
                 value = stamp + change.SerializeToString()
                 self._store.put(_OUTBOX, prefix + key, value)
-                record = Waiting(sequence, hybrid_time >> 16, len(value), change.key[:HASH_BYTES])
+                record = OutboxRecord(sequence, hybrid_time >> 16, len(value), change.key[:HASH_BYTES])
                 self._note_waiting(change.target, record)
             sequence += 1
         return sequence
@@ -260,12 +260,12 @@ class IndexRecords:
             store.put(_DATA, prefix + keyspace.feed_key(source), position.to_bytes(8, "big"))
 
 
-def waiting_in(logical_key: bytes, value: bytes) -> tuple[int, Waiting]:
+def decode_outbox_record(logical_key: bytes, value: bytes) -> tuple[int, OutboxRecord]:
     """The target of a record of the outbox, and what is kept of the record in memory."""
-    target, sequence = keyspace.outbox_place(logical_key)
+    target, sequence = keyspace.decode_outbox_key(logical_key)
     hybrid_time = int.from_bytes(value[:HYBRID_TIME_BYTES], "big")
     ring_hash = log_pb2.IndexChange.FromString(change_in(value)).key[:HASH_BYTES]
-    return target, Waiting(sequence, hybrid_time >> 16, len(value), ring_hash)
+    return target, OutboxRecord(sequence, hybrid_time >> 16, len(value), ring_hash)
 
 
 def change_in(outbox_value: bytes) -> bytes:

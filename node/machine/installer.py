@@ -8,25 +8,25 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.machine.generation import Generation
-from node.machine.indexes import Waiting, waiting_in
-from node.machine.requests import Remembered, remembered_in
+from node.machine.indexes import OutboxRecord, decode_outbox_record
+from node.machine.requests import RequestRecord, decode_request_record
 from node.storage import keyspace
 from replication.ports import Family
 
 # Takes the loaded generation, the partition's own records, the applied index and the hybrid time.
-Switch = Callable[[Generation, dict[bytes, bytes], int, int], None]
+SwitchGeneration = Callable[[Generation, dict[bytes, bytes], int, int], None]
 
 
 class Installer:
     """Stages one snapshot. Implements replication.ports.StateInstaller."""
 
-    def __init__(self, staged: Generation, switch: Switch) -> None:
+    def __init__(self, staged: Generation, switch: SwitchGeneration) -> None:
         self._staged = staged
         self._switch = switch
         self._hybrid_time = 0
         self._own_records: dict[bytes, bytes] = {}
-        self._outbox: list[tuple[int, Waiting]] = []
-        self._requests: list[Remembered | int] = []
+        self._outbox: list[tuple[int, OutboxRecord]] = []
+        self._requests: list[RequestRecord | int] = []
         self._transactions: list[tuple[bytes, bytes]] = []
         staged.delete()
 
@@ -36,12 +36,12 @@ class Installer:
             self._hybrid_time = int.from_bytes(value, "big")
             return
         store, prefix = self._staged.store, self._staged.prefix
-        if key >= keyspace.FIRST_BESIDE:
+        if key >= keyspace.OUTBOX_FAMILY_START:
             store.put(Family.OUTBOX, prefix + key, value)
             if key.startswith(keyspace.OUTBOX):
-                self._outbox.append(waiting_in(key, value))
+                self._outbox.append(decode_outbox_record(key, value))
             elif key.startswith(keyspace.REQUESTS):
-                self._requests.append(remembered_in(key, value))
+                self._requests.append(decode_request_record(key, value))
             elif key.startswith(keyspace.TRANSACTIONS):
                 self._transactions.append((key, value))
             return

@@ -18,7 +18,7 @@ from wire.versions import encode_version, time_of
 
 _DATA: Final = Family.DATA
 # Versions that one log entry looks at to drop them: about a millisecond.
-FORGOTTEN_A_STEP: Final = 512
+VERSIONS_PER_STEP: Final = 512
 
 
 class RegionOutbox(StreamRecords):
@@ -81,7 +81,7 @@ class RegionOutbox(StreamRecords):
             return
         start, end = self.versions_range
         for count, (key, version) in enumerate(self._store.scan(_DATA, min(max(start, head + first), end), end)):
-            if count == FORGOTTEN_A_STEP:
+            if count == VERSIONS_PER_STEP:
                 stored.forgotten_key = key[len(head) :]
                 return
             if time_of(version) <= stored.horizon:

@@ -25,7 +25,7 @@ REQUESTS_MAX = 1 << 16
 # Of the records: returned attributes make them large.
 RECORD_BYTES_MAX = 64 * 1024 * 1024
 # Beyond a limit an eighth more than what is too much goes at once, so that ranges are few.
-SPARED: Final = 8
+SLACK_DIVISOR: Final = 8
 
 _OUTBOX: Final = Family.OUTBOX
 
@@ -34,16 +34,16 @@ _OUTBOX: Final = Family.OUTBOX
 _HEAD: Final = struct.Struct(">QI")
 
 
-class Remembered:
+class RequestRecord:
     """What is kept in memory of one entry's record."""
 
-    __slots__ = ("has_answers", "hybrid_time", "log_index", "request_ids", "size")
+    __slots__ = ("has_responses", "hybrid_time", "log_index", "request_ids", "size")
 
     def __init__(self, log_index: int, hybrid_time: int, request_ids: list[bytes]) -> None:
         self.log_index = log_index
         self.hybrid_time = hybrid_time
         self.request_ids = request_ids
-        self.has_answers = False
+        self.has_responses = False
         # Of the record, in bytes.
         self.size = 0
 
@@ -53,8 +53,8 @@ class RequestMemory:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self.applied: dict[bytes, Remembered] = {}
-        self._entries: deque[Remembered] = deque()
+        self.applied: dict[bytes, RequestRecord] = {}
+        self._entries: deque[RequestRecord] = deque()
         self._bytes = 0
         # The time of the newest entry that is forgotten, 0 without any.
         self.forgotten_time = 0
@@ -62,7 +62,7 @@ class RequestMemory:
     def __len__(self) -> int:
         return len(self.applied)
 
-    def load(self, records: Iterable[Remembered | int]) -> None:
+    def load(self, records: Iterable[RequestRecord | int]) -> None:
         """Take over stored records in the order of their keys; a number is the time of what was forgotten."""
         for record in records:
             if isinstance(record, int):
@@ -73,7 +73,7 @@ class RequestMemory:
                 self.applied.update(dict.fromkeys(record.request_ids, record))
 
     # ------------------------------------------------------------------ effects of entries
-    def remember(self, prefix: bytes, entry: Remembered, answers: dict[bytes, data_pb2.Result]) -> None:
+    def remember(self, prefix: bytes, entry: RequestRecord, answers: dict[bytes, data_pb2.Result]) -> None:
         """Keep what one entry applied, whose ids are in `applied`, and forget what is too old or too much. Hot path.
 
         `answers`: by request id, of those that were answered more than OK.
@@ -81,7 +81,7 @@ class RequestMemory:
         request_ids, hybrid_time = entry.request_ids, entry.hybrid_time
         record = _HEAD.pack(hybrid_time, len(request_ids)) + b"".join(request_ids)
         if answers:
-            entry.has_answers = True
+            entry.has_responses = True
             remembered = log_pb2.RememberedAnswers()
             for request_id, answer in answers.items():
                 remembered.answers.add(place=request_ids.index(request_id), answer=answer)
@@ -92,7 +92,7 @@ class RequestMemory:
         self._bytes += entry.size
         oldest_age_ms = (hybrid_time - self._entries[0].hybrid_time) >> 16
         if (
-            oldest_age_ms > WINDOW_MS + WINDOW_MS // SPARED
+            oldest_age_ms > WINDOW_MS + WINDOW_MS // SLACK_DIVISOR
             or len(self.applied) > REQUESTS_MAX
             or self._bytes > RECORD_BYTES_MAX
         ):
@@ -100,9 +100,11 @@ class RequestMemory:
 
     def _forget(self, prefix: bytes, now: int) -> None:
         oldest_kept = now - (WINDOW_MS << 16)
-        requests_kept = REQUESTS_MAX - REQUESTS_MAX // SPARED if len(self.applied) > REQUESTS_MAX else REQUESTS_MAX
+        requests_kept = (
+            REQUESTS_MAX - REQUESTS_MAX // SLACK_DIVISOR if len(self.applied) > REQUESTS_MAX else REQUESTS_MAX
+        )
         bytes_kept = (
-            RECORD_BYTES_MAX - RECORD_BYTES_MAX // SPARED if self._bytes > RECORD_BYTES_MAX else RECORD_BYTES_MAX
+            RECORD_BYTES_MAX - RECORD_BYTES_MAX // SLACK_DIVISOR if self._bytes > RECORD_BYTES_MAX else RECORD_BYTES_MAX
         )
         entries, applied = self._entries, self.applied
         last = entries[0].log_index
@@ -116,9 +118,9 @@ class RequestMemory:
             last, self.forgotten_time = entry.log_index, max(self.forgotten_time, entry.hybrid_time)
         start, end = prefix + keyspace.requests_key(1), prefix + keyspace.requests_key(last + 1)
         self._store.delete_range(_OUTBOX, start, end)
-        self.doubt_until(prefix, self.forgotten_time)
+        self.set_forgotten_time(prefix, self.forgotten_time)
 
-    def doubt_until(self, prefix: bytes, hybrid_time: int) -> None:
+    def set_forgotten_time(self, prefix: bytes, hybrid_time: int) -> None:
         """A write that was issued up to this time may have been applied, although it is not remembered."""
         self.forgotten_time = hybrid_time
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN, hybrid_time.to_bytes(8, "big"))
@@ -132,7 +134,7 @@ class RequestMemory:
         entry = self.applied.get(request_id)
         if entry is None:
             return None
-        if entry.has_answers:
+        if entry.has_responses:
             record = self._store.get(_OUTBOX, prefix + keyspace.requests_key(entry.log_index))
             if record is None:
                 raise KeyError(f"no record of the requests in entry {entry.log_index}")
@@ -144,16 +146,16 @@ class RequestMemory:
         return data_pb2.Result(status=data_pb2.OK)
 
 
-def remembered_in(logical_key: bytes, value: bytes) -> Remembered | int:
+def decode_request_record(logical_key: bytes, value: bytes) -> RequestRecord | int:
     """What is kept in memory of a stored record; of the mark of what was forgotten, its time."""
     index = keyspace.requests_index(logical_key)
     if not index:
         return int.from_bytes(value, "big")
     hybrid_time, number = _HEAD.unpack_from(value)
     end = _HEAD.size + number * REQUEST_ID_BYTES
-    entry = Remembered(
+    entry = RequestRecord(
         index, hybrid_time, [value[at : at + REQUEST_ID_BYTES] for at in range(_HEAD.size, end, REQUEST_ID_BYTES)]
     )
-    entry.has_answers = len(value) > end
+    entry.has_responses = len(value) > end
     entry.size = len(value)
     return entry

@@ -14,7 +14,7 @@ from typing import Final, Protocol
 
 from dynamo.indexes import IndexDefinition
 from node.machine.applier import EntryApplier
-from node.machine.deferred_rows import defer_again
+from node.machine.deferred_rows import restore_deferred_rows
 from node.machine.entries import (
     ENCRYPTION_ENTRY_VERSION,
     READABLE_VERSIONS,
@@ -26,7 +26,7 @@ from node.machine.entries import (
 )
 from node.machine.generation import STATE_FAMILIES, Generation, ranges_around
 from node.machine.history import History
-from node.machine.indexes import SEQUENCE_PLACE_BITS, Waiting, change_in
+from node.machine.indexes import SEQUENCE_OFFSET_BITS, OutboxRecord, change_in
 from node.machine.installer import Installer
 from node.machine.splits import split_state
 from node.storage import keyspace
@@ -35,7 +35,7 @@ from replication.ports import Family, Store
 from runtime.hybrid_clock import HybridClock
 from wire import data_pb2, log_pb2
 
-_NO_PLACES: Final = frozenset[int]()
+_NO_POSITIONS: Final = frozenset[int]()
 _DATA: Final = Family.DATA
 _META: Final = Family.META
 
@@ -88,7 +88,7 @@ class PartitionState:
         self._read_prefix, self._read_rows_prefix = generation.prefix, generation.lineage.rows_prefix
         self.history = History(store, generation.prefix, generation.lineage)
         self.history.batch_written(self._hybrid_time)
-        defer_again(self.history.deferring, store, group_id, self._index, is_deferrable)
+        restore_deferred_rows(self.history.deferring, store, group_id, self._index, is_deferrable)
         hybrid_clock.observe(self._hybrid_time)
         self._delete_leftovers(generation)
         self._use_generation(generation, generation.load_stored())
@@ -119,7 +119,7 @@ class PartitionState:
         self.backfills: dict[int, log_pb2.Backfill] = records.backfills
         self.unfinished_backfills: set[int] = records.unfinished
         # The index changes waiting to be sent, by target partition, oldest first.
-        self.outbox: dict[int, deque[Waiting]] = records.outbox
+        self.outbox: dict[int, deque[OutboxRecord]] = records.outbox
 
     def _new_applier(self) -> EntryApplier:
         return EntryApplier(self._generation, self.history)
@@ -152,14 +152,14 @@ class PartitionState:
             self._mark_encrypted(entry)
             if were_strong - self.history.strong_tables:
                 # The table's journal has ended, and the request ids of its writes were lost with it.
-                self._requests.doubt_until(self._prefix, entry.hybrid_time)
+                self._requests.set_forgotten_time(self._prefix, entry.hybrid_time)
         self._index = index
         self.applied_bytes += len(payload)
         self._hybrid_time = entry.hybrid_time
         self._hybrid_clock.observe(self._hybrid_time)
         self.history.begin_entry(payload if is_deferrable(version, payload) else b"")
         result = self._applier.apply(entry, index, self._hybrid_time)
-        skipped = result.gone | result.repeated if isinstance(result, SkippedMutations) else _NO_PLACES
+        skipped = result.gone | result.repeated if isinstance(result, SkippedMutations) else _NO_POSITIONS
         self.history.end_entry(self._hybrid_time, index, skipped)
         if version == SPLIT_ENTRY_VERSION:
             self._split(entry.split)
@@ -340,7 +340,7 @@ class PartitionState:
     def has_delivered_for(self, child: int) -> bool:
         """Whether all index changes from before the split that created `child` are in their indexes."""
         split = self.lineage.split_of(child)
-        return split is not None and self._index_records.has_delivered(split.index << SEQUENCE_PLACE_BITS)
+        return split is not None and self._index_records.has_delivered(split.index << SEQUENCE_OFFSET_BITS)
 
     def feed_position(self, source: int) -> int:
         """The last sequence number applied here from the outbox of partition `source`."""
@@ -372,7 +372,7 @@ class PartitionState:
         return self._requests.forgotten_time
 
     # ------------------------------------------------------------------ transactions
-    def transaction_answer(self, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
+    def transaction_response(self, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
         """This partition's current response for a transaction, or None if it has no record of a vote."""
         return self.transactions.answer(self._read_prefix, transaction_id)
 

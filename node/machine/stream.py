@@ -53,7 +53,7 @@ class StreamRecords:
         if last is not None:
             self.newest = keyspace.last_number(last[0])
             self._written_bytes = keyspace.STREAM_ROW_HEAD.unpack_from(last[1])[2]
-            self.oldest = self._stored_position_behind(stored.trimmed_position)
+            self.oldest = self._stored_position_after(stored.trimmed_position)
         bounds = [max(shard.start, shard.end) for shard in stored.shards]
         self.last_position = max([self.newest, stored.trimmed_position, stored.clock, *bounds])
 
@@ -182,7 +182,7 @@ class StreamRecords:
         if last == self.newest:
             self.oldest = self.newest = 0
         else:
-            self.oldest = self._position_behind(last)
+            self.oldest = self._position_after(last)
 
     def save(self) -> None:
         """Collect the record of the shards."""
@@ -229,11 +229,11 @@ class StreamRecords:
             if found == last:
                 return
 
-    def _position_behind(self, position: int) -> int:
+    def _position_after(self, position: int) -> int:
         """Of the next row; there must be one."""
-        return self._stored_position_behind(position)
+        return self._stored_position_after(position)
 
-    def _stored_position_behind(self, position: int) -> int:
+    def _stored_position_after(self, position: int) -> int:
         return keyspace.last_number(next(self._store.scan(_HISTORY, self._key(position + 1), self._end_key))[0])
 
     def position_freeing(self, size_bytes: int) -> int:

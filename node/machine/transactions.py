@@ -33,10 +33,10 @@ _BUCKETS: Final = TOKEN_MS // BUCKET_MS + 1
 
 
 # One item of a transaction that is committed, and what tells what it does to indexes; None: nothing.
-Write = tuple[log_pb2.Mutation, log_pb2.Mutation | log_pb2.IndexEffects | None]
+CommittedWrite = tuple[log_pb2.Mutation, log_pb2.Mutation | log_pb2.IndexEffects | None]
 
 
-class Row:
+class UnfinishedTransaction:
     """What is kept in memory of a transaction that is not closed. Bytes take less time and memory than a message."""
 
     __slots__ = ("is_applied", "stored")
@@ -61,7 +61,7 @@ class TransactionRecords:
         # Ids of all that have a row in the store.
         self.known: set[bytes] = set()
         # Ids of those that are not closed, in the order of their votes.
-        self.unfinished: dict[bytes, Row] = {}
+        self.unfinished: dict[bytes, UnfinishedTransaction] = {}
         # Those that are, by the entries that closed them.
         self._closed: deque[tuple[int, list[bytes]]] = deque()
         # The time of the last entry that closed one, and the serialized field that says so in a row.
@@ -74,7 +74,7 @@ class TransactionRecords:
     def load(self, records: Iterable[tuple[bytes, bytes]]) -> None:
         """Take over stored rows, by logical key."""
         closed: dict[int, list[bytes]] = {}
-        votes: list[tuple[int, bytes, Row]] = []
+        votes: list[tuple[int, bytes, UnfinishedTransaction]] = []
         for key, value in records:
             if key == keyspace.FORGOTTEN_TRANSACTIONS:
                 self.forgotten_time = int.from_bytes(value, "big")
@@ -86,12 +86,18 @@ class TransactionRecords:
                 closed.setdefault(stored.closed_at, []).append(transaction_id)
             else:
                 answer = stored.vote.answer
-                votes.append((answer.time, transaction_id, Row(value, is_applied=answer.vote == data_pb2.VOTE_APPLIED)))
+                votes.append(
+                    (
+                        answer.time,
+                        transaction_id,
+                        UnfinishedTransaction(value, is_applied=answer.vote == data_pb2.VOTE_APPLIED),
+                    )
+                )
         self.unfinished = {transaction_id: row for _, transaction_id, row in sorted(votes, key=lambda vote: vote[:2])}
         self._closed = deque(sorted(closed.items()))
 
     # ------------------------------------------------------------------ effects of entries
-    def apply(self, prefix: bytes, mutation: log_pb2.Mutation, hybrid_time: int) -> list[Write]:
+    def apply(self, prefix: bytes, mutation: log_pb2.Mutation, hybrid_time: int) -> list[CommittedWrite]:
         """Take a record of a transaction; returns the writes of one that is committed by it."""
         if mutation.HasField("vote"):
             return self._vote(prefix, mutation.vote, hybrid_time)
@@ -103,17 +109,19 @@ class TransactionRecords:
                 self._close(prefix, transaction_id, row.stored, hybrid_time)
         return []
 
-    def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[Write]:
+    def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[CommittedWrite]:
         """Leaders see to it that a partition votes once; a second vote is none."""
-        transaction_id, said = vote.id, vote.answer.vote
+        transaction_id, choice = vote.id, vote.answer.vote
         if transaction_id in self.known:
             return []
         self.known.add(transaction_id)
-        if said == data_pb2.VOTE_YES:
-            row = self.unfinished[transaction_id] = Row(framed(_VOTE_FIELD, vote.SerializeToString()), is_applied=False)
+        if choice == data_pb2.VOTE_YES:
+            row = self.unfinished[transaction_id] = UnfinishedTransaction(
+                framed(_VOTE_FIELD, vote.SerializeToString()), is_applied=False
+            )
             self._put(prefix, transaction_id, row.stored)
             return []
-        if said == data_pb2.VOTE_APPLIED:
+        if choice == data_pb2.VOTE_APPLIED:
             self._keep_token(vote, hybrid_time)
         # A copy, because other parts of the state may still read the entry.
         stored = log_pb2.TransactionRow(vote=vote)
@@ -121,7 +129,7 @@ class TransactionRecords:
         self._close(prefix, transaction_id, stored.SerializeToString(), hybrid_time)
         return [(write, write) for write in vote.writes[:]]
 
-    def _end(self, prefix: bytes, end: log_pb2.TransactionEnd, hybrid_time: int) -> list[Write]:
+    def _end(self, prefix: bytes, end: log_pb2.TransactionEnd, hybrid_time: int) -> list[CommittedWrite]:
         transaction_id, time = end.id, end.time
         row = self.unfinished.get(transaction_id)
         if row is None or row.is_applied:

@@ -84,7 +84,7 @@ class ChildBirths:
             parent.apply_through(index, term)
         return True
 
-    def hurry(self) -> None:
+    def apply_committed_splits(self) -> None:
         """Apply the committed splits now, because a message has arrived for a group that is not here."""
         for group_id, replica in list(self._replicas.items()):
             # A leader applies only in a turn: it would otherwise evaluate against a store that lacks what is applied.

@@ -22,7 +22,7 @@ _BAD_MEDIUM = tuple(
     if hasattr(errno, name)
 )
 # What may be well at the next start. RocksDB calls also these "Corruption" where it meets them while opening a table.
-_PASSING = tuple(
+_TRANSIENT = tuple(
     getattr(errno, name)
     for name in (
         *("EMFILE", "ENFILE", "ENOMEM", "EAGAIN", "EINTR", "EBUSY", "ETIMEDOUT", "ENOLCK"),
@@ -31,11 +31,11 @@ _PASSING = tuple(
     )
     if hasattr(errno, name)
 )
-_BAD_MEDIUM_WORDS = tuple(os.strerror(number) for number in _BAD_MEDIUM)
-_PASSING_WORDS = tuple(os.strerror(number) for number in _PASSING)
-_GONE_WORDS = os.strerror(errno.ENOENT)
+_BAD_MEDIUM_MESSAGES = tuple(os.strerror(number) for number in _BAD_MEDIUM)
+_TRANSIENT_MESSAGES = tuple(os.strerror(number) for number in _TRANSIENT)
+_NOT_FOUND_MESSAGE = os.strerror(errno.ENOENT)
 # What RocksDB was doing when it could not have what lies in a file. A write that fails loses nothing that is there.
-_READING = (
+_READ_OPERATIONS = (
     "While pread",
     "While reading",
     "While read",
@@ -53,18 +53,18 @@ def is_bad_medium(error: OSError) -> bool:
     return error.errno in _BAD_MEDIUM
 
 
-def tells_of_damage(text: str) -> bool:
+def indicates_damage(text: str) -> bool:
     """Whether a status of RocksDB says that what was written cannot be had any more."""
-    if any(words in text for words in _PASSING_WORDS):
+    if any(message in text for message in _TRANSIENT_MESSAGES):
         return False
     if "Corruption" in text:
         return True
-    if "IO error" not in text or not any(doing in text for doing in _READING):
+    if "IO error" not in text or not any(operation in text for operation in _READ_OPERATIONS):
         return False
-    return _GONE_WORDS in text or any(words in text for words in _BAD_MEDIUM_WORDS)
+    return _NOT_FOUND_MESSAGE in text or any(message in text for message in _BAD_MEDIUM_MESSAGES)
 
 
 def store_error(error: Exception, what: str) -> StoreError:
     """The exception for a failure of RocksDB or the system while doing `what`."""
-    is_damage = is_bad_medium(error) if isinstance(error, OSError) else tells_of_damage(str(error))
+    is_damage = is_bad_medium(error) if isinstance(error, OSError) else indicates_damage(str(error))
     return (StoreDamaged if is_damage else StoreError)(f"{what}: {error}")

@@ -61,7 +61,7 @@ TRANSACTIONS: Final = _TABLE.pack(_LAST_TABLE - 2)
 FORGOTTEN_TRANSACTIONS: Final = TRANSACTIONS + bytes(16)
 TOKENS: Final = _TABLE.pack(_LAST_TABLE - 3)
 # All logical keys from here on lie in OUTBOX, those of streams in HISTORY, all before in DATA.
-FIRST_BESIDE: Final = TOKENS
+OUTBOX_FAMILY_START: Final = TOKENS
 STREAMS: Final = _TABLE.pack(_LAST_TABLE - 4)
 _STREAM_ROW: Final = struct.Struct(">QQQ")
 STREAM_ROW_HEAD: Final = struct.Struct(">BHQ")
@@ -166,7 +166,7 @@ def outbox_key(target: int, sequence: int) -> bytes:
     return _OUTBOX.pack(_LAST_TABLE, target, sequence)
 
 
-def outbox_place(logical_key: bytes) -> tuple[int, int]:
+def decode_outbox_key(logical_key: bytes) -> tuple[int, int]:
     """Target and sequence of an outbox key."""
     _, target, sequence = _OUTBOX.unpack(logical_key)
     return target, sequence

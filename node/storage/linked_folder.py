@@ -47,7 +47,7 @@ class LinkedFolder:
             link.symlink_to(log)
         return bool(logs)
 
-    def plain(self, text: str) -> str:
+    def with_real_paths(self, text: str) -> str:
         """A message of RocksDB with the real folder in it."""
         return text.replace(str(self.path), str(self._store))
 

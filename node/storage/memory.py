@@ -24,7 +24,7 @@ _OPERATION_BYTES = 6
 
 
 @dataclass(frozen=True, slots=True)
-class _Written:
+class _UnsyncedBatch:
     """A batch that no sync covers yet."""
 
     # Family, key and the value before, in the order of the writes.
@@ -76,7 +76,7 @@ class MemoryStore:
         self.is_full = False
         self._families: _Families = {family: SortedDict() for family in Family}
         self._batch: list[_Operation] = []
-        self._unsynced: list[_Written] = []
+        self._unsynced: list[_UnsyncedBatch] = []
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         """The value as of the last write_batch."""
@@ -115,7 +115,7 @@ class MemoryStore:
         batch, self._batch = self._batch, []
         if self.is_full:
             raise StoreError("cannot write to memory: No space left on device")
-        written = _Written([], sum(map(_journal_bytes, batch), _BATCH_BYTES))
+        written = _UnsyncedBatch([], sum(map(_journal_bytes, batch), _BATCH_BYTES))
         before = written.before
         for family, key, value, end in batch:
             if end is None:

@@ -87,11 +87,11 @@ def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
     options.set_block_based_table_factory(blocks)
     if name in _FILES_BEFORE_COMPACTION:
-        _expect_short_lives(options, name, memtable_bytes)
+        _tune_for_short_lived_rows(options, name, memtable_bytes)
     return options
 
 
-def _expect_short_lives(options: rocksdict.Options, name: str, memtable_bytes: int) -> None:
+def _tune_for_short_lived_rows(options: rocksdict.Options, name: str, memtable_bytes: int) -> None:
     files = _FILES_BEFORE_COMPACTION[name]
     options.set_level_zero_file_num_compaction_trigger(files)
     # As far behind it as RocksDB has them by default.
@@ -104,7 +104,7 @@ def _expect_short_lives(options: rocksdict.Options, name: str, memtable_bytes: i
         options.set_bottommost_compression_type(rocksdict.DBCompressionType.lz4())
 
 
-class _Reading:
+class _RocksReader:
     """What can be asked of an opened database, whoever opened it."""
 
     _folder: Path
@@ -140,7 +140,7 @@ class _Reading:
         return translated
 
 
-class RocksStore(_Reading):
+class RocksStore(_RocksReader):
     """RocksDB behind replication.ports.Store."""
 
     def __init__(
@@ -151,11 +151,13 @@ class RocksStore(_Reading):
         block_cache_bytes: int = 128 << 20,
         wal_recycle_files: int = 1,
         slots: FlushSlots | None = None,
-        takes_cut: bool = False,
+        allows_truncated_log: bool = False,
         wall_ms: Callable[[], int] = SystemClock.wall_ms,
         flush_drive: Callable[[Path], None] = flush_drive,
     ) -> None:
-        """Raises StoreError, or StoreDamaged; with `takes_cut` not for a log that merely ends too early: see `cut`."""
+        """Raises StoreError, or StoreDamaged; with `allows_truncated_log` not for a log that merely ends too early: see
+        `cut`.
+        """
         try:
             folder.mkdir(parents=True, exist_ok=True)
         except OSError as refusal:
@@ -198,7 +200,7 @@ class RocksStore(_Reading):
                 "either syncs on this machine do not reach the disk, or acknowledged writes are in a damaged or "
                 f"missing log file (the log is kept in {logs.folder})"
             )
-            if not takes_cut:
+            if not allows_truncated_log:
                 self._mark.close()
                 self._db.close()
                 raise StoreDamaged(self.cut)
@@ -250,7 +252,9 @@ class RocksStore(_Reading):
         self.written_bytes += size_bytes
         try:
             self._db.write(batch)
-            if self._unflushed_bytes >= self._looks_from and self._slots.is_due(self._unflushed_bytes, self._wall_ms()):
+            if self._unflushed_bytes >= self._flush_check_bytes and self._slots.is_due(
+                self._unflushed_bytes, self._wall_ms()
+            ):
                 self._begin_flush()
         except Exception as error:
             raise store_error(error, f"cannot write to {self._folder}") from error
@@ -311,7 +315,7 @@ class RocksStore(_Reading):
         # What a compaction would rewrite, without the deleted rows that wait for it. Not the log, which waits longest.
         sizes = [self.property_text(family, "estimate-live-data-size") for family in Family if family is not Family.LOG]
         self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
-        self._looks_from = IN_SLOT_FROM * self._slots.memtable_bytes
+        self._flush_check_bytes = IN_SLOT_FROM * self._slots.memtable_bytes
 
     def sync(self) -> None:
         """Make everything written so far durable. Blocks without the interpreter lock. Raises StoreError."""
@@ -372,7 +376,7 @@ def _size(entry: os.DirEntry[str]) -> int:
         return 0  # its data was flushed a moment ago
 
 
-class RocksView(_Reading):
+class RocksView(_RocksReader):
     """A store that is looked at and not touched: for reading what a stopped node, or a damaged one, left.
 
     Opened through node.storage.linked_folder, because rocksdict writes a file even in read-only mode. It shows as much
@@ -408,11 +412,11 @@ class RocksView(_Reading):
             )
             self._db.close()
         else:
-            self.findings.append(self._links.plain(str(error)))
+            self.findings.append(self._links.with_real_paths(str(error)))
         skipping = rocksdict.DBRecoveryMode.skip_any_corrupted_record()
         if not self._links.use_kept_logs() and self._try_open(skipping, is_strict=False) is None:
             # A repair drops every table file with a bad block: it gives more only where neither log nor items open.
-            if any(_can_be_entered(self._families[family]) for family in (Family.LOG, Family.DATA)):
+            if any(_is_partly_readable(self._families[family]) for family in (Family.LOG, Family.DATA)):
                 return
             self._families.clear()
             self._db.close()
@@ -464,7 +468,7 @@ class RocksView(_Reading):
 
     def _unreadable(self, error: Exception) -> StoreError:
         # The user knows the store's folder, not the links.
-        return super()._unreadable(Exception(self._links.plain(str(error))))
+        return super()._unreadable(Exception(self._links.with_real_paths(str(error))))
 
     def close(self) -> None:
         """Close the database and remove the links."""
@@ -482,7 +486,7 @@ def _silent_damage(folder: Path) -> str:
     return find_lost_families(folder, set(_NAMES.values()) - set(names)) or find_gap(folder)
 
 
-def _can_be_entered(family: rocksdict.Rdict) -> bool:
+def _is_partly_readable(family: rocksdict.Rdict) -> bool:
     """Whether one of its ends can be read, or it is empty."""
     for go in ("seek_to_first", "seek_to_last"):
         iterator = family.iter()

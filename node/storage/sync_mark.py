@@ -59,8 +59,8 @@ def _read(record: bytes) -> int:
     if len(record) != _RECORD.size:
         return 0
     magic, sequence, checksum = _RECORD.unpack(record)
-    is_whole = magic == _MAGIC and checksum == zlib.crc32(record[:-4])
-    return int(sequence) if is_whole else 0
+    is_intact = magic == _MAGIC and checksum == zlib.crc32(record[:-4])
+    return int(sequence) if is_intact else 0
 
 
 def kept_logs(folder: Path) -> list[Path]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from node.storage.memory import MemoryStore, _Written
+from node.storage.memory import MemoryStore, _UnsyncedBatch
 from simulation.splits.sums import RangeSums
 from simulation.world import World
 
@@ -17,7 +17,7 @@ class SimulatedStore(MemoryStore):
         super().__init__(RangeSums())
         self._world = world
         # The batches that a disk which ignores syncs could still lose, each with the time of its sync.
-        self._synced: deque[tuple[float, _Written]] = deque(maxlen=_FORGETTABLE_BATCHES_MAX)
+        self._synced: deque[tuple[float, _UnsyncedBatch]] = deque(maxlen=_FORGETTABLE_BATCHES_MAX)
 
     @property
     def has_open_batch(self) -> bool:

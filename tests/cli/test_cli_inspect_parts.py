@@ -183,7 +183,7 @@ def partition_store(applied_index: int, rows: dict[bytes, bytes]) -> MemoryStore
     store, prefix = MemoryStore(), keyspace.prefix(1, 1)
     store.put(Family.META, keyspace.applied_key(1), keyspace.encode_applied(keyspace.Applied(applied_index, 1, 1)))
     for key, value in rows.items():
-        store.put(Family.OUTBOX if key >= keyspace.FIRST_BESIDE else Family.DATA, prefix + key, value)
+        store.put(Family.OUTBOX if key >= keyspace.OUTBOX_FAMILY_START else Family.DATA, prefix + key, value)
     return store
 
 

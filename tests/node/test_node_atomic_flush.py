@@ -32,7 +32,7 @@ def write_everywhere(store, number):
 
 
 def numbers_in(folder):
-    with closing(RocksStore(folder, takes_cut=True)) as store:
+    with closing(RocksStore(folder, allows_truncated_log=True)) as store:
         return {store.get(family, b"number") for family in Family}
 
 
@@ -128,7 +128,7 @@ def test_a_partial_flush_without_its_log_is_damage(tmp_path, lose):
     folder = killed_during_flush(tmp_path, ("log", "meta"))
     lose(folder)
     with pytest.raises(StoreDamaged, match="inconsistent"):
-        RocksStore(folder, takes_cut=True)
+        RocksStore(folder, allows_truncated_log=True)
     with closing(RocksView(folder)) as view:
         assert "inconsistent" in view.findings[0]
 
@@ -148,7 +148,7 @@ def test_the_newer_log_of_an_unfinished_flush_is_not_replayed_without_the_older_
     # Without its records in the manifest, the flush has not happened.
     os.truncate(crashed / manifest, size_before)
     with pytest.raises(StoreDamaged, match="inconsistent"):
-        RocksStore(crashed, takes_cut=True)
+        RocksStore(crashed, allows_truncated_log=True)
 
 
 def test_old_bytes_at_the_end_of_a_recycled_log_are_no_gap(tmp_path):

@@ -57,7 +57,7 @@ def test_half_a_transaction_is_never_shown(bench: Transactions) -> None:
     assert read(bench) is None, "Y is locked"
     leader = cluster.process(LEADER)
     cluster.asker(leader).ask(data_pb2.Operation(kind=data_pb2.TRANSACTION_END, partition=2, key=name, issued_at=time))
-    cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(leader.host.replicas[2].leadership.pending.under_way))
+    cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(leader.host.replicas[2].leadership.pending.in_flight))
     assert read(bench) is None, "Y is free, and not applied"
     cluster.run(0.1)
     assert read(bench) == ["new", "new"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.storage.damage_errors import tells_of_damage
+from node.storage.damage_errors import indicates_damage
 
 pytestmark = pytest.mark.unit
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.unit
     ],
 )
 def test_what_cannot_be_had_any_more_is_damage(text: str) -> None:
-    assert tells_of_damage(text)
+    assert indicates_damage(text)
 
 
 @pytest.mark.parametrize(
@@ -47,4 +47,4 @@ def test_what_cannot_be_had_any_more_is_damage(text: str) -> None:
     ],
 )
 def test_what_may_be_well_at_the_next_start_is_not(text: str) -> None:
-    assert not tells_of_damage(text)
+    assert not indicates_damage(text)

@@ -28,7 +28,7 @@ def index(name):
 class Leader:
     def __init__(self):
         self.state, self.now = CatalogState(), 0.0
-        self.coordinator = steps.Coordinator(lambda version: version.encode())
+        self.coordinator = steps.EncryptionCoordinator(lambda version: version.encode())
         settings = load_settings("partitions: {count: 2}", "cluster.yaml")
         self.apply(bootstrap=pb.Bootstrap(catalog=bootstrap_catalog(settings, "c")))
 

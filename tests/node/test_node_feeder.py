@@ -8,27 +8,27 @@ from collections.abc import Iterator
 import pytest
 
 from node.indexing.feeder import (
-    ANSWER_TIMEOUT_S,
     BATCH_RECORDS_MAX,
-    HURRIED_BYTES_MAX,
-    HURRIED_RECORDS_MAX,
+    DELAY_POLL_S_MAX,
+    PIPELINED_BYTES_MAX,
+    PIPELINED_RECORDS_MAX,
     REFUSED_WAIT_MAX_S,
     REFUSED_WAIT_MIN_S,
+    RESPONSE_TIMEOUT_S,
     TRIM_INTERVAL_S,
     TRIM_RECORDS_MAX,
-    YOUNG_WAIT_MAX_S,
     Feeder,
 )
-from node.machine.indexes import Waiting
+from node.machine.indexes import OutboxRecord
 
 pytestmark = pytest.mark.unit
 
 REPLICAS = ("n1", "n2", "n3")
-Outbox = dict[int, deque[Waiting]]
+Outbox = dict[int, deque[OutboxRecord]]
 
 
 def outbox(*sequences: int, target: int = 1, written_ms: int = 1000) -> Outbox:
-    return {target: deque([Waiting(sequence, written_ms) for sequence in sequences])}
+    return {target: deque([OutboxRecord(sequence, written_ms) for sequence in sequences])}
 
 
 def feeder(leader: str | None = "n2") -> Feeder:
@@ -63,15 +63,15 @@ def test_a_few_new_records_leave_at_once_with_those_that_have_no_answer() -> Non
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     assert send(one, waiting, 0.001) == []
-    waiting[1].append(Waiting(5, 1000))
+    waiting[1].append(OutboxRecord(5, 1000))
     assert send(one, waiting, 0.002) == [("n2", [3, 5])]
     one.accepted(1, "n2", 3, 0.003)
     assert send(one, waiting, 0.003) == [], "the answer to the second batch is on its way"
-    waiting[1].append(Waiting(7, 1000))
+    waiting[1].append(OutboxRecord(7, 1000))
     assert send(one, waiting, 0.004) == [("n2", [5, 7])]
     one.accepted(1, "n2", 5, 0.005)
     one.accepted(1, "n2", 7, 0.006)
-    waiting[1].append(Waiting(9, 1000))
+    waiting[1].append(OutboxRecord(9, 1000))
     assert send(one, waiting, 0.007) == [("n2", [9])]
 
 
@@ -81,7 +81,7 @@ def test_what_did_not_fit_into_a_batch_waits_for_the_answer() -> None:
     (batch,) = one.due(waiting, 0.0, None)
     one.sent(batch.target, batch.node, 3, 0.0)
     assert send(one, waiting, 0.001) == []
-    waiting[1].append(Waiting(7, 1000))
+    waiting[1].append(OutboxRecord(7, 1000))
     assert send(one, waiting, 0.002) == []
     one.accepted(1, "n2", 3, 0.003)
     assert send(one, waiting, 0.003) == [("n2", [5, 7])]
@@ -90,17 +90,19 @@ def test_what_did_not_fit_into_a_batch_waits_for_the_answer() -> None:
 def test_new_records_do_not_put_off_the_next_replica() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
-    waiting[1].append(Waiting(5, 1000))
-    assert send(one, waiting, 0.9 * ANSWER_TIMEOUT_S) == [("n2", [3, 5])]
-    assert send(one, waiting, ANSWER_TIMEOUT_S) == [("n3", [3, 5])]
+    waiting[1].append(OutboxRecord(5, 1000))
+    assert send(one, waiting, 0.9 * RESPONSE_TIMEOUT_S) == [("n2", [3, 5])]
+    assert send(one, waiting, RESPONSE_TIMEOUT_S) == [("n3", [3, 5])]
 
 
-@pytest.mark.parametrize(("count", "size"), [(HURRIED_RECORDS_MAX, 10), (1, HURRIED_BYTES_MAX)], ids=["many", "large"])
+@pytest.mark.parametrize(
+    ("count", "size"), [(PIPELINED_RECORDS_MAX, 10), (1, PIPELINED_BYTES_MAX)], ids=["many", "large"]
+)
 def test_what_would_cost_much_to_send_twice_waits_for_the_answer(count: int, size: int) -> None:
     one = feeder()
-    waiting = {1: deque([Waiting(sequence, 1000, size) for sequence in range(1, count + 1)])}
+    waiting = {1: deque([OutboxRecord(sequence, 1000, size) for sequence in range(1, count + 1)])}
     send(one, waiting, 0.0)
-    waiting[1].append(Waiting(count + 1, 1000, size))
+    waiting[1].append(OutboxRecord(count + 1, 1000, size))
     assert send(one, waiting, 0.001) == []
     one.accepted(1, "n2", count, 0.002)
     assert send(one, waiting, 0.002) == [("n2", [count + 1])]
@@ -118,23 +120,23 @@ def test_targets_do_not_wait_for_each_other() -> None:
     waiting = {**outbox(3, target=1), **outbox(4, target=2)}
     assert send(one, waiting, 0.0) == [("n2", [3]), ("n2", [4])]
     one.accepted(2, "n2", 4, 0.1)
-    waiting[2].append(Waiting(7, 1000))
+    waiting[2].append(OutboxRecord(7, 1000))
     assert send(one, waiting, 0.1) == [("n2", [7])]
 
 
 def test_silence_sends_again_to_the_next_replica() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
-    assert one.next_event_at == ANSWER_TIMEOUT_S
-    assert send(one, waiting, ANSWER_TIMEOUT_S) == [("n3", [3])]
-    assert send(one, waiting, 2 * ANSWER_TIMEOUT_S) == [("n1", [3])]
+    assert one.next_event_at == RESPONSE_TIMEOUT_S
+    assert send(one, waiting, RESPONSE_TIMEOUT_S) == [("n3", [3])]
+    assert send(one, waiting, 2 * RESPONSE_TIMEOUT_S) == [("n1", [3])]
 
 
 def test_who_accepted_is_asked_again() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     one.accepted(1, "n3", 3, 0.1)
-    waiting[1].append(Waiting(4, 1000))
+    waiting[1].append(OutboxRecord(4, 1000))
     assert send(one, waiting, 0.2) == [("n3", [4])]
 
 
@@ -171,14 +173,14 @@ def test_refusals_in_a_row_are_asked_less_and_less_often() -> None:
 def test_a_late_refusal_of_another_node_is_ignored() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
-    send(one, waiting, ANSWER_TIMEOUT_S)
-    one.refused(1, "n2", "", ANSWER_TIMEOUT_S + 0.1)
-    assert send(one, waiting, ANSWER_TIMEOUT_S + 0.2) == []
+    send(one, waiting, RESPONSE_TIMEOUT_S)
+    one.refused(1, "n2", "", RESPONSE_TIMEOUT_S + 0.1)
+    assert send(one, waiting, RESPONSE_TIMEOUT_S + 0.2) == []
 
 
 def test_young_records_wait_and_those_behind_them_too() -> None:
     one = feeder()
-    waiting = {1: deque([Waiting(1, 1000), Waiting(2, 1300), Waiting(3, 1100)])}
+    waiting = {1: deque([OutboxRecord(1, 1000), OutboxRecord(2, 1300), OutboxRecord(3, 1100)])}
     assert send(one, waiting, 5.0, newest_ms=900) == []
     assert one.next_event_at == pytest.approx(5.1)
     assert send(one, waiting, 5.1, newest_ms=1000) == [("n2", [1])]
@@ -187,7 +189,7 @@ def test_young_records_wait_and_those_behind_them_too() -> None:
 def test_very_young_records_are_looked_at_again_in_time_for_a_lower_delay() -> None:
     one = feeder()
     assert send(one, outbox(1, written_ms=1_000_000), 5.0, newest_ms=0) == []
-    assert one.next_event_at == 5.0 + YOUNG_WAIT_MAX_S
+    assert one.next_event_at == 5.0 + DELAY_POLL_S_MAX
 
 
 # ---------------------------------------------------------------------------------------------- trimming
@@ -219,10 +221,10 @@ def test_many_applied_records_are_trimmed_at_once() -> None:
 
 
 def test_the_outbox_is_not_walked_while_it_is_too_little_and_too_early() -> None:
-    class Counted(deque[Waiting]):
+    class Counted(deque[OutboxRecord]):
         walks = 0
 
-        def __iter__(self) -> Iterator[Waiting]:
+        def __iter__(self) -> Iterator[OutboxRecord]:
             self.walks += 1
             return super().__iter__()
 

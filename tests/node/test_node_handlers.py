@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.leader.handlers import JUDGES
+from node.leader.handlers import HANDLERS
 from wire import data_pb2
 from wire.operation_kinds import EVALUATED, KIND_PROPERTIES
 
@@ -18,4 +18,4 @@ def test_every_kind_that_is_sent_has_a_meaning() -> None:
 
 
 def test_every_write_has_a_judge() -> None:
-    assert set(JUDGES) == EVALUATED
+    assert set(HANDLERS) == EVALUATED

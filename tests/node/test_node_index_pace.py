@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.indexing.pace import LARGE_BACKLOG_BYTES, REST_S_MAX, IndexPace
+from node.indexing.pace import COOLDOWN_S_MAX, LARGE_BACKLOG_BYTES, IndexPace
 
 pytestmark = pytest.mark.unit
 
@@ -24,8 +24,8 @@ def test_what_was_held_back_for_long_is_followed_by_a_short_rest() -> None:
     pace = IndexPace()
     pace.count(LARGE_BACKLOG_BYTES, 0.0)
     pace.count(-LARGE_BACKLOG_BYTES, 60.0)
-    assert pace.is_behind(60.0 + REST_S_MAX - 0.01)
-    assert not pace.is_behind(60.0 + REST_S_MAX)
+    assert pace.is_behind(60.0 + COOLDOWN_S_MAX - 0.01)
+    assert not pace.is_behind(60.0 + COOLDOWN_S_MAX)
 
 
 def test_what_another_node_delivers_holds_up_nobody_here() -> None:

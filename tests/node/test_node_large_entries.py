@@ -65,8 +65,8 @@ def test_writes_that_are_large_in_the_log_wait_for_those_under_way(cluster: Quie
     numbers = asker.ask(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
     cluster.run(0.002)
     entries = [entry for entry in group.journal.entries if len(entry[0]) > 100_000]
-    under_way = sum(len(entry[0]) for entry in entries)
-    assert admission.PROPOSED_BYTES_MAX <= under_way <= admission.PROPOSED_BYTES_MAX + 2 * PROPOSAL_BYTES_MAX
+    in_flight = sum(len(entry[0]) for entry in entries)
+    assert admission.PROPOSED_BYTES_MAX <= in_flight <= admission.PROPOSED_BYTES_MAX + 2 * PROPOSAL_BYTES_MAX
     assert max(len(entry[0]) for entry in entries) <= PROPOSAL_BYTES_MAX + 1_200_000
     assert asker.results == []
     cluster.run(5.0)
@@ -142,7 +142,7 @@ def test_megabytes_for_indexes_wait_until_those_before_are_delivered_and_small_w
     assert [asker.statuses[number] for number in (first, large, small)] == [OK, data_pb2.OVERLOADED, OK]
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
-    cluster.run(pace.REST_S_MAX)
+    cluster.run(pace.COOLDOWN_S_MAX)
     (again,) = asker.ask(put(item("b", v="v", data="x" * 250_000)))
     cluster.run(0.2)
     assert asker.statuses[again] == OK

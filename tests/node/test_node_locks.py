@@ -13,7 +13,7 @@ def test_a_late_copy_of_a_read_does_not_watch_anew() -> None:
     # Its router has what was there before the write, and would take the second watch for a proof of that.
     locks = Locks()
     seen = locks.watch(b"read", [b"x"], 100)
-    assert not locks.is_held(b"x")  # a write asks
+    assert not locks.announce_write(b"x")  # a write asks
     locks.watch(b"read", [b"x"], 101)
     assert not locks.end_watch(b"read", seen)
     assert not locks.guards

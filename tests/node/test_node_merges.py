@@ -17,7 +17,7 @@ from node.disk_space import DiskSpace, Gauge
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from node.machine.lineage import Lineage
-from node.machine.region_outbox import FORGOTTEN_A_STEP
+from node.machine.region_outbox import VERSIONS_PER_STEP
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.ports import Family
@@ -198,7 +198,7 @@ def test_a_sealed_outbox_takes_no_write_of_a_router_with_an_old_catalog(region: 
 
 
 def test_versions_go_up_to_the_horizon_and_a_late_write_brings_nothing_back(region: Region) -> None:
-    region.merge(*[(f"gone{number}r0", None, 10) for number in range(FORGOTTEN_A_STEP)], (KEY, None, 10))
+    region.merge(*[(f"gone{number}r0", None, 10) for number in range(VERSIONS_PER_STEP)], (KEY, None, 10))
     region.merge((key_in(PARTITION, 1), None, 11))
     for is_forgetting in (True, False):
         region.of_outbox(data_pb2.RECORDING_MARK, data_pb2.RecordingMark(horizon=10).SerializeToString())

@@ -21,14 +21,14 @@ URGENT = data_pb2.Operation(kind=data_pb2.TRANSACTION_END)
 def queue_of(*operations: data_pb2.Operation) -> WriteQueue:
     writes = WriteQueue(100, NodeWrites(1 << 30))
     assert all(writes.add(SESSION, operation) for operation in operations)
-    assert writes.note_time(0.0) == []
+    assert writes.expire_waiting(0.0) == []
     return writes
 
 
 def test_writes_wait_until_the_last_of_each_kind_is_taken() -> None:
     writes = queue_of(LARGE, SMALL, SMALL, URGENT)
     for expected in ([URGENT], [SMALL, SMALL], [LARGE]):
-        assert writes.may_go
+        assert writes.has_ready_writes
         batch = writes.next_batch()
         assert batch is not None
         assert [operation for _, operation, _ in batch.writes] == expected
@@ -49,7 +49,7 @@ def test_what_is_put_back_waits_again(judged: int) -> None:
 
 def test_what_has_waited_too_long_waits_no_more() -> None:
     writes = queue_of(SMALL, LARGE)
-    assert len(writes.note_time(2 * WAIT_S_MAX)) == 2
+    assert len(writes.expire_waiting(2 * WAIT_S_MAX)) == 2
     assert not writes
 
 
@@ -58,8 +58,8 @@ def test_a_repeat_finds_its_place_before_and_after_the_entry_is_sealed(was_asked
     proposal = Proposal(7)
     proposal.mutations.add(request_id=b"first")
     if was_asked:
-        assert (proposal.place_of(b"first"), proposal.place_of(b"second")) == (0, None)
+        assert (proposal.position_of(b"first"), proposal.position_of(b"second")) == (0, None)
     proposal.mutations.add(request_id=b"second")
     entry = log_pb2.LogEntry.FromString(proposal.seal())
     assert (entry.hybrid_time, entry.is_plain, len(entry.mutations)) == (7, True, 2)
-    assert [proposal.place_of(name) for name in (b"second", b"first", b"third")] == [1, 0, None]
+    assert [proposal.position_of(name) for name in (b"second", b"first", b"third")] == [1, 0, None]

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.leader.recovery import OPEN_S_MAX, Recovery
+from node.leader.recovery import OPEN_S_MAX, TransactionRecovery
 from node.leader.transactions import OpenVote
-from node.machine.transactions import Row
+from node.machine.transactions import UnfinishedTransaction
 from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage
 
@@ -19,7 +19,7 @@ TERM = 7
 VOTE = log_pb2.TransactionVote(
     id=NAME, partitions=[1, 2], answer=data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES, time=5)
 )
-ROW = Row(log_pb2.TransactionRow(vote=VOTE).SerializeToString(), is_applied=False)
+ROW = UnfinishedTransaction(log_pb2.TransactionRow(vote=VOTE).SerializeToString(), is_applied=False)
 
 
 class Bench:
@@ -39,7 +39,7 @@ class Bench:
             opened=[],
             statistics=SimpleNamespace(recovered=0),
         )
-        self.recovery = Recovery(state, leader, cluster, SimpleNamespace(term=TERM), lambda: 0)
+        self.recovery = TransactionRecovery(state, leader, cluster, SimpleNamespace(term=TERM), lambda: 0)
         leader.opened = [] if is_committed else [NAME]
         self.recovery.batch_written(0.0)
 
@@ -52,7 +52,7 @@ class Bench:
         yes = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES, time=9).SerializeToString()
         body = data_pb2.Result(status=data_pb2.OK, item=yes).SerializeToString()
         message = PartitionMessage(PartitionKind.RESULT, term, partition=partition, sequence=sequence, body=body)
-        self.recovery.answered(message, 1.0)
+        self.recovery.handle_result(message, 1.0)
 
 
 def test_answers_to_an_earlier_leadership_are_no_votes() -> None:

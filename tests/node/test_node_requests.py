@@ -6,7 +6,7 @@ import pytest
 
 from node.machine import requests
 from node.machine.entries import LOG_ENTRY_VERSION, UNREMEMBERED_VERSION, SkippedMutations
-from node.machine.requests import Remembered, RequestMemory
+from node.machine.requests import RequestMemory, RequestRecord
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
@@ -151,7 +151,7 @@ def test_reads_of_a_replaced_state_answer_until_the_switch_is_written() -> None:
 
 def test_what_falls_out_of_the_window_goes_by_range_and_leaves_its_time() -> None:
     replica = Replica()
-    slack_ms = REQUEST_MEMORY_MS // requests.SPARED
+    slack_ms = REQUEST_MEMORY_MS // requests.SLACK_DIVISOR
     replica.apply(entry(0, 1), entry(10, 2), entry(REQUEST_MEMORY_MS, 3), entry(REQUEST_MEMORY_MS + slack_ms, 4))
     assert replica.knows(1, 2, 3, 4) == [True] * 4
     assert replica.state.forgotten_time == 0
@@ -220,7 +220,7 @@ def test_an_answer_that_is_not_written_yet_is_not_taken_for_a_write_that_was_not
     memory = RequestMemory(store)
     prefix = keyspace.prefix(GROUP, 1)
     answer = data_pb2.Result(status=data_pb2.OK, item=b"x")
-    entry = Remembered(7, 5, [request(1)])
+    entry = RequestRecord(7, 5, [request(1)])
     memory.applied[request(1)] = entry
     memory.remember(prefix, entry, {request(1): answer})
     with pytest.raises(KeyError):

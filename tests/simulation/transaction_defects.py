@@ -10,9 +10,9 @@ import pytest
 
 from node.evaluate import OK, Decision
 from node.leader import recovery
-from node.leader.handlers import JUDGES
+from node.leader.handlers import HANDLERS
 from node.leader.locks import Locks
-from node.leader.recovery import Recovery
+from node.leader.recovery import TransactionRecovery
 from node.leader.transactions import Transactions
 from node.machine.transactions import TransactionRecords
 from node.replica import Replica
@@ -26,7 +26,7 @@ Patch = pytest.MonkeyPatch
 def write_what_is_locked(patch: Patch) -> None:
     """Writes of single items do not look whether a transaction holds the item."""
     for kind in (data_pb2.PUT, data_pb2.UPDATE, data_pb2.DELETE):
-        patch.setitem(JUDGES, kind, _careless(JUDGES[kind]))
+        patch.setitem(HANDLERS, kind, _careless(HANDLERS[kind]))
 
 
 def _careless(judge: Callable[..., None]) -> Callable[..., None]:
@@ -42,14 +42,14 @@ def _careless(judge: Callable[..., None]) -> Callable[..., None]:
 
 def vote_on_what_is_locked(patch: Patch) -> None:
     """A partition says yes although another transaction holds an item."""
-    is_held, judge = Locks.is_held, JUDGES[data_pb2.TRANSACT]
+    is_held, judge = Locks.is_held, HANDLERS[data_pb2.TRANSACT]
 
     def vote(*arguments: Any) -> None:
         with pytest.MonkeyPatch.context() as careless:
             careless.setattr(Locks, "is_held", lambda self, key: is_held(self, key) and False)
             judge(*arguments)
 
-    patch.setitem(JUDGES, data_pb2.TRANSACT, vote)
+    patch.setitem(HANDLERS, data_pb2.TRANSACT, vote)
 
 
 def read_what_is_locked(patch: Patch) -> None:
@@ -87,7 +87,7 @@ def forget_votes_at_failover(patch: Patch) -> None:
 
 def say_no_without_a_record(patch: Patch) -> None:
     """Who is asked by a leader and has not voted says no, and may say yes later."""
-    judge = JUDGES[data_pb2.TRANSACTION_ASK]
+    judge = HANDLERS[data_pb2.TRANSACTION_ASK]
 
     def judge_question(context: Any, proposal: Any, session: Any, operation: data_pb2.Operation) -> None:
         if context.transactions.answer(operation.key) is not None:
@@ -96,7 +96,7 @@ def say_no_without_a_record(patch: Patch) -> None:
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))
 
-    patch.setitem(JUDGES, data_pb2.TRANSACTION_ASK, judge_question)
+    patch.setitem(HANDLERS, data_pb2.TRANSACTION_ASK, judge_question)
 
 
 def take_the_time_of_one_vote(patch: Patch) -> None:
@@ -159,14 +159,14 @@ def answer_before_all_have_applied(patch: Patch) -> None:
 
 def look_only_once(patch: Patch) -> None:
     """A leader does not come back to a transaction that it has once found under way."""
-    original = Recovery._look_at
+    original = TransactionRecovery._inspect
 
     def look_at(self: Any, transaction_id: bytes, now: float) -> None:
         due = list(self._due)
         original(self, transaction_id, now)
         self._due = due
 
-    patch.setattr(Recovery, "_look_at", look_at)
+    patch.setattr(TransactionRecovery, "_look_at", look_at)
 
 
 def vote_on_what_is_forgotten(patch: Patch) -> None:
@@ -176,13 +176,13 @@ def vote_on_what_is_forgotten(patch: Patch) -> None:
 
 def believe_answers_to_earlier_terms(patch: Patch) -> None:
     """A leader takes the answer to an earlier leadership's question for one to its own."""
-    original = Recovery.answered
+    original = TransactionRecovery.answered
 
     def answered(self: Any, message: Any, now: float) -> None:
         message.term = self._group.term
         original(self, message, now)
 
-    patch.setattr(Recovery, "answered", answered)
+    patch.setattr(TransactionRecovery, "answered", answered)
 
 
 def call_off_without_a_no(patch: Patch) -> None:
