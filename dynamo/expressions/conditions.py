@@ -80,7 +80,7 @@ class ConditionParser(Parser):
     """Parses one condition; `parse` gives the tree, `units` its simple conditions in reading order."""
 
     keywords: ClassVar[frozenset[str]] = frozenset({"AND", "OR", "NOT", "BETWEEN", "IN"})
-    fault_order: ClassVar[tuple[str, ...]] = (
+    error_order: ClassVar[tuple[str, ...]] = (
         PARENTHESES,
         FUNCTION_NAME,
         FUNCTION_PLACE,

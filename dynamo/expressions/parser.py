@@ -54,7 +54,7 @@ class Parser:
     # Identifiers with a meaning of their own in this grammar, in upper case; they are never names.
     keywords: ClassVar[frozenset[str]] = frozenset()
     # The order in which the service reports noted faults.
-    fault_order: ClassVar[tuple[str, ...]] = ()
+    error_order: ClassVar[tuple[str, ...]] = ()
     # Functions an operand of another function may be.
     nestable_functions: ClassVar[frozenset[str]] = frozenset()
     # Conditions take `(a.b).c`, updates do not.
@@ -140,7 +140,7 @@ class Parser:
 
     def raise_deferred_error(self) -> None:
         """Raise the fault the service would report first, if there is one. Called when the whole text has parsed."""
-        for kind in self.fault_order:
+        for kind in self.error_order:
             if kind in self._deferred_errors:
                 raise invalid_expression(self.parameter, self._deferred_errors[kind])
 

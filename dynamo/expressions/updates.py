@@ -38,7 +38,7 @@ class UpdateParser(Parser):
     """Parses one update; `parse` gives its actions in the order of the text."""
 
     keywords: ClassVar[frozenset[str]] = frozenset({"SET", "REMOVE", "ADD", "DELETE"})
-    fault_order: ClassVar[tuple[str, ...]] = (
+    error_order: ClassVar[tuple[str, ...]] = (
         PARENTHESES,
         RESERVED,
         FUNCTION_NAME,
@@ -121,7 +121,7 @@ class UpdateParser(Parser):
 class ProjectionParser(Parser):
     """Parses one projection; `parse` gives its paths in the order of the text."""
 
-    fault_order: ClassVar[tuple[str, ...]] = (RESERVED, INDEX, NESTING)
+    error_order: ClassVar[tuple[str, ...]] = (RESERVED, INDEX, NESTING)
 
     def parse(self) -> tuple[Path, ...]:
         """The paths. Raises ValidationException with the service's text for anything else than a projection."""

@@ -90,7 +90,7 @@ def _check(statement: Statement, values: Item) -> None:
     if isinstance(statement, UpdateStatement):
         for parameter in statement.set_parameters:
             if _SET_TYPES.isdisjoint(values[parameter.placeholder]):
-                raise validation(parameter.fault)
+                raise validation(parameter.error_message)
         check_expressions(
             condition=None,
             update=statement.update,

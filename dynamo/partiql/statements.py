@@ -88,10 +88,10 @@ class Insert(Statement):
 
 @dataclass(frozen=True, slots=True)
 class SetParameter:
-    """A parameter that must be a set: of set_add or set_delete; `fault` is the text when it is not."""
+    """A parameter that must be a set: of set_add or set_delete; `error_message` is the text when it is not."""
 
     placeholder: str
-    fault: str
+    error_message: str
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
