@@ -16,7 +16,7 @@ from typing import Any
 from archive.stores import Stores
 from router import limits
 from router.access.authorizer import Authorizer
-from router.capacity.account import AccountContext
+from router.capacity.account import AccountContext, DrawShared
 from router.capacity.gate import Gate
 from router.capacity.meter import Meter
 from router.capacity.throttle import Throttle
@@ -43,10 +43,7 @@ from runtime.root_key import RootKey, open_root_key
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking, Threads
 from server import features
-from services.auto_scaling.scaler import Scaler
 from services.capacity.bucket_store import BucketStore
-from services.capacity.range_splitter import RangeSplitter
-from services.capacity.recorder import Recorder
 from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
 from services.jobs.task_runner import TaskRunner
@@ -72,10 +69,6 @@ class RouterCore:
     # By kind: write, read.
     transactions: Mapping[str, TransactionCounts]
     cluster: Cluster
-    meter: Meter
-    # It saves nothing until it is started.
-    recorder: Recorder
-    scaler: Scaler
 
     @property
     def authorizer(self) -> Authorizer:
@@ -103,7 +96,7 @@ def _regions(
         address=cluster.settings.router(router_id).grpc_address if router_id else "",
         copy=cluster.copy,
         confirm=cluster.confirm,
-        reaches_nodes=lambda: dispatcher.reaches_majority,
+        reaches_nodes=cluster.reaches_majority,
         methods={name: partial(handler, cluster) for name, handler in features.REGION_METHODS.items()},
         transport=transport
         or PipeTransport(region_hello(cluster.settings, cluster.cluster_id), tasks, dispatcher.certificates),
@@ -137,11 +130,11 @@ def _services_maker(
     clock: Clock,
     rng: random.Random,
     meter: Meter,
-    buckets: BucketStore,
+    draw_shared: DrawShared,
     transactions: Mapping[str, TransactionCounts],
     run_task: Callable[[str, Call, dict[str, Any]], None],
 ) -> Callable[[Operations], Services]:
-    surroundings = AccountContext(buckets.draw, clock, dispatcher.call_later, len(settings.routing_zones))
+    surroundings = AccountContext(draw_shared, clock, dispatcher.call_later, len(settings.routing_zones))
     gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, surroundings))
     together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
 
@@ -207,7 +200,7 @@ def build_core(
     reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
-    meter, buckets = Meter(copy, settings.capacity, random.Random(router_id).random), BucketStore(tasks)
+    meter = Meter(copy, settings.capacity, random.Random(router_id).random)
     counts.on_request = meter.count_request
     services_of = _services_maker(
         settings,
@@ -217,7 +210,7 @@ def build_core(
         clock=clock,
         rng=rng,
         meter=meter,
-        buckets=buckets,
+        draw_shared=lambda *arguments: cluster.part(BucketStore).draw(*arguments),
         transactions=transactions,
         run_task=lambda name, call, request: task_runner.run(name, call, request),
     )
@@ -226,12 +219,11 @@ def build_core(
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
     offload, root_key = offload or Threads().run, root_key or open_root_key(settings.security.root_key_file)
     new_cluster = partial(Cluster, settings, cluster_id, operations, reader, stores, offload, rng, regions_of)
-    cluster = new_cluster(root_key, authorizer, dispatcher.certificates)
+    cluster: Cluster = new_cluster(
+        root_key, authorizer, dispatcher.certificates, meter, lambda: dispatcher.reaches_majority
+    )
     port.attach(cluster)
-    buckets.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())
-    recorder = Recorder(cluster, meter, lambda: dispatcher.reaches_majority)
-    RangeSplitter(cluster, recorder, tasks)
-    parts = copy, reader, counts, dispatcher, operations, memory, write_check, transactions
-    return RouterCore(*parts, cluster, meter, recorder, Scaler(cluster, recorder, tasks))
+    features.create_parts(cluster, tasks)
+    return RouterCore(copy, reader, counts, dispatcher, operations, memory, write_check, transactions, cluster)

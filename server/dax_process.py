@@ -38,6 +38,7 @@ from runtime.stopping import StopRequest
 from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
 from server.core import RouterCore, build_core
+from services.capacity.recorder import Recorder
 from services.kms.labels import LabelFollower
 from topology.dax_settings import CacheNodeSettings
 from topology.settings import ClusterSettings
@@ -110,7 +111,7 @@ async def _start(
         node,
         cluster=cluster,
         operations=reject_remote_regions(core.operations, settings.regions),
-        reaches_majority=lambda: core.dispatcher.reaches_majority,
+        reaches_majority=cluster.reaches_majority,
         memory=core.memory,
         access=access,
         certificates=certificates,
@@ -127,14 +128,14 @@ async def _start(
     ProcessCollector(registry=registry)
     registry.register(DaxCollector(listener.server, service.status))
     capacity = CapacityCollector(lambda: core.copy.tables)
-    core.recorder.listeners.append(capacity.add)
+    cluster.part(Recorder).listeners.append(capacity.add)
     registry.register(capacity)
     stack.push_async_callback(asyncio.to_thread, serve_metrics(registry, own.bind_host, own.metrics_port, certificates))
 
     core.dispatcher.start()
     stack.callback(core.dispatcher.close)
-    core.recorder.start()
-    stack.push_async_callback(core.recorder.stop)
+    cluster.part(Recorder).start()
+    stack.push_async_callback(cluster.part(Recorder).stop)
     tasks.start("parameters", service.watch_parameters())
     if access is not None:
         tasks.start("access-files", access.watch())

@@ -12,6 +12,7 @@ from router.operations.tasks import run_as_task
 from runtime.tasks import TaskOwner
 from services.auto_scaling.feature import AUTO_SCALING
 from services.backups.feature import BACKUPS
+from services.capacity.feature import CAPACITY
 from services.cloudwatch.feature import CLOUDWATCH
 from services.encryption.feature import ENCRYPTION
 from services.exports.feature import EXPORTS
@@ -33,6 +34,7 @@ FEATURES: Final = (
     KMS,
     DAX,
     CLOUDWATCH,
+    CAPACITY,
     AUTO_SCALING,
 )
 
@@ -54,6 +56,12 @@ REGION_METHODS: Final = {name: handler for feature in FEATURES for name, handler
 def job_kinds() -> dict[str, Kind]:
     """Every kind of job, by its stored name. Imports the code of the jobs."""
     return {name: kind for feature in FEATURES for name, kind in feature.job_kinds().items()}
+
+
+def create_parts(cluster: Cluster, tasks: TaskOwner) -> None:
+    for feature in FEATURES:
+        for kind in feature.parts:
+            cluster.parts[kind] = kind(cluster, tasks)
 
 
 def rest_api(cluster: Cluster, folder: Path, tasks: TaskOwner) -> RestHandler:

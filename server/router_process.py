@@ -34,6 +34,8 @@ from server import features, take_over
 from server.admin.console import Identity, RouterConsole, serve
 from server.client_ports import ClientPorts, PortBuilder, interception_of
 from server.core import RouterCore, build_core
+from services.auto_scaling.scaler import Scaler
+from services.capacity.recorder import Recorder
 from services.encryption.start_up import apply_settings
 from services.interception.deliveries import serve_reports
 from services.interception.holdback import Holdback, NodeProbe
@@ -207,8 +209,8 @@ async def run(
     parts = build(settings, identity, tasks, node_sources)
     worker = TaskOwner(stop.fail)
     stop_admin: Callable[[], None] | None = None
-    parts.core.recorder.start()
-    parts.core.scaler.follow_catalog()
+    parts.core.cluster.part(Recorder).start()
+    parts.core.cluster.part(Scaler).follow_catalog()
     try:
         stop_admin = await _begin(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)
@@ -239,7 +241,7 @@ async def run(
         if parts.injector is not None:
             await parts.injector.clear()
         await parts.holdback.close()
-        await parts.core.recorder.stop()
+        await parts.core.cluster.part(Recorder).stop()
         parts.core.dispatcher.close()
         await loop.run_in_executor(None, parts.large.close)
         await tasks.close()

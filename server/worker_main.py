@@ -27,6 +27,7 @@ from server.cluster_files import load_cluster
 from server.core import build_core
 from server.features import job_kinds
 from server.node_file import NodeOptions, add_node_options
+from services.capacity.recorder import Recorder
 from services.jobs.context import Context
 from services.jobs.delivery_reports import RouterChannel
 from services.jobs.worker import Worker
@@ -71,13 +72,13 @@ async def serve(
     loop.add_reader(channel, stop)
     core.dispatcher.acknowledges_catalog = False
     core.dispatcher.start()
-    core.recorder.start()
+    core.cluster.part(Recorder).start()
     end_start_up(_GC_THRESHOLDS)
     try:
         if idle_version := await worker.run():
             os.write(channel, b"%d" % idle_version)
     finally:
-        await core.recorder.stop()
+        await core.cluster.part(Recorder).stop()
         core.dispatcher.close()
         await tasks.close()
 

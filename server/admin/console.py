@@ -59,6 +59,7 @@ from server.admin.triggers import trigger_status
 from server.admin.watcher import Feed
 from server.admin.write_hold import WriteHoldBridge
 from server.core import RouterCore
+from services.capacity.recorder import Recorder
 from services.global_tables.status import SET_TIMEOUT_S
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
@@ -145,7 +146,7 @@ class RouterConsole:
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
         self.capacity = CapacityCollector(lambda: core.copy.tables)
-        core.recorder.listeners.append(self.capacity.add)
+        core.cluster.part(Recorder).listeners.append(self.capacity.add)
         self.region_bridge = RegionBridge(core.cluster, SET_TIMEOUT_S + CALL_MARGIN_S)
 
     def _router_headers(self) -> dict[str, str]:

@@ -34,7 +34,7 @@ _SAVE_DELAY_MS: Final = 1500
 
 
 class Scaler:
-    def __init__(self, cluster: Cluster, recorder: Recorder, tasks: TaskOwner) -> None:
+    def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
         self._cluster = cluster
         self._tasks = tasks
         self._settings = cluster.settings.capacity
@@ -48,7 +48,7 @@ class Scaler:
         self._evaluated_until_ms = 0
         self._woken = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        recorder.listeners.append(self._note_usage)
+        cluster.part(Recorder).listeners.append(self._note_usage)
 
     def follow_catalog(self) -> None:
         """Also watch the targets that this process does not use, in order to scale them in. Routers do."""

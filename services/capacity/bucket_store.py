@@ -59,16 +59,11 @@ def _parsed(item: Json | None) -> _Stored:
 
 
 class BucketStore:
-    _cluster: Cluster
-
-    def __init__(self, tasks: TaskOwner) -> None:
+    def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
+        self._cluster = cluster
         self._tasks = tasks
         # What this process saw last, which saves a read unless another router has drawn since.
         self._remembered: dict[tuple[int, bool], _Stored] = {}
-
-    def attach(self, cluster: Cluster) -> None:
-        """Call this before the first draw. The cluster is built from operations that use this store."""
-        self._cluster = cluster
 
     def draw(self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]) -> None:
         """As router.capacity.account.DrawShared."""

@@ -44,12 +44,7 @@ async def read_keys(
 
 async def save_now(cluster: Cluster) -> bool:
     """Save what this process has counted, so that other processes see it. Returns whether that succeeded in time."""
-    return await _recorder_of(cluster).save_now(SAVE_NOW_S_MAX)
-
-
-def _recorder_of(cluster: Cluster) -> Recorder:
-    assert isinstance(cluster.recorder, Recorder)
-    return cluster.recorder
+    return await cluster.part(Recorder).save_now(SAVE_NOW_S_MAX)
 
 
 async def _read(
@@ -60,7 +55,7 @@ async def _read(
     interval_ms: tuple[int, int],
     decode: Callable[[list[Record]], list[_T]],
 ) -> list[_T]:
-    resource_id, recorder = table.table_id if index is None else index.index_id, _recorder_of(cluster)
+    resource_id, recorder = table.table_id if index is None else index.index_id, cluster.part(Recorder)
     # Older items may still be stored, because an idle cluster does not prune.
     start_ms = max(interval_ms[0], cluster.clock.wall_ms() - cluster.settings.capacity.history_hours * HOUR_MS)
     if start_ms >= interval_ms[1]:

@@ -31,7 +31,7 @@ PAUSE_FRACTION: Final = 0.1
 
 
 class RangeSplitter:
-    def __init__(self, cluster: Cluster, recorder: Recorder, tasks: TaskOwner) -> None:
+    def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
         self._cluster = cluster
         self._tasks = tasks
         self._settings = cluster.settings.splits
@@ -41,7 +41,7 @@ class RangeSplitter:
         self._is_checking = False
         self._due_s = 0.0
         if self._settings.automatic:
-            recorder.listeners.append(self._note_usage)
+            cluster.part(Recorder).listeners.append(self._note_usage)
 
     def _threshold(self, is_write: bool) -> float:
         capacity = self._cluster.settings.capacity

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from dynamo.errors import DynamoError
-from router.capacity.meter import Meter
 from router.capacity.usage import Usage
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
@@ -85,13 +84,13 @@ class _Chore:
 class Recorder:
     """Until it is started, it drains the meter only for readers, and stores nothing."""
 
-    def __init__(self, cluster: Cluster, meter: Meter, is_connected: Callable[[], bool]) -> None:
+    def __init__(self, cluster: Cluster, _tasks: TaskOwner) -> None:
         self._cluster = cluster
-        self._meter = meter
-        self._is_connected = is_connected
+        self._meter = cluster.meter
         self._tallies = Tallies()
         self._writer = ""
         self._rng = random.Random(0)
+        # The recorder has its own task owner, because `stop` cancels these tasks before the last save.
         self._tasks = TaskOwner()
         self._drain_timer: asyncio.TimerHandle | None = None
         # The time and the catalog at the meter's first event after a drain.
@@ -106,8 +105,7 @@ class Recorder:
         self.reads = asyncio.Semaphore(READS_IN_FLIGHT_MAX)
         # Called with what each drain has found.
         self.listeners: list[Callable[[Sequence[Usage]], None]] = []
-        meter.on_first_event = self._on_first_event
-        cluster.recorder = self
+        self._meter.on_first_event = self._on_first_event
 
     def start(self) -> None:
         """Begin to save and to prune."""
@@ -125,7 +123,7 @@ class Recorder:
     async def save_now(self, timeout_s: float) -> bool:
         """Save without waiting for the interval. Returns False if that fails or takes too long."""
         self.drain()
-        if not self._writer or not self._is_connected():
+        if not self._writer or not self._cluster.reaches_majority():
             return not self._unsaved()
         try:
             async with asyncio.timeout(timeout_s):

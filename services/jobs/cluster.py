@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
 
 from archive.stores import Stores
 from dynamo.errors import DynamoError, resource_not_found
 from router.access.authorizer import Authorizer
+from router.capacity.meter import Meter
 from router.operations.call import Call, operation_of
 from router.operations.catalog_command import submit_command
 from router.operations.change_table import ChangePlanner, TableChange, change_table
@@ -29,6 +31,8 @@ from topology.settings import ClusterSettings
 from topology.tables import TableInfo
 from wire import catalog_pb2, data_pb2
 from wire.tls import Certificates
+
+_Part = TypeVar("_Part")
 
 
 def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
@@ -75,6 +79,8 @@ class Cluster:
         root_key: RootKey,
         authorizer: Authorizer,
         certificates: Certificates | None,
+        meter: Meter,
+        reaches_majority: Callable[[], bool],
     ) -> None:
         self.settings = settings
         self.cluster_id = cluster_id
@@ -83,15 +89,21 @@ class Cluster:
         self.root_key = root_key
         self.authorizer = authorizer
         self.certificates = certificates
+        self.meter = meter
+        self.reaches_majority = reaches_majority
         self.services = operations.services
         self.copy, self.clock = self.services.copy, self.services.clock
         self.client = LocalClient(operations)
         self.steady_clock = SteadyClock(self.clock)
         self.jobs = JobTable(self.client, self.copy, self.clock.monotonic, rng)
         self._reader = reader
-        # Set by services.capacity.recorder, which this package cannot import.
-        self.recorder: object = None
+        self.parts: dict[object, Any] = {}
         self.regions: Regions = regions_of(self)
+
+    def part(self, kind: type[_Part]) -> _Part:
+        """Return this process's instance of a class that a feature lists in `Feature.parts`."""
+        part: _Part = self.parts[kind]
+        return part
 
     def new_id(self) -> str:
         """The end of a new ARN. Ids sort by their time."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -32,5 +32,8 @@ class Feature:
     # Builds the handler for HTTP paths other than `/`, and for the X-Amz-Target of another service than DynamoDB.
     # The path argument is the cluster's data directory.
     rest_api: Callable[[Cluster, Path, TaskOwner], RestHandler] | None = None
+    # Classes of which every process has one instance, available as `Cluster.part`. They are created in the order of
+    # `server.features.FEATURES`, so a constructor can use the parts before it.
+    parts: Sequence[Callable[[Cluster, TaskOwner], object]] = ()
     # Called only by workers, so that a router does not spend time and memory on importing the code of jobs.
     job_kinds: Callable[[], Mapping[str, Kind]] = dict

@@ -20,6 +20,7 @@ from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_TIMEOUT_S
 from node.membership.stalls import stall_timeout_s
 from node.storage import keyspace
+from services.auto_scaling.scaler import Scaler
 from services.auto_scaling.tracking import can_scale_out
 from services.jobs.table import LEASE_S, Job
 from services.jobs.worker import FAILURE_PAUSE_S
@@ -257,7 +258,7 @@ def _leases(view: View) -> Samples:
 
 def _scalers(view: View) -> Samples:
     for router_id, router in view.cluster.routers.items():
-        scaler = router.process.core.scaler if router.process is not None else None
+        scaler = router.process.core.cluster.part(Scaler) if router.process is not None else None
         if scaler and any(used_ms > scaler._evaluated_until_ms for used_ms in scaler._last_used_ms.values()):
             targets = (scaler._targets[key] for key in scaler._last_used_ms)
             if all(map(can_scale_out, targets)):

@@ -192,7 +192,7 @@ def call(operation: str, tables: list[TableInfo], level: int = LEVEL, **request:
         confirm=lambda: asyncio.sleep(0),
         clock=SimpleNamespace(wall_ms=lambda: NOW),
         settings=SimpleNamespace(capacity=CapacitySettings()),
-        recorder=GivenHistory(tables),
+        part={Recorder: GivenHistory(tables)}.get,
         offload=offload,
     )
     parsed = parse_request(operation, orjson.dumps(request))

@@ -12,6 +12,7 @@ from jumping_clock import run_jumping
 from dynamo.errors import DynamoError, service_unavailable
 from router.capacity.meter import Meter
 from router.routing.catalog_copy import CatalogCopy
+from runtime.tasks import TaskOwner
 from services.capacity.history import read_keys, read_minutes, save_now
 from services.capacity.recorder import LAST_SAVE_S_MAX, Recorder
 from services.capacity.tallies import account_table
@@ -45,7 +46,10 @@ class Process:
         self.items, self.puts = {}, 0
         self.refuses = self.hangs = False
         self.meter = Meter(self.copy, self.settings.capacity, random.random)
-        Recorder(self, self.meter, lambda: True).start()
+        self.reaches_majority = lambda: True
+        self.recorder = Recorder(self, TaskOwner())
+        self.recorder.start()
+        self.part = {Recorder: self.recorder}.get
 
     def publish(self):
         self.catalog.version += 1

@@ -16,7 +16,9 @@ from dynamo.errors import DynamoError
 from replication.group import ReplicationSettings
 from services.auto_scaling.calls import ScalingCall
 from services.auto_scaling.endpoint import HANDLERS
+from services.auto_scaling.scaler import Scaler
 from services.auto_scaling.targets import CONFIGURATION, Address, Target, target_of
+from services.capacity.recorder import Recorder
 from services.global_tables.groups import new_group, plan_joining
 from services.jobs.client import LocalClient
 from simulation.cluster import Cluster
@@ -62,8 +64,8 @@ class Bench:
         self.run("r2", asyncio.sleep(seconds))
 
     async def _start(self, router: str) -> None:
-        self.core(router).recorder.start()
-        self.core(router).scaler.follow_catalog()
+        self.core(router).cluster.part(Recorder).start()
+        self.core(router).cluster.part(Scaler).follow_catalog()
 
     async def create_table(self, region: str) -> None:
         cluster = self.core("r1").cluster
