@@ -129,7 +129,7 @@ class RpcServer:
 
     async def _serve(self, frames: AsyncIterator[api_pb2.CallFrame], context: PipeContext) -> None:
         """Serve one client until its stream ends."""
-        # First, so that strangers use up no limit that clients need. Theirs are those of wire.http2.strangers.
+        # First, so that strangers use up no limit that clients need. Theirs are those of wire.http2.unauthenticated.
         try:
             identify, signed_region = self._authenticate(context)
         except CallAborted:

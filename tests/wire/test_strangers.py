@@ -13,7 +13,7 @@ from wire import data_pb2 as pb
 from wire import services
 from wire.http2.preface import WAIT_S_MAX
 from wire.http2.server import PipeServer
-from wire.http2.strangers import UnauthenticatedLimits
+from wire.http2.unauthenticated import UnauthenticatedLimits
 
 pytestmark = pytest.mark.integration
 

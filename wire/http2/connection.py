@@ -19,7 +19,7 @@ from h2.exceptions import FlowControlError, FrameTooLargeError, ProtocolError
 from h2.settings import SettingCodes, Settings
 
 from wire.http2 import frames
-from wire.http2.rules import H2State
+from wire.http2.h2_state import H2State
 from wire.http2.stream import MESSAGE_BYTES_MAX, WINDOW_BYTES, Stream, noop
 
 Headers = list[tuple[str, str]]

@@ -25,8 +25,8 @@ from runtime.logs import get_logger
 from wire.http2.connection import KEEPALIVE_S, Connection, Headers
 from wire.http2.inbox import Inbox, until_writable
 from wire.http2.preface import PrefaceReader
-from wire.http2.strangers import UnauthenticatedConnections, UnauthenticatedLimits
 from wire.http2.stream import MESSAGE_BYTES_MAX, Stream
+from wire.http2.unauthenticated import UnauthenticatedConnections, UnauthenticatedLimits
 from wire.tls import ServerTls
 from wire.tls_listener import TlsListener
 from wire.tls_roles import method_refusal, role_of
