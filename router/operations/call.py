@@ -112,8 +112,8 @@ class CountsPort(Protocol):
         """The last count, without asking for another."""
         ...
 
-    def refresh(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
-        """`answer` gets the newest counts that there are soon."""
+    def refresh(self, table: TableInfo, callback: Callable[[Counts], None]) -> None:
+        """`callback` gets the newest counts that there are soon."""
         ...
 
 
@@ -207,12 +207,12 @@ def note_stored(call: Call, result: data_pb2.Result, flags: int) -> None:
 
 
 def guarded(
-    services: Services, call: Call, answer: Callable[[TransactionOutcome], None]
+    services: Services, call: Call, callback: Callable[[TransactionOutcome], None]
 ) -> Callable[[TransactionOutcome], None]:
-    """`answer` as a callback whose exceptions become the call's answer."""
+    """`callback` as a callback whose exceptions become the call's answer."""
 
     def ended(outcome: TransactionOutcome) -> None:
         note_units(call, outcome.units)
-        services.run_guarded(call, lambda: answer(outcome))
+        services.run_guarded(call, lambda: callback(outcome))
 
     return ended

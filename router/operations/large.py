@@ -362,6 +362,6 @@ class _ThreadCounts:
         """The last count: replaced and never changed, so any thread may read it."""
         return self._counts.known(table_id)
 
-    def refresh(self, table: TableInfo, answer: Callable[[Counts], None]) -> None:
+    def refresh(self, table: TableInfo, callback: Callable[[Counts], None]) -> None:
         """Ask once the loop has it."""
-        self._on_loop(partial(self._counts.refresh, table, answer))
+        self._on_loop(partial(self._counts.refresh, table, callback))

@@ -125,22 +125,22 @@ class TableCounts:
         known = self._known.get(table_id)
         return {} if known is None else known.counts
 
-    def refresh(self, table: TableInfo, answer: OnCounts) -> None:
-        """`answer` gets the newest counts there are, at the latest after limits.COUNT_WAIT_MS_MAX.
+    def refresh(self, table: TableInfo, callback: OnCounts) -> None:
+        """`callback` gets the newest counts there are, at the latest after limits.COUNT_WAIT_MS_MAX.
 
         Of a table that was never counted and takes longer, what is counted so far.
         """
         known = self._known.get(table.table_id)
         if known is not None and not known.is_due(self._clock.monotonic()):
-            answer(known.counts)
+            callback(known.counts)
             return
         run = self._runs.get(table.table_id) or self._begin(table)
         takes_too_long = known is not None and known.took_s * 1000 >= limits.COUNT_WAIT_MS_MAX
         if run is None or takes_too_long or len(run.waiters) >= limits.COUNT_WAITERS_MAX:
-            answer(self.known(table.table_id))
+            callback(self.known(table.table_id))
         else:
-            run.waiters.append(answer)
-            self._port.call_later(limits.COUNT_WAIT_MS_MAX, lambda: self._time_up(run, answer))
+            run.waiters.append(callback)
+            self._port.call_later(limits.COUNT_WAIT_MS_MAX, lambda: self._time_up(run, callback))
         self._submit_pages()
 
     def received(self, run: _Run, part: _Part, result: data_pb2.Result, submitted_s: float) -> None:
@@ -223,13 +223,13 @@ class TableCounts:
         if len(self._known) > limits.COUNTED_TABLES_MAX:
             del self._known[next(iter(self._known))]
         waiters, run.waiters = run.waiters, []
-        for answer in waiters:
-            answer(known.counts)
+        for callback in waiters:
+            callback(known.counts)
 
-    def _time_up(self, run: _Run, answer: OnCounts) -> None:
-        if answer in run.waiters:
-            run.waiters.remove(answer)
-            answer(self.known(run.table_id) or dict(run.counts))
+    def _time_up(self, run: _Run, callback: OnCounts) -> None:
+        if callback in run.waiters:
+            run.waiters.remove(callback)
+            callback(self.known(run.table_id) or dict(run.counts))
 
 
 def _parts_of(table: TableInfo, partitions: PartitionMap) -> list[_Part]:
