@@ -104,7 +104,7 @@ class PortBuilder:
             answers=AnswerWriter(secrets.token_bytes(32), clock.wall_ms()),
             ready=lambda: dispatcher.ready,
             reaches_majority=lambda: dispatcher.reaches_majority,
-            write_check=core.write_check.ask,
+            write_check=core.write_check.run,
             identity=(own.id, cluster_id),
             body_bytes_max=bytes_max,
             connections_max=connections_max,

@@ -43,7 +43,7 @@ class Discovery:
         self._cluster_id = cluster_id
         self._is_unsaved = asyncio.Event()
         self._foreign: set[str] = set()
-        known.take(sources.saved)
+        known.update(sources.saved)
 
     def nodes_changed(self) -> None:
         """Save the list soon."""

@@ -145,7 +145,7 @@ class Dispatcher:
         return [self._links[node_id].address for node_id in self.state.live_nodes]
 
     def _update_nodes(self, catalog: catalog_pb2.Catalog) -> None:
-        if self._nodes.take(catalog):
+        if self._nodes.update(catalog):
             log.info("nodes_changed", version=catalog.version, nodes=list(self._nodes.addresses))
             self._update_links()
             if self._discovery is not None:

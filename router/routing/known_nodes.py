@@ -20,7 +20,7 @@ class KnownNodes:
         self.addresses = founders
         self._version = 0
 
-    def take(self, catalog: catalog_pb2.Catalog) -> bool:
+    def update(self, catalog: catalog_pb2.Catalog) -> bool:
         """Use the nodes of `catalog` if it is newer. Returns whether any id or address changed."""
         if catalog.version <= self._version or not catalog.nodes:
             return False
@@ -29,6 +29,6 @@ class KnownNodes:
         return self.addresses != before
 
     def record(self) -> catalog_pb2.Catalog:
-        """What to store, and to pass to `take` after a restart."""
+        """What to store, and to pass to `update` after a restart."""
         nodes = [catalog_pb2.Node(id=node_id, address=address) for node_id, address in self.addresses.items()]
         return catalog_pb2.Catalog(version=self._version, nodes=nodes)

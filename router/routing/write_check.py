@@ -52,7 +52,7 @@ class _ProbeRead(Pending):
 
 
 class WriteCheck:
-    """`ask` calls back with why writes fail; with an empty text when every partition takes them."""
+    """`run` calls back with why writes fail; with an empty text when every partition takes them."""
 
     def __init__(self, port: CheckPort, partitions: Callable[[], Collection[int]]) -> None:
         """`partitions`: those of the catalog that the router serves from; none: it has no catalog yet."""
@@ -63,7 +63,7 @@ class WriteCheck:
         self._remaining = 0
         self._unreachable: list[int] = []
 
-    def ask(self, callback: ReasonCallback) -> None:
+    def run(self, callback: ReasonCallback) -> None:
         """Find out now."""
         partitions = self._partitions()
         if not partitions:

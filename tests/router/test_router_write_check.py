@@ -30,17 +30,17 @@ class Port:
 def test_all_partitions_and_the_catalog_are_asked_and_the_round_is_shared() -> None:
     port, told = Port(), list[str]()
     check = WriteCheck(port, lambda: [1, 2])
-    check.ask(told.append)
+    check.run(told.append)
     first = dict(port.asked)
     assert sorted(first) == [0, 1, 2]
-    check.ask(told.append)
+    check.run(told.append)
     assert port.asked == first, "one round at a time"
     for pending in (first[0], first[1]):
         pending.complete(pb.Result(status=pb.OK))
     assert told == []
     first[2].give_up(Failure.NOT_DONE)
     assert told == ["cannot reach a majority for partition 2"] * 2
-    check.ask(told.append)
+    check.run(told.append)
     assert port.asked[0] is not first[0], "the next question is a new one"
     for pending in port.asked.values():
         pending.complete(pb.Result(status=pb.OK))
@@ -49,7 +49,7 @@ def test_all_partitions_and_the_catalog_are_asked_and_the_round_is_shared() -> N
 
 def test_a_full_queue_is_load_and_no_illness() -> None:
     port, told = Port(), list[str]()
-    WriteCheck(port, lambda: [1]).ask(told.append)
+    WriteCheck(port, lambda: [1]).run(told.append)
     for pending in port.asked.values():
         pending.give_up(Failure.OVERLOADED)
     assert told == [""]
@@ -57,7 +57,7 @@ def test_a_full_queue_is_load_and_no_illness() -> None:
 
 def test_without_a_catalog_nobody_is_asked() -> None:
     port, told = Port(), list[str]()
-    WriteCheck(port, list).ask(told.append)
+    WriteCheck(port, list).run(told.append)
     assert (told, port.asked) == (["has no catalog yet"], {})
 
 
