@@ -110,7 +110,7 @@ class ProcessOwner(Protocol):
 
 
 Arguments = ParamSpec("Arguments")
-Owner = TypeVar("Entered", bound=ProcessOwner)
+Owner = TypeVar("Owner", bound=ProcessOwner)
 
 
 def stops_process(

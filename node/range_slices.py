@@ -88,7 +88,7 @@ class RangeSlices:
         self._in_thread: deque[_Read] = deque()
 
     @property
-    def under_way(self) -> int:
+    def in_flight(self) -> int:
         """Reads that are not answered yet."""
         return len(self._waiting) + len(self._open) + len(self._in_thread)
 

@@ -296,15 +296,15 @@ class Replica:
         self.state.batch_written()
         self.group.batch_written()
         self.eventual_reads.batch_written(now)
-        leadership, answers = self.leadership, self._index_responses
+        leadership, responses = self.leadership, self._index_responses
         if leadership is None:
-            if answers:
-                answers.release_all()
+            if responses:
+                responses.release_all()
             return False
         wants_turn = leadership.indexing.batch_written(now)
         leadership.recovery.batch_written(now)
-        if answers:
-            leadership.indexing.release_responses(answers, now)
+        if responses:
+            leadership.indexing.release_responses(responses, now)
         return wants_turn
 
     def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:

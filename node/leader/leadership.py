@@ -282,7 +282,7 @@ class Leadership:
     def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Whether a write that was sent before needs no judging: it is applied, under way, or of a forgotten time."""
         request_id = operation.request_id
-        answer = self._state.replay_response(request_id)
+        answer = self._state.stored_response(request_id)
         if answer is not None:
             # Applied is committed, whoever leads: this needs no proof.
             self._writes.operations -= 1

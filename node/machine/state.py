@@ -362,7 +362,7 @@ class PartitionState:
             yield physical_key[keyspace.ITEM_HEAD_BYTES :], value
 
     # ------------------------------------------------------------------ request ids
-    def replay_response(self, request_id: bytes) -> data_pb2.Result | None:
+    def stored_response(self, request_id: bytes) -> data_pb2.Result | None:
         """The response to an applied write, without the operation id, or None if the request is not remembered."""
         return self._requests.answer(self._read_prefix, request_id)
 

@@ -478,13 +478,13 @@ def test_a_long_read_takes_several_callbacks_and_small_ones_are_answered_before_
     assert list(slices.answers()) == small
     assert slices.run_all() >= 4
     assert slices.answers()[long].count == 5 * CALLBACK_UNITS
-    assert slices.slices.under_way == 0
+    assert slices.slices.in_flight == 0
 
 
 def test_pages_of_a_replica_that_leaves_are_refused_and_not_cut_short() -> None:
     slices = Slices(5 * CALLBACK_UNITS)
     begun, waiting = slices.ask(), slices.ask()
-    assert slices.slices.under_way == 2
+    assert slices.slices.in_flight == 2
     slices.slices.drop(Slices(1))
     assert slices.answers() == {}, "of another replica"
     slices.slices.drop(slices)
@@ -492,7 +492,7 @@ def test_pages_of_a_replica_that_leaves_are_refused_and_not_cut_short() -> None:
         (begun, waiting), data_pb2.WRONG_PARTITION
     )
     slices.run_all()
-    assert (slices.answers(), slices.slices.under_way) == ({}, 0)
+    assert (slices.answers(), slices.slices.in_flight) == ({}, 0)
 
 
 def test_long_reads_take_turns() -> None:
@@ -575,7 +575,7 @@ def test_a_read_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.M
     slices.run_all()
     statuses = {number: result.status for number, result in slices.answers().items()}
     assert statuses[numbers[waits == "not begun"]] == data_pb2.OVERLOADED
-    assert slices.slices.under_way == 0
+    assert slices.slices.in_flight == 0
 
 
 def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -613,7 +613,7 @@ def test_nothing_more_is_read_for_a_router_that_went_away() -> None:
     slices.ask()
     slices.session.closed = True
     assert slices.run_all() <= 2
-    assert (slices.answers(), slices.slices.under_way) == ({}, 0)
+    assert (slices.answers(), slices.slices.in_flight) == ({}, 0)
 
 
 def test_a_router_that_does_not_take_its_answers_gets_no_more() -> None:
@@ -659,7 +659,7 @@ def test_what_cannot_be_read_is_said(
     spoil(slices.shelf)
     number = slices.ask(**asked)
     result = slices.answers()[number]
-    assert (result.status, result.message, slices.slices.under_way) == (status, message, 0)
+    assert (result.status, result.message, slices.slices.in_flight) == (status, message, 0)
 
 
 # ---------------------------------------------------------------------------------------------- whole nodes

@@ -45,8 +45,8 @@ def test_an_entry_that_answers_what_is_not_remembered_is_applied_all_the_same() 
         mixed.answers.add(place=place, answer=data_pb2.Result(status=data_pb2.OK))
     replica = Replica()
     replica.apply(mixed.SerializeToString(), entry(1, 2))
-    assert replica.state.replay_response(request(1)).item == b"a1"
-    assert replica.state.replay_response(request(2)) is not None
+    assert replica.state.stored_response(request(1)).item == b"a1"
+    assert replica.state.stored_response(request(2)) is not None
 
 
 class Replica:
@@ -79,7 +79,7 @@ class Replica:
         self.end_turn()
 
     def knows(self, *numbers: int) -> list[bool]:
-        return [self.state.replay_response(request(number)) is not None for number in numbers]
+        return [self.state.stored_response(request(number)) is not None for number in numbers]
 
     def records(self) -> int:
         start, end = keyspace.generation_range(GROUP, self.state.generation)
@@ -136,7 +136,7 @@ def test_it_survives_and_answers_as_the_first_time(how: str) -> None:
         assert replica.knows(8) == [False], "of a state that was replaced"
     if "restarted" in how:
         replica.open()
-    second, third = (replica.state.replay_response(request(number)) for number in (2, 3))
+    second, third = (replica.state.stored_response(request(number)) for number in (2, 3))
     assert second == data_pb2.Result(status=data_pb2.OK, item=b"old 2")
     assert third == data_pb2.Result(status=data_pb2.OK)
     assert replica.contents() == source.contents()
@@ -146,7 +146,7 @@ def test_reads_of_a_replaced_state_answer_until_the_switch_is_written() -> None:
     source, replica = Replica(), Replica()
     source.apply(entry(0, 1, answer=b"x"))
     replica.install(source)
-    assert replica.state.replay_response(request(1)).item == b"x1"
+    assert replica.state.stored_response(request(1)).item == b"x1"
 
 
 def test_what_falls_out_of_the_window_goes_by_range_and_leaves_its_time() -> None:

@@ -88,7 +88,7 @@ def trim_too_soon(patch: Patch) -> None:
 def record_after_the_end(patch: Patch) -> None:
     """A stream is DISABLED although no partition has closed it."""
     for module in (stream_lifecycle, streams):
-        patch.setattr(module, "is_in_step", lambda _stream, applied: applied is not None)
+        patch.setattr(module, "matches_catalog", lambda _stream, applied: applied is not None)
 
 
 def _case(defect: Callable[[Patch], None], found_as: str, fault: Fault = Fault.TRANSFER, **limits: int) -> Defect:
