@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from chaos.result import Expectation, FaultSpan, Gap, LeaderChange, Locks, Total
 from chaos.scenario import Bounds, Effect, Expectations
 from chaos.splits import Relief
-from histories.percentiles import percentile
 from runtime.plurals import counted
+from testbed.histories.percentiles import percentile
 
 
 @dataclass(slots=True)

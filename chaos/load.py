@@ -38,9 +38,9 @@ from chaos.workloads.registers import Registers
 from chaos.workloads.sets import Sets
 from chaos.workloads.streams import Streams
 from chaos.workloads.transfers import Transfers
-from local.harness.connection import Pool
-from local.harness.http import ConnectionLost, HttpConnection
 from router.http.authorization import DEFAULT_REGION
+from testbed.harness.connection import Pool
+from testbed.harness.http import ConnectionLost, HttpConnection
 
 SETUP_TIMEOUT_S = 120.0
 # The longest answer, and a margin.

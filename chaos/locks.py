@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from chaos.metrics import AFTERMATH_S
 from chaos.result import FaultLock, FaultSpan, Locks
 from chaos.targets.base import Target
-from histories.percentiles import percentile
+from testbed.histories.percentiles import percentile
 from topology.addresses import join_address
 from wire import data_pb2 as pb
 from wire.channels import Channels

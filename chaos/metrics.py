@@ -15,7 +15,7 @@ from typing import TypedDict
 
 from chaos.clients.log import Operation, Told
 from chaos.result import FaultSpan, Gap, Move, Sample, Total
-from histories.percentiles import percentile
+from testbed.histories.percentiles import percentile
 
 SAMPLE_S = 0.25
 # A fault's effect may outlast it: what was broken has to connect, catch up and lead again.

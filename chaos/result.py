@@ -14,8 +14,8 @@ from typing import Literal
 
 from pydantic import TypeAdapter, computed_field
 
-from reports.machine_load import MachineLoad
-from reports.results import read_result
+from testbed.reports.machine_load import MachineLoad
+from testbed.reports.results import read_result
 
 # Version of result.json. A file of another one is refused instead of being misread.
 FORMAT = 1

@@ -35,9 +35,9 @@ from chaos.staleness import by_zone
 from chaos.targets.base import Target, TargetError, behind
 from chaos.targets.local import LocalTarget
 from local.errors import CommandError
-from local.harness.machine_watch import MachineWatch
-from reports.machine_load import MachineLoad
 from runtime.plurals import counted
+from testbed.harness.machine_watch import MachineWatch
+from testbed.reports.machine_load import MachineLoad
 from topology.nodes import state_name
 from topology.splits import has_plans
 

@@ -13,11 +13,11 @@ from chaos.report import render
 from chaos.result import RunResult, load, to_json
 from chaos.targets.base import Target, TargetError
 from chaos.targets.regions import logs_of
-from histories import files as histories
-from histories.files import Header
-from histories.records import Call
-from reports.results import ResultUnreadable
 from runtime.files import write_atomically
+from testbed.histories import files as histories
+from testbed.histories.files import Header
+from testbed.histories.records import Call
+from testbed.reports.results import ResultUnreadable
 
 LOG_BYTES_MAX = 8 * 1024 * 1024
 

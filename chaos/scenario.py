@@ -18,8 +18,8 @@ from chaos.faults.base import Fault
 from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
-from local.harness.settings import settings_text
 from local.region_layout import REGIONS_MAX
+from testbed.harness.settings import settings_text
 from topology.function_settings import must_be
 from topology.reasons import reason_of
 from topology.region_settings import REGION_NAME, REGION_NAME_RULE

@@ -1,5 +1,5 @@
-"""How stale eventual reads were, by the AZ of their clients: the report of histories.sessions in the result's shape.
-Pure.
+"""How stale eventual reads were, by the AZ of their clients: the report of testbed.histories.sessions in the result's
+shape. Pure.
 
 Called by chaos.runner. Invariant: every figure is a lower bound that the history proves.
 """
@@ -10,9 +10,9 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from chaos.result import Staleness
-from histories.records import Call
-from histories.sessions import report_sessions
-from histories.staleness import BUCKETS_MS, Reads
+from testbed.histories.records import Call
+from testbed.histories.sessions import report_sessions
+from testbed.histories.staleness import BUCKETS_MS, Reads
 
 # Upper bounds of the histogram's buckets; the last one has none.
 BOUNDS_MS = (*map(float, BUCKETS_MS), -1.0)

@@ -1,4 +1,4 @@
-"""The verdicts of the whole history, as histories.check gives them, and of the answers themselves. Pure.
+"""The verdicts of the whole history, as testbed.histories.check gives them, and of the answers themselves. Pure.
 
 Called by chaos.runner after the load; the workloads' own verdicts come beside these. Invariant: a search that gave up
 is no verdict that holds.
@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from chaos.result import Verdict
-from histories.check import check_history
-from histories.judgement import Verdict as Found
-from histories.records import Call
+from testbed.histories.check import check_history
+from testbed.histories.judgement import Verdict as Found
+from testbed.histories.records import Call
 
 ANSWERS_SHOWN_MAX = 5
 LINES_SHOWN_MAX = 50

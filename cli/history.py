@@ -17,15 +17,15 @@ from rich.text import Text
 
 from cli.console import out, show
 from cli.options import JsonOption
-from histories.check import Finding, Findings, check_history
-from histories.files import History, HistoryError
-from histories.judgement import Verdict
-from histories.staleness import to_text
-from histories.stream_files import load_any
-from histories.stream_records import Change
-from histories.streams import judge_saved
 from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
+from testbed.histories.check import Finding, Findings, check_history
+from testbed.histories.files import History, HistoryError
+from testbed.histories.judgement import Verdict
+from testbed.histories.staleness import to_text
+from testbed.histories.stream_files import load_any
+from testbed.histories.stream_records import Change
+from testbed.histories.streams import judge_saved
 
 history = typer.Typer(no_args_is_help=True, help="Check recorded histories of client requests and responses.")
 

@@ -9,7 +9,7 @@
     members.json   the nodes and routers that were added or removed since (local.members)
     routers.yaml   cluster.yaml with the current routers, which read it instead once one was added or removed
     nodes/<id>/    a node's data     logs/<name>.log     run/<name>.pid
-    archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
+    services/archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
     security/      the access file and the certificates that `--secure` created (local.security)
     compile.log, compile.pid    the background build of `up --compile` (local.compiling.background)
     nodes/<id>.rebuild    beside it until that node has begun to be rebuilt (node.damage)
@@ -34,7 +34,6 @@ from pathlib import Path
 import yaml
 from pydantic import ValidationError
 
-from archive.locations import with_absolute_folders
 from dynamo.arns import DEFAULT_ACCOUNT
 from local.errors import EXIT_USAGE, CommandError
 from local.invocation import DATA_VARIABLE, TRIZONE, Commands, option, shortest
@@ -44,6 +43,7 @@ from local.resolve import PortUse, Previous, Resolved, with_ports
 from local.secure_settings import with_absolute_paths
 from local.temporary.directory import is_temporary
 from runtime.files import write_atomically
+from services.archive.locations import with_absolute_folders
 from topology.account import qualified
 from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
 from wire import catalog_pb2

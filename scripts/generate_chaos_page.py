@@ -16,7 +16,7 @@ from chaos.expect import worst_gaps
 from chaos.report.figures import FAILED_COLOR, KIND_COLORS
 from chaos.report.page import status_of
 from chaos.result import FaultSpan, RunResult, load
-from histories.percentiles import percentile
+from testbed.histories.percentiles import percentile
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"

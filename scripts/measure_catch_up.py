@@ -27,9 +27,9 @@ from chaos.targets.local import LocalTarget
 from cli.interrupts import raise_them
 from cli.safe_interrupt import interrupt
 from local.errors import EXIT_FAILED, CommandError
-from local.harness.connection import Lost, Pool, Unsent
-from local.harness.http import request_bytes
-from local.harness.waiting import NeverHappened, wait_until
+from testbed.harness.connection import Lost, Pool, Unsent
+from testbed.harness.http import request_bytes
+from testbed.harness.waiting import NeverHappened, wait_until
 
 # One BatchWriteItem takes so many.
 BATCH_ITEMS = 25

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from archive.stores import Stores
 from router import limits
 from router.access.authorizer import Authorizer
 from router.capacity.account import AccountContext, DrawShared
@@ -43,6 +42,7 @@ from runtime.root_key import RootKey, open_root_key
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking, Threads
 from server import features
+from services.archive.stores import Stores
 from services.capacity.bucket_store import BucketStore
 from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster

@@ -15,7 +15,6 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 
-from archive.locations import stores_of
 from dax.cache.links import Link
 from dax.cache.node import CacheNode
 from dax.cache.pipes import DialedLink
@@ -38,6 +37,7 @@ from runtime.stopping import StopRequest
 from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
 from server.core import RouterCore, build_core
+from services.archive.locations import stores_of
 from services.capacity.recorder import Recorder
 from services.kms.labels import LabelFollower
 from topology.dax_settings import CacheNodeSettings

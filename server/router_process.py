@@ -15,7 +15,6 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector
 
-from archive.locations import stores_of
 from router import limits
 from router.access.files import AccessFiles, UnusableFile
 from router.access.metrics import AccessCollector
@@ -34,6 +33,7 @@ from server import features, take_over
 from server.admin.console import Identity, RouterConsole, serve
 from server.client_ports import ClientPorts, PortBuilder, interception_of
 from server.core import RouterCore, build_core
+from services.archive.locations import stores_of
 from services.auto_scaling.scaler import Scaler
 from services.capacity.recorder import Recorder
 from services.encryption.start_up import apply_settings

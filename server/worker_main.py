@@ -17,7 +17,6 @@ from pathlib import Path
 
 import uvloop
 
-from archive.locations import stores_of
 from router.routing.discovery import NodeSources
 from runtime import logs
 from runtime.clock import SystemClock
@@ -27,6 +26,7 @@ from server.cluster_files import load_cluster
 from server.core import build_core
 from server.features import job_kinds
 from server.node_file import NodeOptions, add_node_options
+from services.archive.locations import stores_of
 from services.capacity.recorder import Recorder
 from services.jobs.context import Context
 from services.jobs.delivery_reports import RouterChannel

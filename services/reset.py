@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from archive.manifest import backup_root, manifest_name
 from dynamo.errors import DynamoError, service_unavailable, validation
+from services.archive.manifest import backup_root, manifest_name
 from services.backups.objects import delete_objects, names_below
 from services.backups.recovery_api import recovery_root
 from services.capacity.history import read_minutes

@@ -11,10 +11,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from archive.stores import StoreUnavailable
 from dynamo.errors import DynamoError
 from runtime.tasks import TaskOwner
 from server.features import job_kinds
+from services.archive.stores import StoreUnavailable
 from services.jobs.context import Context
 from services.jobs.kinds import Kind
 from services.jobs.leases import Lease, LeaseLost

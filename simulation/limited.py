@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from types import ModuleType
 
-from archive import chain, runs
 from node import base_pages, identity
 from node.encryption import store, upkeep
 from node.indexing import backfill, feeder, leader
 from node.machine import requests, transactions
 from router import limits
+from services.archive import chain, runs
 from services.backups import copying, shipping
 from services.global_tables.strong import receipts, trimming
 from simulation.knobs import Knobs

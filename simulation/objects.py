@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from io import BytesIO
 from typing import BinaryIO
 
-from archive.stores import (
+from services.archive.stores import (
     NO_OPTIONS,
     BucketMissing,
     BucketOptions,
@@ -26,7 +26,7 @@ _LOSS_PROBABILITY = 0.3
 
 
 class Objects:
-    """Implements archive.stores.ObjectStore, and Stores for a cluster without buckets."""
+    """Implements services.archive.stores.ObjectStore, and Stores for a cluster without buckets."""
 
     def __init__(self, world: World) -> None:
         self.away_until_s = 0.0

@@ -14,7 +14,6 @@ from typing import Any
 import orjson
 
 from dynamo.records import record_json
-from histories.transactions import Transaction, check_transactions
 from node.storage import keyspace
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, TransactionOutcome
@@ -22,6 +21,7 @@ from router.transactions.parts import regroup
 from simulation.protocol_parts import Partition, Router
 from simulation.transactions import TransactionChecks, held_items
 from simulation.world import Violation, World
+from testbed.histories.transactions import Transaction, check_transactions
 from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionMessage
 

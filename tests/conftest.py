@@ -22,7 +22,7 @@ from dynamo.arns import DEFAULT_ACCOUNT, use_account
 from runtime import compiled, root_key
 
 if TYPE_CHECKING:
-    from local.harness.cluster import LocalCluster
+    from testbed.harness.cluster import LocalCluster
 
 # Processes that tests start run compiled whenever they can; the tests' own only when asked to, for some put stand-ins
 # where compiled code takes none.
@@ -52,7 +52,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def _no_process_left_behind(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Set up first, so torn down last: whatever a test started below its temporary folder has ended by now."""
     yield
-    from local.harness.cluster import processes_below
+    from testbed.harness.cluster import processes_below
 
     left = processes_below(tmp_path_factory.getbasetemp())
     for process in left:
@@ -98,8 +98,8 @@ def pytest_collection() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., LocalCluster]]:
-    """Makes started clusters (arguments of local.harness.cluster.LocalCluster) that end with the module."""
-    from local.harness.cluster import LocalCluster
+    """Makes started clusters (arguments of testbed.harness.cluster.LocalCluster) that end with the module."""
+    from testbed.harness.cluster import LocalCluster
 
     with ExitStack() as made:
 
@@ -117,7 +117,7 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """One cluster with two routers (az-a, az-b) for every test that does no harm."""
-    from local.harness.cluster import LocalCluster
+    from testbed.harness.cluster import LocalCluster
 
     cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2, overrides={"capacity": FREQUENT_SAVES})
     try:
@@ -131,7 +131,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
 @pytest.fixture(scope="session")
 def dax_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """One cluster with three cache nodes (d1 to d3) for every DAX test that does no harm."""
-    from local.harness.cluster import LocalCluster
+    from testbed.harness.cluster import LocalCluster
 
     cluster = LocalCluster(tmp_path_factory.mktemp("dax"), dax=3)
     try:

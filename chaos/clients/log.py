@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from chaos.result import RegionLag
-from histories.records import Call
+from testbed.histories.records import Call
 
 
 class Told(enum.Enum):

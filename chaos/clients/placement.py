@@ -6,7 +6,7 @@ A parallel Scan with one segment per partition accepts a start key only in the s
 from __future__ import annotations
 
 from chaos.targets.base import TargetError
-from local.harness.http import ConnectionLost, HttpConnection
+from testbed.harness.http import ConnectionLost, HttpConnection
 
 
 def ask_partition(http: HttpConnection, region: str, table: str, partitions: int, key: str) -> int:

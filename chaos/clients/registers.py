@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from dynamo.keys import KeyAttribute, KeySchema, partition_hash
-from local.harness.http import Answer, ConnectionLost, HttpConnection
+from testbed.harness.http import Answer, ConnectionLost, HttpConnection
 from topology.ring import PartitionRing, initial_boundaries
 
 RECONNECT_PAUSE_S = 0.05

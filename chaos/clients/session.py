@@ -17,11 +17,11 @@ from access.signing import Credentials
 from chaos.clients.log import ClientLog, Operation, Told
 from chaos.clients.registers import keys_for_partitions, partition_of_key
 from dynamo.throttling import THROTTLING_CODES
-from histories import stream_writer
-from histories.records import Outcome
-from local.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
-from local.harness.http import request_bytes
 from router.http.authorization import DEFAULT_REGION
+from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
+from testbed.harness.http import request_bytes
+from testbed.histories import stream_writer
+from testbed.histories.records import Outcome
 
 TABLE = "chaos"
 TRACE_HEADER = "x-trizone-trace: 1\r\n"

@@ -12,7 +12,7 @@ from html import escape
 from typing import Any
 
 from chaos.result import LeaderChange, RunResult, Sample
-from reports.charts import Figure, Trace, line, logarithmic, stacked
+from testbed.reports.charts import Figure, Trace, line, logarithmic, stacked
 
 # Okabe and Ito's colours, without black and yellow, which vanish on one of the grounds. Nodes and AZs have others
 # (Tol's muted ones), so that a node is not taken for a kind of operation.

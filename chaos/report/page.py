@@ -11,8 +11,8 @@ from typing import Any
 from chaos.report import figures, regions
 from chaos.result import Gap, RunResult
 from chaos.splits import AROUND_S
-from histories.percentiles import percentile
-from reports.page import draw
+from testbed.histories.percentiles import percentile
+from testbed.reports.page import draw
 
 EVENTS_SHOWN_MAX = 2000
 HEADLINES = {"passed": "PASSED", "slow": "CORRECT BUT SLOW", "undecided": "UNDECIDED", "failed": "FAILED"}

@@ -11,8 +11,8 @@ from typing import Any
 from chaos.region_lag import by_pair
 from chaos.report.figures import COLORS, fault_shades, time_span
 from chaos.result import RunResult
-from histories.percentiles import percentile
-from reports.charts import Figure, line, stacked
+from testbed.histories.percentiles import percentile
+from testbed.reports.charts import Figure, line, stacked
 
 _ROW_PX = 110
 

@@ -25,11 +25,11 @@ from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
 from local.admin import Operator
 from local.errors import CommandError
-from local.harness.settings import HOST, free_http_port, with_leaders_spread
-from local.harness.waiting import NeverHappened, wait_until
 from local.probe import PROBE_TIMEOUT_S, ask_routers
 from local.status import ClusterStatus
 from runtime.files import write_atomically
+from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
+from testbed.harness.waiting import NeverHappened, wait_until
 from topology import nodes as node_rules
 from topology.account import qualified
 from topology.settings import ClusterSettings, load_settings

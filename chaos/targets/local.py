@@ -1,6 +1,6 @@
 """A cluster of local processes in a folder of its own, to be hurt.
 
-Made by cli.chaos.commands and the tests. Invariant: processes die with this one (local.harness.cluster), so a runner
+Made by cli.chaos.commands and the tests. Invariant: processes die with this one (testbed.harness.cluster), so a runner
 that is killed leaves nothing; which ends were asked for is known, so any other end is told.
 """
 
@@ -14,12 +14,12 @@ from chaos.targets.base import Ended, NotSupported, TargetError
 from chaos.targets.roster import Member, Roster
 from local.console_api import Refused, Unanswered, best_api
 from local.errors import CommandError
-from local.harness.cluster import LocalCluster, processes_below
-from local.harness.settings import HOST
-from local.harness.waiting import NeverHappened
 from local.probe import PROBE_TIMEOUT_S, NodeProbe
 from local.processes import ProcessRecord
 from local.status import ClusterStatus
+from testbed.harness.cluster import LocalCluster, processes_below
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import NeverHappened
 from topology.archive_settings import ArchiveSettings
 from wire import data_pb2
 

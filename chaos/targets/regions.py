@@ -15,7 +15,7 @@ from pathlib import Path
 from chaos.targets.base import Ended, NotSupported, Target, TargetError
 from chaos.targets.local import ANSWER_TIMEOUT_S, LocalTarget
 from local.console_api import Refused, Unanswered, best_api
-from local.harness.regions import LocalRegions
+from testbed.harness.regions import LocalRegions
 
 
 class RegionsTarget(LocalTarget):

@@ -17,9 +17,9 @@ from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads.base import Unreadable, verdict
 from chaos.workloads.transfers import OPENING_BALANCE, Transfers
-from histories.features.table import Restored
-from histories.records import Outcome
 from runtime.plurals import counted
+from testbed.histories.features.table import Restored
+from testbed.histories.records import Outcome
 
 Json = Mapping[str, Any]
 

@@ -1,6 +1,7 @@
 """A bank in one item: transfers between its attributes, whose total never changes for any reader.
 
-Eventual readers may see an old state, but never half a transfer. Every state read is judged by histories.totals.
+Eventual readers may see an old state, but never half a transfer. Every state read is judged by
+testbed.histories.totals.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from chaos.clients.log import Told
 from chaos.clients.session import Answer, Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, put_surely, randoms, read
-from histories.records import Action, Call, totals_text
+from testbed.histories.records import Action, Call, totals_text
 
 ACCOUNTS = 8
 OPENING_BALANCE = 100
@@ -90,7 +91,7 @@ class Bank:
 
 
 def observed(item: Mapping[str, Any] | None) -> str | None:
-    """One state of a bank as histories.totals reads it; None when the bank is gone."""
+    """One state of a bank as testbed.histories.totals reads it; None when the bank is gone."""
     if not item:
         return None
     return totals_text({name: int(value["N"]) for name, value in item.items() if name != "pk"})

@@ -1,6 +1,7 @@
 """Counters: unconditional increments whose sums are returned. Not idempotent, so a write applied twice shows.
 
-The history of each key is judged for linearizability (a sum may come once only) and for its bounds (histories.totals).
+The history of each key is judged for linearizability (a sum may come once only) and for its bounds
+(testbed.histories.totals).
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from chaos.clients.log import Told
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
-from histories.records import Action, Call
+from testbed.histories.records import Action, Call
 
 
 class Counters:

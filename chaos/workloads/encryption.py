@@ -17,8 +17,8 @@ from chaos.result import Verdict
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
 from chaos.workloads.base import verdict
-from histories.records import Outcome
 from runtime.plurals import counted
+from testbed.histories.records import Outcome
 
 POLL_S = 0.25
 # After the load has ended; less than chaos.load allows for all checks.

@@ -14,7 +14,7 @@ from chaos.clients.log import Told
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, randoms, read
-from histories.records import Action, Call
+from testbed.histories.records import Action, Call
 
 
 class EventualReaders:

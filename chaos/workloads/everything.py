@@ -1,4 +1,5 @@
-"""The features of histories.features on the clients' table: a stream, indexes, a function, time to live, restores.
+"""The features of testbed.histories.features on the clients' table: a stream, indexes, a function, time to live,
+restores.
 
 Runs beside the workloads `regions`, `transfers` and `backups`, which add the replicas, the transactions and the
 restores to the same table. Its requests are not in the charts.
@@ -26,13 +27,13 @@ from chaos.workloads import recording_function
 from chaos.workloads.backups import Backups
 from chaos.workloads.base import Unreadable, key_of, verdict
 from dynamo.streams.names import PLACES
-from histories.features import AllFeatures
-from histories.features.base import Finding, Step
-from histories.features.table import GaveUp, SharedTable
-from histories.stream_records import item_text
-from histories.stream_writer import Json, Reply
 from local.processes import module_command
 from runtime.plurals import counted
+from testbed.histories.features import AllFeatures
+from testbed.histories.features.base import Finding, Step
+from testbed.histories.features.table import GaveUp, SharedTable
+from testbed.histories.stream_records import item_text
+from testbed.histories.stream_writer import Json, Reply
 
 # Long enough for a killed worker's lease to run out, and for its successor to catch up.
 PATIENCE_S = 45.0
@@ -101,7 +102,7 @@ def verdict_of(finding: Finding) -> Verdict:
 
 
 class PythonFunction:
-    """Implements histories.features.table.FunctionHost with a Python file that the cluster's workers run."""
+    """Implements testbed.histories.features.table.FunctionHost with a Python file that the cluster's workers run."""
 
     def __init__(self, data: Path, region: str) -> None:
         self._data = data

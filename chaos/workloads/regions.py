@@ -1,7 +1,7 @@
 """The clients' table as a global one: every region puts and deletes the same items, and watches the others' beats.
 
-Judged by histories.regions and chaos.region_lag. Invariant: an item is written for a few seconds and then never again,
-so that no later write covers what a region brings back from before its loss.
+Judged by testbed.histories.regions and chaos.region_lag. Invariant: an item is written for a few seconds and then never
+again, so that no later write covers what a region brings back from before its loss.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from chaos.result import RegionLag, Verdict
 from chaos.scenario import RegionsSpec
 from chaos.targets.regions import RegionsTarget
 from chaos.workloads.base import Unreadable, key_of, put, randoms, read, until, verdict
-from histories.records import Action, Call, Outcome
-from histories.regions import check_regions
-from histories.stream_writer import Json
 from runtime.plurals import counted
+from testbed.histories.records import Action, Call, Outcome
+from testbed.histories.regions import check_regions
+from testbed.histories.stream_writer import Json
 
 PREFIX = "everywhere-"
 NEW_KEYS_PER_S = 10

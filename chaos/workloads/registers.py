@@ -1,6 +1,6 @@
 """Registers with compare-and-set: few keys, several clients on each, every value written once.
 
-The history of each key is judged for linearizability (histories.linearizability) by chaos.verdicts.
+The history of each key is judged for linearizability (testbed.histories.linearizability) by chaos.verdicts.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from chaos.clients.log import Told
 from chaos.clients.session import Answer, Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms, read
-from histories.records import Action, Call
+from testbed.histories.records import Action, Call
 
 # Share of each operation; the rest are strong reads.
 PUT_SHARE = 0.25

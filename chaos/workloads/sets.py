@@ -1,6 +1,6 @@
 """Sets that only grow: every element is added once, by one client, and must be there at the end.
 
-A lost acknowledged write is seen whatever was read in between. The history is judged by histories.sets.
+A lost acknowledged write is seen whatever was read in between. The history is judged by testbed.histories.sets.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from chaos.clients.log import Told
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
-from histories.records import Action, Call, list_text
+from testbed.histories.records import Action, Call, list_text
 
 # Then a new item is begun: an item may hold 400 KB, and every addition writes the whole item again.
 ELEMENTS_PER_ITEM = 300

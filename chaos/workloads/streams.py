@@ -1,7 +1,7 @@
 """A stream of both images on the clients' table, writes of every kind, and a consumer that reads through the faults.
 
 The chain of images is judged for every item, also those of other workloads; the items of this one are also compared
-with what its clients were told and with the table (histories.streams). Its requests are not in the charts.
+with what its clients were told and with the table (testbed.histories.streams). Its requests are not in the charts.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import Any
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads.base import final_item, key_of, randoms, until, verdict
-from histories.records import Outcome
-from histories.stream_consumer import StreamConsumer
-from histories.stream_records import item_text
-from histories.stream_writer import Json, Reply, StreamWriter
-from histories.streams import check_chains, check_ends, check_writes
 from runtime.plurals import counted
+from testbed.histories.records import Outcome
+from testbed.histories.stream_consumer import StreamConsumer
+from testbed.histories.stream_records import item_text
+from testbed.histories.stream_writer import Json, Reply, StreamWriter
+from testbed.histories.streams import check_chains, check_ends, check_writes
 
 KEYS_EACH = 3
 POLL_S = 0.1

@@ -1,8 +1,8 @@
 """Banks whose accounts lie in all partitions: money moves between two of them in one transaction.
 
-TransactGetItems of a whole bank must always show its total: every one is judged by histories.totals. A transfer has a
-token. When nobody knows what became of it, it is sent again under this token through the next router, until that says
-that it has happened: each account counts its transfers, so that one which happened twice, or never, is found.
+TransactGetItems of a whole bank must always show its total: every one is judged by testbed.histories.totals. A transfer
+has a token. When nobody knows what became of it, it is sent again under this token through the next router, until that
+says that it has happened: each account counts its transfers, so that one which happened twice, or never, is found.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from chaos.workloads.base import (
     randoms,
     verdict,
 )
-from histories.records import Action, Call, totals_text
 from runtime.plurals import counted
+from testbed.histories.records import Action, Call, totals_text
 
 OPENING_BALANCE = 100
 AMOUNT_MAX = 20

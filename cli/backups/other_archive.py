@@ -9,11 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from archive.encryption import EncryptedArchive, KeyUnavailable
-from archive.locations import open_store, stores_of
-from archive.manifest import Manifest, backup_ids, copy_backup, read_manifest
-from archive.runs import Damaged
-from archive.stores import BadName, BucketMissing, ObjectMissing, ObjectStore, StoreUnavailable
 from cli.backup_lines import local_time
 from cli.backups.admin import BackupOperator, find_backup, id_of, region_of
 from cli.backups.progress import bar
@@ -26,6 +21,11 @@ from local.root_key import key_path
 from runtime.clock import SystemClock
 from runtime.root_key import VARIABLE, open_root_key
 from runtime.texts import printable
+from services.archive.encryption import EncryptedArchive, KeyUnavailable
+from services.archive.locations import open_store, stores_of
+from services.archive.manifest import Manifest, backup_ids, copy_backup, read_manifest
+from services.archive.runs import Damaged
+from services.archive.stores import BadName, BucketMissing, ObjectMissing, ObjectStore, StoreUnavailable
 from topology.settings import ClusterSettings
 
 _FROM_HINT = "set --from to the directory or s3://bucket/prefix that contains `manifests`, such as data/archive"

@@ -45,8 +45,8 @@ from cli.safe_interrupt import interrupt
 from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
 from local.invocation import TRIZONE
 from local.tables import FittedTable
-from reports.results import ResultUnreadable
 from runtime.open_files import raise_open_files
+from testbed.reports.results import ResultUnreadable
 
 # All clients of a run are in this process, each with its own connections.
 OPEN_FILES_WANTED = 8192

@@ -14,8 +14,8 @@ from chaos.clients.log import Operation, Told
 from chaos.metrics import KINDS
 from chaos.result import Event, RunResult
 from chaos.runner import Live
-from histories.percentiles import percentile
 from local.tables import FittedTable
+from testbed.histories.percentiles import percentile
 
 LOOK_BACK_S = 2.0
 REFRESHES_PER_S = 4

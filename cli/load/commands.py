@@ -52,14 +52,6 @@ from cli.load.options import (
 from cli.load.progress import Progress
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
-from load import result as results
-from load import saved, workload
-from load.compare import compare
-from load.drivers import VIAS
-from load.planning import access_of, changed, endpoints_of, result_of, workload_of
-from load.report import render_comparison
-from load.result import LoadResult
-from load.runner import Plan, Run, RunFailed
 from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import DEFAULT_FOLDER, ClusterFolder
 from local.invocation import TRIZONE
@@ -67,6 +59,14 @@ from local.processes import usable_cores
 from local.tables import FittedTable
 from runtime.files import write_atomically
 from runtime.open_files import raise_open_files
+from testbed.load import result as results
+from testbed.load import saved, workload
+from testbed.load.compare import compare
+from testbed.load.drivers import VIAS
+from testbed.load.planning import access_of, changed, endpoints_of, result_of, workload_of
+from testbed.load.report import render_comparison
+from testbed.load.result import LoadResult
+from testbed.load.runner import Plan, Run, RunFailed
 
 # Besides one connection from each client to each endpoint.
 OTHER_OPEN_FILES = 1024

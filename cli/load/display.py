@@ -8,11 +8,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from cli.console import out, say, show
-from load import saved
-from load.compare import Comparison
-from load.result import ALL, NOT_SENT, KindTotal, LoadResult
 from local.tables import FittedTable
 from runtime.plurals import counted
+from testbed.load import saved
+from testbed.load.compare import Comparison
+from testbed.load.result import ALL, NOT_SENT, KindTotal, LoadResult
 
 ERRORS_SHOWN = 10
 VERDICTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from load.workload import RECORDS_MAX
+from testbed.load.workload import RECORDS_MAX
 
 CLIENTS_MAX, WORKERS_MAX = 10_000, 256
 # A result has a row for each second and operation, and its report draws them.

@@ -14,11 +14,11 @@ from rich.text import Text
 
 from cli.console import show
 from cli.load.display import throttling_cells
-from load.recorder import Slice
-from load.result import ALL
-from load.runner import Run, now
-from load.totals import kind_total
 from local.tables import FittedTable
+from testbed.load.recorder import Slice
+from testbed.load.result import ALL
+from testbed.load.runner import Run, now
+from testbed.load.totals import kind_total
 
 REFRESHES_PER_S = 4
 # How many of the last full seconds the display is about.

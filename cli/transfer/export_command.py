@@ -19,7 +19,6 @@ from typing import IO, Annotated, Final, cast
 import orjson
 import typer
 
-from archive.zstd import zstd
 from cli.backups.names import check_table_name
 from cli.backups.options import tell
 from cli.backups.progress import bar
@@ -42,6 +41,7 @@ from local.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
 from runtime.system.files import sync_file
 from runtime.texts import printable
+from services.archive.zstd import zstd
 
 _GZIP_LEVEL: Final = 6
 _STEP_BYTES: Final = 1 << 20

@@ -11,11 +11,11 @@ from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from archive.folder_store import FolderStore
-from archive.stores import BadName, ObjectInfo, StoreUnavailable
 from cli.transfer.options import Format, format_of
 from local.errors import EXIT_USAGE, CommandError
 from runtime.texts import encoding_of, printable
+from services.archive.folder_store import FolderStore
+from services.archive.stores import BadName, ObjectInfo, StoreUnavailable
 from services.imports.batches import Batch, Batcher, Failed, Position, list_input
 from services.imports.entries import BINARY_MARK
 from services.imports.files import DAMAGE, Reader, unpacked

@@ -13,7 +13,6 @@ from typing import Final
 import orjson
 
 from access.callers import Caller
-from archive.stores import StoreUnavailable
 from dax.control.nodes import CacheNodes, FlushFailed
 from dax.control.parameters import forget_configuration
 from runtime.logs import get_logger
@@ -21,6 +20,7 @@ from server.admin import routes
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from server.admin.rights import Rights
+from services.archive.stores import StoreUnavailable
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset, user_tables

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from archive.manifest import Manifest
 from dynamo.arns import table_arn
 from dynamo.errors import DynamoError
 from router.operations.call import Call
 from router.operations.change_table import TableChange, still_in_use
 from router.operations.tables import check_key, split_table_name
+from services.archive.manifest import Manifest
 from services.backups.descriptions import backup_description, backup_details, backup_summary, source_table
 from services.backups.keys import DATA_KEYS, data_key_of, saved_form
 from services.backups.records import Backup, all_backups, backup_id_of, find_backup, job_of, readers_of, wake_upkeep

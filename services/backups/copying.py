@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
 
-from archive.chain import Base
-from archive.replay import rewound, share_before
-from archive.runs import OBJECT_BYTES, Damaged, Version
+from services.archive.chain import Base
+from services.archive.replay import rewound, share_before
+from services.archive.runs import OBJECT_BYTES, Damaged, Version
 from services.backups.partitions import States
 from services.backups.recording import Recording
 from services.backups.shipping import Shipper

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from archive.manifest import Manifest
 from router.operations.replicas.descriptions import describe_regions
 from router.operations.table_description import billing_mode, describe
 from router.operations.time_to_live import time_to_live_of
+from services.archive.manifest import Manifest
 from services.jobs.client import Json
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
 from topology.tables import TableInfo

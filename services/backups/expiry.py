@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from archive.chain import end_of_ms
+from services.archive.chain import end_of_ms
 from services.backups.recording import Recording
 from services.jobs.agreed_time import agreed_time_ms
 from topology.settings import DAY_MS

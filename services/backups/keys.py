@@ -10,9 +10,16 @@ import asyncio
 from dataclasses import asdict
 from typing import Final
 
-from archive.encryption import EncryptedArchive, KeyUnavailable, ObjectKey, UsableKey, WrappedKey, needing_root_key
-from archive.manifest import Manifest
 from runtime.root_key import RootKey
+from services.archive.encryption import (
+    EncryptedArchive,
+    KeyUnavailable,
+    ObjectKey,
+    UsableKey,
+    WrappedKey,
+    needing_root_key,
+)
+from services.archive.manifest import Manifest
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from archive.runs import Damaged, read_object
-from archive.stores import ObjectStore, StoreUnavailable
+from services.archive.runs import Damaged, read_object
+from services.archive.stores import ObjectStore, StoreUnavailable
 from services.jobs.cluster import Cluster
 
 T = TypeVar("T")

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import count
 
-from archive.chain import Base, Chain
-from archive.encryption import EncryptedArchive, ObjectKey
-from archive.replay import Replay
-from archive.runs import Damaged, Run, Version, merge_runs, segment_of, take_object, write_object
 from runtime.logs import get_logger
+from services.archive.chain import Base, Chain
+from services.archive.encryption import EncryptedArchive, ObjectKey
+from services.archive.replay import Replay
+from services.archive.runs import Damaged, Run, Version, merge_runs, segment_of, take_object, write_object
 from services.backups.keys import ENCRYPTED_WITH, RecordingKeys, key_id
 from services.backups.objects import delete_objects, find_damage, finish_write, names_below
 from services.backups.partitions import Partitions

@@ -11,13 +11,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from archive.encryption import EncryptedArchive, KeyUnavailable
-from archive.manifest import BACKUP_ID, Manifest, backup_ids, read_manifest
-from archive.runs import Damaged
-from archive.stores import StoreUnavailable
 from dynamo.arns import in_own_account
 from dynamo.errors import DynamoError, validation
 from runtime.threads import run_within
+from services.archive.encryption import EncryptedArchive, KeyUnavailable
+from services.archive.manifest import BACKUP_ID, Manifest, backup_ids, read_manifest
+from services.archive.runs import Damaged
+from services.archive.stores import StoreUnavailable
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, begun_jobs, jobs_in_catalog
 from services.kms.root import start_encryption

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 
-from archive.chain import end_of_ms
-from archive.manifest import Manifest
-from archive.runs import Damaged
+from services.archive.chain import end_of_ms
+from services.archive.manifest import Manifest
+from services.archive.runs import Damaged
 from services.backups.copying import copy_table
 from services.backups.descriptions import source_table
 from services.backups.expiry import expire_bases

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from archive.chain import Chain, end_of_ms
 from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, service_unavailable, validation
 from router.operations.call import Call
 from router.operations.change_table import TableChange
 from router.operations.tables import find_any
+from services.archive.chain import Chain, end_of_ms
 from services.backups.start_recording import begin_recording, new_recording, recording_name
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler

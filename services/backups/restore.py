@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from archive.replay import share_before
-from archive.runs import Damaged, Version, take_object
-from archive.stores import StoreRefused
 from dynamo.keys import KeySchema
 from runtime.logs import get_logger
+from services.archive.replay import share_before
+from services.archive.runs import Damaged, Version, take_object
+from services.archive.stores import StoreRefused
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
 from services.backups.sources import open_source, report_damage
 from services.jobs.context import Context

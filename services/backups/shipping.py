@@ -11,8 +11,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from archive.chain import end_of_ms
-from archive.runs import Run, Version, key_of, versions_in
+from services.archive.chain import end_of_ms
+from services.archive.runs import Run, Version, key_of, versions_in
 from services.backups.partitions import RETRY_S, States
 from services.backups.recording import Recording
 from services.backups.records import readers_among

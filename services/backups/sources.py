@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 
-from archive.chain import Chain, end_of_ms
-from archive.replay import Replay
-from archive.runs import Damaged
-from archive.stores import ObjectStore, StoreUnavailable
+from services.archive.chain import Chain, end_of_ms
+from services.archive.replay import Replay
+from services.archive.runs import Damaged
+from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.keys import backup_key, backup_store, recording_reader
 from services.backups.records import Backup, wake_upkeep
 from services.backups.start_recording import recording_name

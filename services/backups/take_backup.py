@@ -11,12 +11,12 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
-from archive.chain import Chain, end_of_ms
-from archive.encryption import UsableKey
-from archive.manifest import Manifest, backup_root, write_manifest
-from archive.replay import Replay
-from archive.runs import Damaged
 from dynamo.records import record_size
+from services.archive.chain import Chain, end_of_ms
+from services.archive.encryption import UsableKey
+from services.archive.manifest import Manifest, backup_root, write_manifest
+from services.archive.replay import Replay
+from services.archive.runs import Damaged
 from services.backups.copying import copy_table
 from services.backups.keys import backup_store
 from services.backups.objects import delete_objects, names_below

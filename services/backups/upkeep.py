@@ -9,12 +9,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from archive.encryption import EncryptedArchive, KeyUnavailable, UsableKey, is_encrypted
-from archive.manifest import Manifest, backup_root, manifest_name, read_manifest, write_manifest
-from archive.runs import Damaged
-from archive.stores import ObjectMissing
 from router.operations.tables import split_table_name
 from runtime.logs import get_logger
+from services.archive.encryption import EncryptedArchive, KeyUnavailable, UsableKey, is_encrypted
+from services.archive.manifest import Manifest, backup_root, manifest_name, read_manifest, write_manifest
+from services.archive.runs import Damaged
+from services.archive.stores import ObjectMissing
 from services.backups.keys import backup_key, backup_store, root_key_id
 from services.backups.objects import delete_objects, find_damage, finish_write, names_below
 from services.backups.records import Backup, readers_of

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from archive.stores import StoreUnavailable
 from dynamo.errors import service_unavailable, validation
 from runtime.root_key import RootKey, RootKeyUnavailable
+from services.archive.stores import StoreUnavailable
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.kms.escrow import rewrap_keys

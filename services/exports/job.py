@@ -9,11 +9,11 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from archive.replay import share_before
-from archive.runs import Damaged
-from archive.stores import BadName, BucketMissing, ObjectStore, StoreRefused, StoreUnavailable
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.queries.ranges import KeyRange
+from services.archive.replay import share_before
+from services.archive.runs import Damaged
+from services.archive.stores import BadName, BucketMissing, ObjectStore, StoreRefused, StoreUnavailable
 from services.backups.sources import open_source, report_damage
 from services.exports.files import steps_of
 from services.exports.layout import Layout, checksum

@@ -23,7 +23,7 @@ _Row = TypeVar("_Row", tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])
 
 
 class Source(Protocol):
-    """What an export needs of archive.replay.Replay."""
+    """What an export needs of services.archive.replay.Replay."""
 
     def items(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Key and record."""

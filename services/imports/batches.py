@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import islice, repeat
 from typing import IO, Final, NamedTuple, cast
 
-from archive.stores import ObjectInfo, ObjectMissing, ObjectStore, check_name, stream_of
+from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, check_name, stream_of
 from services.imports.checks import Put
 from services.imports.entries import Fault, Place
 from services.imports.files import DAMAGE, Reader, unpacked

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from archive.stores import ObjectStore, StoreUnavailable
+from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.bulk_output import Output

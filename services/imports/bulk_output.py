@@ -12,9 +12,9 @@ from typing import Final
 
 import orjson
 
-from archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
 from dynamo.arns import own_account
 from dynamo.records import record_json
+from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
 from services.imports.batches import Batch, Position, modified
 from services.imports.checks import Put
 from services.imports.entries import Fault

@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Iterator
 from typing import IO, Final, NamedTuple, cast
 
-from archive.zstd import zstd
+from services.archive.zstd import zstd
 from services.imports.checks import Put, Rules
 from services.imports.csv_items import CsvOptions, read_csv
 from services.imports.entries import BINARY_MARK, Entry, Fault, Place, excerpt

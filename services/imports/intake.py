@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, TypeVar
 
-from archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
+from services.archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
 from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input, modified
 from services.imports.files import Reader
 from services.imports.text import Encoding

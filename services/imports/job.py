@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from archive.stores import ObjectStore, StoreUnavailable
+from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.checks import Put, Rules

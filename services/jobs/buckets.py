@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from archive.stores import BucketOptions
 from dynamo.arns import own_account
 from dynamo.errors import validation
+from services.archive.stores import BucketOptions
 from services.jobs.client import Json
 from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
 

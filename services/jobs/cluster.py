@@ -8,7 +8,6 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from archive.stores import Stores
 from dynamo.errors import DynamoError, resource_not_found
 from router.access.authorizer import Authorizer
 from router.capacity.meter import Meter
@@ -25,6 +24,7 @@ from router.routing.pending import Failure, Pending
 from runtime.root_key import RootKey
 from runtime.steady_clock import SteadyClock
 from runtime.threads import RunBlocking
+from services.archive.stores import Stores
 from services.jobs.client import AwaitedCall, Json, LocalClient
 from services.jobs.table import JobTable
 from topology.settings import ClusterSettings

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from archive.stores import StoreUnavailable
 from dynamo.errors import DynamoError
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from runtime.threads import THREADS_MAX
+from services.archive.stores import StoreUnavailable
 from services.jobs.context import Context
 from services.jobs.kinds import Declined, Kind
 from services.jobs.leases import Lease, LeaseLost, LeaseWatch

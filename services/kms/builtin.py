@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from archive.stores import StoreUnavailable
 from dynamo.errors import DynamoError
 from runtime.ciphers import KEY_BYTES
+from services.archive.stores import StoreUnavailable
 from services.jobs.cluster import Cluster
 from services.kms import ciphertexts, errors, key_secrets, names
 from services.kms.escrow import secret_from_archive

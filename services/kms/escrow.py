@@ -12,8 +12,8 @@ from functools import partial
 
 import orjson
 
-from archive.stores import ObjectMissing
 from runtime.threads import run_within
+from services.archive.stores import ObjectMissing
 from services.jobs.cluster import Cluster
 from services.kms import ciphertexts, errors, key_secrets, names
 from services.kms.keys import DELETED, Key

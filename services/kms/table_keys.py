@@ -11,13 +11,13 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from access.callers import Caller
-from archive.encryption import WrappedKey
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError, kms_error, service_unavailable
 from dynamo.requests.encryption import AWS_MANAGED_ALIAS, requested_key, specification_of
 from router import limits
 from router.operations.change_table import info_of
 from runtime.logs import get_logger
+from services.archive.encryption import WrappedKey
 from services.jobs.cluster import Cluster
 from services.kms.client import kms_of
 from services.kms.port import KmsRefused, KmsUnavailable

@@ -10,13 +10,13 @@ import sys
 from functools import partial
 
 from dynamo.records import encode_record
-from histories.linearizability import Verdict, examine
-from histories.records import Action, Call
 from simulation.cluster import Cluster
 from simulation.process import Process, SimulatedSession
 from simulation.safety.reads import ReadWatch
 from simulation.splits.sums import is_in_range
 from simulation.table import TABLE_KEY, from_item, key_item, ring_over
+from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.records import Action, Call
 from topology.placement import CATALOG_PARTITION
 from topology.ring import HASH_BYTES
 from wire import data_pb2

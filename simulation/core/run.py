@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from histories.records import Action
 from simulation.cluster import Cluster
 from simulation.core.clients import KEYS, CoreClients
 from simulation.core.plan import draw_core_knobs
@@ -22,6 +21,7 @@ from simulation.situations import GROUP_STOPPED
 from simulation.story import Story
 from simulation.transactions import leaders_of
 from simulation.world import World
+from testbed.histories.records import Action
 from topology import splits
 from topology.catalog import CatalogState
 from topology.placement import CATALOG_PARTITION

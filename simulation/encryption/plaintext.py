@@ -12,11 +12,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from archive.zstd import zstd
 from dynamo.keys import PARTITION_HASH_BYTES, combined_hash, delimited_end
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
+from services.archive.zstd import zstd
 from simulation.table import TABLE_KEY
 from simulation.world import World
 from wire import catalog_pb2 as pb

@@ -1,7 +1,7 @@
 """One run of two regions in which a single table has every feature, from one seed.
 
 Called by simulation.run. Transactions, restores and conflicting writes in both regions come from the workloads of the
-other kinds of run. All other features come from histories.features, which chaos runs use too.
+other kinds of run. All other features come from testbed.histories.features, which chaos runs use too.
 """
 
 from __future__ import annotations
@@ -13,12 +13,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
-from histories.features import AllFeatures
-from histories.features.base import Finding, Step
-from histories.features.table import GaveUp, Restored
-from histories.regions import check_regions
-from histories.stream_records import item_text
-from histories.stream_writer import Json, Reply
 from services.jobs.kinds import Kind
 from services.triggers.specs import MAPPING
 from simulation.everything.ledger import Ledger
@@ -39,6 +33,12 @@ from simulation.workloads.streams import reply_of
 from simulation.workloads.transfers import ACCOUNTS
 from simulation.workloads.triggers import counts_of, problems_of, shared_table
 from simulation.world import World
+from testbed.histories.features import AllFeatures
+from testbed.histories.features.base import Finding, Step
+from testbed.histories.features.table import GaveUp, Restored
+from testbed.histories.regions import check_regions
+from testbed.histories.stream_records import item_text
+from testbed.histories.stream_writer import Json, Reply
 from topology.region_settings import RegionSettings
 
 HOME, REPLICA = "us-east-1", "us-west-1"

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
-from histories.regions import check_regions
 from simulation.index_rows import differences_in
 from simulation.regions.links import Links
 from simulation.regions.owner import Owner
@@ -21,6 +20,7 @@ from simulation.report import Report, new_report
 from simulation.story import Story
 from simulation.table import from_item
 from simulation.world import World
+from testbed.histories.regions import check_regions
 from wire import catalog_pb2
 
 # For elections, leases and copies, one after the other.

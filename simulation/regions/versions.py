@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-from histories.records import Action
 from node.replica import Replica
 from services.global_tables.receiving import SHIP
 from services.global_tables.strong.calls import COPY
@@ -20,6 +19,7 @@ from simulation.regions.region import Region
 from simulation.regions.writers import Writers
 from simulation.table import TABLE_KEY, from_item, key_item
 from simulation.world import World
+from testbed.histories.records import Action
 from wire import catalog_pb2, data_pb2
 from wire.changes import decode_changes
 from wire.regions_pb2 import RegionRequest

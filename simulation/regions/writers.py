@@ -10,11 +10,11 @@ import random
 import string
 from typing import Any
 
-from histories.records import Action
 from simulation.client import Answer, Outcome
 from simulation.regions.region import TABLE, Region
 from simulation.workloads.base import WORKERS, key_schema, table_shape, together
 from simulation.workloads.registers import Registers, key_of
+from testbed.histories.records import Action
 
 _HOT_KEYS = 4
 _NEW_KEY_S = 1.5

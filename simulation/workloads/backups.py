@@ -12,12 +12,12 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from archive.encryption import EncryptedArchive
-from archive.manifest import read_manifest
-from archive.stores import StoreUnavailable
 from dynamo.records import record_json
 from dynamo.values import decode_item
 from runtime.root_key import RootKey
+from services.archive.encryption import EncryptedArchive
+from services.archive.manifest import read_manifest
+from services.archive.stores import StoreUnavailable
 from simulation.client import Answer, Outcome
 from simulation.index_rows import differences_in, schema_of
 from simulation.process import newest_catalog

@@ -12,14 +12,14 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from histories.linearizability import Verdict, examine
-from histories.records import Call
 from simulation.checks import Checks
 from simulation.client import Answer, Clients, Outcome
 from simulation.knobs import ROUTERS, Fault, Knobs
 from simulation.objects import Objects
 from simulation.process import Machine, Process
 from simulation.world import World
+from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.records import Call
 
 WORKERS = 4
 # How often setting up is tried again while the cluster is not there yet, in seconds of a cluster of pace 1.

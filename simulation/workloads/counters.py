@@ -9,9 +9,9 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from histories.records import Action, Call
 from simulation.client import Answer, Outcome
 from simulation.workloads.base import Workload, together
+from testbed.histories.records import Action, Call
 
 ADDED = tuple(f"a{number}" for number in range(3))
 RAISED = tuple(f"c{number}" for number in range(3))

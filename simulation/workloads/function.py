@@ -12,7 +12,6 @@ from contextlib import suppress
 import orjson
 
 from dynamo.errors import DynamoError
-from histories.stream_writer import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
@@ -25,6 +24,7 @@ from services.triggers.status import Status
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on
 from simulation.workloads.base import Scene
+from testbed.histories.stream_writer import Json
 
 _CALL_S = 0.03
 _FAILURE_PROBABILITY = 0.1
@@ -32,7 +32,7 @@ _RETRY_S = 0.5
 
 
 class RecordingFunction:
-    """Implements histories.features.table.FunctionHost and services.triggers.shards.Receiver."""
+    """Implements testbed.histories.features.table.FunctionHost and services.triggers.shards.Receiver."""
 
     def __init__(self, scene: Scene) -> None:
         self.records: list[Json] = []

@@ -10,12 +10,12 @@ import asyncio
 import random
 from typing import Any
 
-from histories.records import Action, Call
 from node.machine.state import PartitionState
 from simulation.client import Answer
 from simulation.index_rows import differences_in, entries_waiting, rows_lacking
 from simulation.workloads.base import key_schema
 from simulation.workloads.registers import Registers, value_in
+from testbed.histories.records import Action, Call
 from wire import catalog_pb2
 
 # Times of a cluster of pace 1, in seconds. From when clients begin to write:

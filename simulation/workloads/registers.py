@@ -10,9 +10,9 @@ import math
 import random
 from typing import Any
 
-from histories.records import Action, Call
 from simulation.client import Answer, Outcome
 from simulation.workloads.base import Workload, together
+from testbed.histories.records import Action, Call
 
 # Collections whose hashes lie in both partitions.
 COLLECTIONS = ("g0", "g1", "g2")

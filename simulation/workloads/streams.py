@@ -1,8 +1,8 @@
 """Streams: writes of every kind, and consumers that read their records while things break.
 
 One table has a stream of both images from its first moment. The other's is enabled and disabled amid writes, with any
-view. Invariant: a consumer gets every change once and in order (histories.streams), but for those that were truly
-trimmed.
+view. Invariant: a consumer gets every change once and in order (testbed.histories.streams), but for those that were
+truly trimmed.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from dynamo.streams.names import partition_of
-from histories import records
-from histories.stream_consumer import StreamConsumer
-from histories.stream_records import VIEWS, item_text
-from histories.stream_writer import Json, Reply, StreamWriter
-from histories.streams import Write, check_chains, check_ends, check_writes
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.process import newest_catalog
 from simulation.workloads.base import Scene, Workload, together
+from testbed.histories import records
+from testbed.histories.stream_consumer import StreamConsumer
+from testbed.histories.stream_records import VIEWS, item_text
+from testbed.histories.stream_writer import Json, Reply, StreamWriter
+from testbed.histories.streams import Write, check_chains, check_ends, check_writes
 from topology.settings import StreamSettings
 from topology.stream_changes import UNSETTLED
 

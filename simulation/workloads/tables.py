@@ -11,10 +11,10 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from histories.records import Action, Call
 from simulation.client import Answer, Outcome
 from simulation.process import newest_catalog
 from simulation.workloads.base import Workload, is_active, key_schema, table_shape
+from testbed.histories.records import Action, Call
 from wire import catalog_pb2
 
 KEYS = tuple(f"k{number}" for number in range(4))

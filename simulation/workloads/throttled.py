@@ -13,7 +13,6 @@ from itertools import accumulate
 from typing import Any, NamedTuple
 
 from dynamo.errors import DynamoError
-from histories.records import Action, Call
 from services.capacity.switch_api import set_throttling
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS, Fault
@@ -22,6 +21,7 @@ from simulation.sdk import NAMED_WRITES
 from simulation.workloads.base import READS, WORKERS, together
 from simulation.workloads.indexes import BY_VALUE, Indexes
 from simulation.workloads.registers import KEYS, key_of
+from testbed.histories.records import Action, Call
 
 # A provisioned bucket starts with this many seconds of its rate (capacity.initial_s).
 INITIAL_S = 1.0

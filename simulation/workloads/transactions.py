@@ -1,8 +1,8 @@
 """Lists that transactions and single writes append to, in tables with and without indexes, beside reads of all kinds.
 
 One list wanders: whoever appends to it deletes its item and puts it elsewhere. Invariant: everything that clients were
-told has a serial order that agrees with the times (histories.transactions); a token has one effect, through whichever
-router and however often it is sent; and the rows of indexes are what the items say.
+told has a serial order that agrees with the times (testbed.histories.transactions); a token has one effect, through
+whichever router and however often it is sent; and the rows of indexes are what the items say.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ import random
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from histories.transactions import Transaction, check_transactions
 from simulation.client import Answer, Outcome
 from simulation.index_rows import differences_in
 from simulation.knobs import ROUTERS
 from simulation.process import newest_catalog
 from simulation.workloads.base import Workload, key_schema, together
+from testbed.histories.transactions import Transaction, check_transactions
 
 PLAIN, INDEXED = "shelf", "shared"
 BURSTS = (1, 1, 2, 4)

@@ -1,6 +1,6 @@
 """Triggers and time to live: a table whose items expire, and a function that receives every record of its stream.
 
-The clients and the checks are those of histories.features, on a table of one region.
+The clients and the checks are those of testbed.histories.features, on a table of one region.
 """
 
 from __future__ import annotations
@@ -10,25 +10,25 @@ import random
 from collections.abc import Mapping
 
 from dynamo.streams.names import PLACES
-from histories.features import AllFeatures
-from histories.features.base import Finding
-from histories.features.expiry import Expiry
-from histories.features.function import Function
-from histories.features.stream import Stream
-from histories.features.table import SharedTable
-from histories.stream_writer import Ask, Json, Reply
 from simulation.knobs import ROUTERS
 from simulation.table import key_item
 from simulation.workloads.base import Scene, Workload
 from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of
+from testbed.histories.features import AllFeatures
+from testbed.histories.features.base import Finding
+from testbed.histories.features.expiry import Expiry
+from testbed.histories.features.function import Function
+from testbed.histories.features.stream import Stream
+from testbed.histories.features.table import SharedTable
+from testbed.histories.stream_writer import Ask, Json, Reply
 
 _PATIENCE_S = 90.0
 _PROBLEMS_SHOWN = 3
 
 
 def shared_table(scene: Scene, name: str, regions: Mapping[str, Ask], function: RecordingFunction) -> SharedTable:
-    """A table for histories.features. `scene` is that of the first region."""
+    """A table for testbed.histories.features. `scene` is that of the first region."""
     return SharedTable(
         name=name,
         regions=regions,

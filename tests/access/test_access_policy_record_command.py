@@ -14,7 +14,7 @@ import pytest
 
 from cli.policy.recorder import Recorder
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from archive.chain import Base, Chain
-from archive.encryption import EncryptedArchive, KeyUnavailable, ObjectKey, UsableKey, WrappedKey
-from archive.folder_store import FolderStore
-from archive.manifest import Manifest, copy_backup, manifest_name, read_manifest, write_manifest
-from archive.replay import Replay
-from archive.runs import Damaged, Run, write_object
 from runtime.root_key import RootKey, open_root_key
+from services.archive.chain import Base, Chain
+from services.archive.encryption import EncryptedArchive, KeyUnavailable, ObjectKey, UsableKey, WrappedKey
+from services.archive.folder_store import FolderStore
+from services.archive.manifest import Manifest, copy_backup, manifest_name, read_manifest, write_manifest
+from services.archive.replay import Replay
+from services.archive.runs import Damaged, Run, write_object
 
 pytestmark = pytest.mark.unit
 

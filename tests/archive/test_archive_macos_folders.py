@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from archive.folder_store import FolderStore
-from archive.stores import BadName
+from services.archive.folder_store import FolderStore
+from services.archive.stores import BadName
 
 pytestmark = pytest.mark.unit
 

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from property_tests import examples
 
-from archive.chain import FOREVER, MERGED_RUNS, Base, Chain
-from archive.folder_store import FolderStore
-from archive.manifest import Manifest, backup_ids, copy_backup, manifest_name, read_manifest, write_manifest
-from archive.replay import Replay
-from archive.runs import Damaged, Run, Version, key_of, merge_runs, read_object, write_object
 from runtime.root_key import open_root_key
+from services.archive.chain import FOREVER, MERGED_RUNS, Base, Chain
+from services.archive.folder_store import FolderStore
+from services.archive.manifest import Manifest, backup_ids, copy_backup, manifest_name, read_manifest, write_manifest
+from services.archive.replay import Replay
+from services.archive.runs import Damaged, Run, Version, key_of, merge_runs, read_object, write_object
 
 pytestmark = pytest.mark.unit
 

@@ -16,10 +16,12 @@ import pytest
 from property_tests import examples
 from s3_server import ACCESS_KEY_ID, Answer, LocalS3, refusal
 
-from archive.folder_store import PARTIAL_PREFIX, FolderStore
-from archive.locations import open_store, stores_of
-from archive.s3_store import S3Server, S3Store
-from archive.stores import (
+from cli.init import init
+from local.folder import ClusterFolder
+from services.archive.folder_store import PARTIAL_PREFIX, FolderStore
+from services.archive.locations import open_store, stores_of
+from services.archive.s3_store import S3Server, S3Store
+from services.archive.stores import (
     BadName,
     BucketMissing,
     BucketOptions,
@@ -29,9 +31,7 @@ from archive.stores import (
     Stores,
     StoreUnavailable,
 )
-from cli.init import init
-from local.folder import ClusterFolder
-from local.harness.settings import settings_text
+from testbed.harness.settings import settings_text
 from topology.archive_settings import S3Settings
 from topology.settings import SettingsError, load_settings
 
@@ -285,7 +285,7 @@ def test_the_environment_has_no_say(s3: LocalS3, tmp_path: Path, monkeypatch: py
 
 
 def test_making_a_store_imports_no_botocore() -> None:
-    program = "import sys; from archive.locations import *; open_store('s3://a', S3Settings(), Path())"
+    program = "import sys; from services.archive.locations import *; open_store('s3://a', S3Settings(), Path())"
     subprocess.run([sys.executable, "-c", f"{program}; assert 'botocore' not in sys.modules"], check=True)
 
 
@@ -328,7 +328,7 @@ def test_buckets_are_folders_of_the_data_folder_by_default(tmp_path: Path) -> No
     assert list(tmp_path.iterdir()) == []
     stores.bucket("exports", create=True).put("a", b"")
     stores.archive.put("b", b"")
-    assert names(FolderStore(tmp_path)) == ["archive/b", "buckets/exports/a"]
+    assert names(FolderStore(tmp_path)) == ["services/archive/b", "buckets/exports/a"]
 
 
 def test_buckets_of_a_server_are_never_made(tmp_path: Path, s3: LocalS3) -> None:

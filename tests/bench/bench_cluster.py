@@ -24,12 +24,12 @@ from bench_requests import OPEN, QUERY_TABLE, TABLE, Access, RequestSet, headers
 
 from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.folder import ClusterFolder, read_settings
-from local.harness.settings import free_http_port
 from local.processes import ProcessRecord, ProcessTable, wait_for_end
 from local.signals import StopRequests
 from local.starting import resolve_here
 from local.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
+from testbed.harness.settings import free_http_port
 from topology.security_settings import SecuritySettings
 from topology.settings import ClusterSettings
 

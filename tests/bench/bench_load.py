@@ -28,10 +28,10 @@ from bench_runs import RateRun, Run
 from etcd_messages import PATHS
 
 from access.signing import Credentials
-from load.keys import Zipfian
 from runtime.clock import SystemClock
 from runtime.garbage import tune_allocator_for_tls
 from runtime.pacing import Pacer
+from testbed.load.keys import Zipfian
 
 CONNECT_TIMEOUT_S = 10.0
 # After the end of the time, answers under way are awaited so long: longer than a router's operation_ms.

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Protocol
 
-from load.keys import Chooser, Uniform
+from testbed.load.keys import Chooser, Uniform
 
 # No request now: compared by identity.
 IDLE = b""

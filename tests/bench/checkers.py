@@ -13,9 +13,9 @@ from collections import Counter
 
 from single_copy_histories import COUNTER, LIST, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
-from histories.linearizability import Judgement, examine
-from histories.records import Action, Call
-from histories.search import search
+from testbed.histories.linearizability import Judgement, examine
+from testbed.histories.records import Action, Call
+from testbed.histories.search import search
 
 SEED = 1
 CASES = {

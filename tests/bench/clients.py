@@ -22,9 +22,9 @@ import boto3  # type: ignore[import-untyped]
 import trizone
 from botocore.config import Config  # type: ignore[import-untyped]
 
-from local.harness.clients import CREDENTIALS
-from local.harness.cluster import LocalCluster
 from runtime.clock import SystemClock
+from testbed.harness.clients import CREDENTIALS
+from testbed.harness.cluster import LocalCluster
 
 TABLE = "bench_clients"
 ITEMS = 10_000

@@ -23,9 +23,9 @@ from bench_requests import ITEMS_OF_A_BATCH, OPERATIONS, TABLE, key_name, values
 from dax_load import Port, send_each, send_for
 
 from local.errors import CommandError
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
 from runtime import compiled
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
 from wire.dax_admin import ask_cache_nodes, cache_node_channels
 from wire.dax_pb2 import DaxCacheStatus
 from wire.services import DAX_FLUSH, DAX_STATUS

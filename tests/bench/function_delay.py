@@ -12,9 +12,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 FUNCTION = """
 import time

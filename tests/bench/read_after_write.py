@@ -14,10 +14,10 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from local.harness.cluster import LocalCluster
-from local.harness.connection import Pool
-from local.harness.http import request_bytes
 from runtime.clock import SystemClock
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.connection import Pool
+from testbed.harness.http import request_bytes
 
 TABLE = "bench_reads"
 INDEX = "by-maker"

@@ -28,11 +28,11 @@ from streams import now_s
 
 from dynamo.keys import KeyAttribute, KeySchema
 from local.errors import CommandError
-from local.harness.connection import Lost, Pool, Routers, Unsent
-from local.harness.http import request_bytes
 from local.signals import StopRequests
 from local.survey import Surveyor
 from runtime.clock import SystemClock
+from testbed.harness.connection import Lost, Pool, Routers, Unsent
+from testbed.harness.http import request_bytes
 from topology.moves import find
 from topology.splits import middle_of, ring_of
 

@@ -7,7 +7,7 @@ import asyncio
 import clients
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -7,7 +7,7 @@ import argparse
 import dax_cache
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 import read_after_write as bench
 
-from local.harness.cluster import LocalCluster
-from local.harness.connection import Pool
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.connection import Pool
 
 pytestmark = pytest.mark.cluster
 

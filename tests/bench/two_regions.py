@@ -24,8 +24,8 @@ from bench_requests import CHANGE_PLAIN, CHANGE_STREAMED
 from streams import LAST_PROBE_S, STREAMED, WARM_UP_S, Bench, now_s, parse, ratio_line
 
 from local.folder import ClusterFolder, read_settings
-from local.harness.regions import running_regions
 from local.signals import StopRequests
+from testbed.harness.regions import running_regions
 
 EAST, WEST = "us-east-1", "us-west-1"
 # Enough for one to lie in every partition.

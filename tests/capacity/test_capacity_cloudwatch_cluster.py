@@ -16,10 +16,10 @@ from botocore.exceptions import ClientError
 
 from access.signing import Credentials
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.throttling import Throttler
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

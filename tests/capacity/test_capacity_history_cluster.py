@@ -12,7 +12,6 @@ from in_process_cli import run_on
 from inside_cluster import inside
 from plaintext_search import search
 
-from local.harness.waiting import wait_until
 from local.probe import NodeProbe
 from local.reset.changes import position_of
 from services.capacity.history import read_keys, read_minutes
@@ -21,6 +20,7 @@ from services.capacity.rankings import merged_keys
 from services.capacity.records import name_at
 from services.capacity.table import TABLE, find_table
 from services.reset import ResetRequest, reset
+from testbed.harness.waiting import wait_until
 from topology.capacity import account_id
 
 pytestmark = pytest.mark.cluster

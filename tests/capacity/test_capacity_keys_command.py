@@ -13,9 +13,9 @@ from in_process_cli import Ended, run_trizone
 
 from local.console_api import ConsoleApi, Refused
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.throttling import Throttler
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -14,12 +14,12 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from dynamo.throttling import Limit
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
 from local.throttling import Throttler
 from router.capacity.metrics import OTHERS, CapacityCollector
 from router.capacity.usage import Usage
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 from topology.tables import SYSTEM_REGION, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 

@@ -15,8 +15,8 @@ from access.least_privilege import policy_for
 from access.signing import Credentials
 from cli.policy.recorder import Recorder
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

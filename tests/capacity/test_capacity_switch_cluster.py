@@ -15,10 +15,10 @@ from dynamo.records import encode_record
 from local.dynamo_client import RETRY_S_MAX, THROTTLED_S_MAX, DynamoClient
 from local.errors import CommandError
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
 from local.seed.loading import load_seed
 from local.seed.reading import read_seed
 from local.throttling import Throttler
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

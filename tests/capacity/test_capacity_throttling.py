@@ -13,8 +13,8 @@ from botocore.exceptions import ClientError
 from dax_clients import dax_client
 
 from local.folder import ClusterFolder
-from local.harness.waiting import wait_until
 from local.throttling import Throttler
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

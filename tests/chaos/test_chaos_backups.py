@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from archive.folder_store import FolderStore
-from archive.stores import StoreUnavailable
 from chaos.arena import RunArena
 from chaos.faults.background import ArchiveAway
 from chaos.faults.base import State
 from chaos.targets.local import LocalTarget
 from chaos.workloads.backups import bank_problems
+from services.archive.folder_store import FolderStore
+from services.archive.stores import StoreUnavailable
 
 pytestmark = pytest.mark.integration
 

@@ -13,9 +13,9 @@ from chaos import result as results
 from chaos import scenario
 from chaos.clients.placement import ask_partition
 from chaos.clients.registers import keys_for_partitions
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster, processes_below
 from runtime import root_key
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster, processes_below
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

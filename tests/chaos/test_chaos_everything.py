@@ -10,8 +10,8 @@ from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
-from histories.features import FEATURES
-from local.harness.cluster import processes_below
+from testbed.harness.cluster import processes_below
+from testbed.histories.features import FEATURES
 
 FILE = scenario.FOLDER / "everything-at-once.yaml"
 FAULTS = [

@@ -19,7 +19,7 @@ from chaos.moves import MoveLog
 from chaos.result import Move
 from chaos.targets.base import TargetError
 from chaos.targets.roster import Member, Roster
-from local.harness.settings import settings_text
+from testbed.harness.settings import settings_text
 from topology import nodes
 from topology.settings import load_settings
 from wire import catalog_pb2 as pb

@@ -12,7 +12,7 @@ from chaos.clients.session import Session
 from chaos.expect import Measured
 from chaos.result import FaultSpan, LeaderChange, Locks
 from chaos.scenario import Expectations
-from local.harness.connection import Pool, Unsent
+from testbed.harness.connection import Pool, Unsent
 
 pytestmark = pytest.mark.unit
 

@@ -14,7 +14,7 @@ from chaos.region_lag import Beat, Outage, behind_ms, still_behind, went_on
 from chaos.report import render
 from chaos.result import RegionLag
 from chaos.workloads.regions import differences
-from local.harness.cluster import processes_below
+from testbed.harness.cluster import processes_below
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -37,10 +37,10 @@ from chaos.result import (
     load,
     to_json,
 )
-from reports.charts import logarithmic
-from reports.machine_load import MachineLoad
-from reports.page import LIBRARY
 from scripts.generate_chaos_page import picture, row, with_rows
+from testbed.reports.charts import logarithmic
+from testbed.reports.machine_load import MachineLoad
+from testbed.reports.page import LIBRARY
 
 pytestmark = pytest.mark.unit
 

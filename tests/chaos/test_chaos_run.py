@@ -21,8 +21,8 @@ from chaos.saved import Saved
 from chaos.targets.local import LocalTarget
 from cli.chaos.commands import settings_of
 from cli.history import history
-from local.harness.cluster import processes_below
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import processes_below
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -11,7 +11,7 @@ from chaos import scenario
 from chaos.faults.registry import FAULTS
 from chaos.scenario import ScenarioError
 from chaos.targets.compose import ComposeTarget
-from local.harness.settings import settings_text
+from testbed.harness.settings import settings_text
 from topology.settings import load_settings
 
 pytestmark = pytest.mark.unit

@@ -15,7 +15,7 @@ from chaos.locks import LockWatch
 from chaos.result import FaultSpan, Locks
 from chaos.scenario import Expectations
 from chaos.workloads.transfers import OPENING_BALANCE, Ledger, account_problems
-from local.harness.connection import Reply
+from testbed.harness.connection import Reply
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -11,8 +11,8 @@ from chaos.clients.log import Told
 from chaos.clients.session import judge_reply
 from chaos.workloads.agreement import agreement
 from chaos.workloads.bank import ACCOUNTS, OPENING_BALANCE, TOTAL, observed
-from histories.records import Action, Call, list_text
-from local.harness.connection import Reply
+from testbed.harness.connection import Reply
+from testbed.histories.records import Action, Call, list_text
 
 pytestmark = pytest.mark.unit
 

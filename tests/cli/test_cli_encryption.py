@@ -12,9 +12,9 @@ import pytest
 from in_process_cli import Ended, run_trizone
 
 from cli.inspection.stores import newest_catalog
-from local.harness.clients import client_of, make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

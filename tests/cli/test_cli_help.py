@@ -19,7 +19,7 @@ from in_process_cli import EXAMPLE, Leaf, groups, leaves, run_trizone, tree
 from syntax_trees import parse_source
 
 from cli import main
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 ROOT = Path(__file__).parents[2]
 LINE_COLUMNS_MAX = 78

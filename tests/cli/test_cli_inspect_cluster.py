@@ -15,11 +15,11 @@ import pytest
 from in_process_cli import Ended, leaves, run_trizone, tree
 from store_files import flip, manifest
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from node.storage.keyspace import PREFIX_BYTES, item_key
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 

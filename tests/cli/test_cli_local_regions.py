@@ -15,12 +15,12 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.folder import ClusterFolder
-from local.harness.clients import client_of
-from local.harness.cluster import processes_below
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from local.ports import PortClaims, is_free, spare_ports
 from local.start.plans import resolve_regions
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import processes_below
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 from topology.settings import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]

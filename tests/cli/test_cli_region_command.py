@@ -12,9 +12,9 @@ from in_process_cli import Ended, run_trizone
 
 from cli.regions.commands import delay_ms_of
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.regions import running_regions
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.regions import running_regions
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -15,10 +15,10 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.forking.server import TITLE
-from local.harness.clients import client_of
-from local.harness.waiting import wait_until
 from local.processes import identify
 from runtime.system.processes import FORK_IS_SAFE
+from testbed.harness.clients import client_of
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -20,10 +20,10 @@ from access.accounts import new_access_file
 from access.signing import Credentials
 from local.credentials import RouterClient, ca_file_of, client_tls, credentials_of, read_accounts
 from local.folder import ClusterFolder
-from local.harness.clients import client_of
-from local.harness.settings import free_http_port, settings_text
-from local.harness.waiting import wait_until
 from server.admin import routes
+from testbed.harness.clients import client_of
+from testbed.harness.settings import free_http_port, settings_text
+from testbed.harness.waiting import wait_until
 from topology.certificates import certificates_of
 from topology.settings import ClusterSettings
 from wire.http_client import HttpClient, Response

@@ -13,8 +13,8 @@ import pytest
 import trizone
 from in_process_cli import Ended, run_trizone
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 ISOLATED = {
     "AWS_EC2_METADATA_DISABLED": "true",

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from dax_clients import dax_client
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

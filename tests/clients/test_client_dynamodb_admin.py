@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
-from local.harness.clients import client_of
-from local.harness.settings import free_http_port
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of
+from testbed.harness.settings import free_http_port
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

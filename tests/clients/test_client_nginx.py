@@ -15,10 +15,10 @@ import pytest
 import trizone
 from botocore.config import Config
 
-from local.harness.clients import CREDENTIALS
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from local.ports import is_free
+from testbed.harness.clients import CREDENTIALS
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 from wire import api_pb2, services
 
 pytestmark = pytest.mark.cluster

@@ -17,8 +17,8 @@ from trizone.actions import put
 
 from access.sessions import role_credentials
 from local.credentials import read_accounts
-from local.harness.cluster import LocalCluster
 from runtime.clock import SystemClock
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -13,9 +13,9 @@ from in_process_cli import run_on
 
 from access.signing import Credentials
 from dynamo.arns import DEFAULT_ACCOUNT
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -9,9 +9,9 @@ from botocore.exceptions import ClientError
 from stream_reader import StreamReader
 
 from dynamo.requests.model import input_shape
-from local.harness.clients import make_table
-from local.harness.waiting import wait_until
 from scripts.api_remarks import all_operations
+from testbed.harness.clients import make_table
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

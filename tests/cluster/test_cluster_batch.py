@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.settings import free_http_port
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import free_http_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

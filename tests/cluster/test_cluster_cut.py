@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from in_process_cli import run_on
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from in_process_cli import run_on
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from local.errors import CommandError
-from local.harness.clients import make_table
+from testbed.harness.clients import make_table
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 

@@ -9,12 +9,12 @@ import subprocess
 import pytest
 from in_process_cli import run_on
 
-from local.harness.clients import make_table
-from local.harness.waiting import wait_until
 from local.processes import module_command
 from node.encryption.rows import HIDDEN_KEY
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from testbed.harness.clients import make_table
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -13,9 +13,9 @@ from in_process_cli import run_on
 from cli.faults import az_rules
 from local.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from topology.tunables import HELD_MS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]

@@ -14,10 +14,10 @@ from in_process_cli import run_on
 from cli.faults import az_rules
 from local.faults import FaultClient, machine_rule
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.probe import NodeProbe, ask_cluster, ask_routers
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

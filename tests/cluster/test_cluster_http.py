@@ -17,9 +17,9 @@ import boto3
 import psutil
 import pytest
 
-from local.harness.cluster import LocalCluster
-from local.harness.http import ConnectionLost, HttpConnection, request_bytes
 from server.features import OPERATIONS
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import ConnectionLost, HttpConnection, request_bytes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

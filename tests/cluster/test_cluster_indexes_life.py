@@ -19,9 +19,9 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from in_process_cli import run_on
 
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

@@ -16,7 +16,7 @@ import boto3
 import pytest
 from boto3.dynamodb.conditions import Attr
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

@@ -17,11 +17,11 @@ import pytest
 from in_process_cli import run_on
 
 from chaos.clients.registers import Load, Report, keys_for_partitions
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.http import request_bytes
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import request_bytes
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -17,8 +17,8 @@ import pytest
 from in_process_cli import run_on
 from prometheus_client.parser import text_string_to_metric_families
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -11,14 +11,14 @@ from counting_writer import ITEMS, TABLE, Writer
 from in_process_cli import run_on
 
 from chaos.targets.base import LAG_ENTRIES_MAX
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.log.group_records import retired_groups, stored_groups
 from replication.ports import Family
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

@@ -14,9 +14,9 @@ from botocore.exceptions import ClientError
 from cli.background import access_warnings
 from local.credentials import RouterClient
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

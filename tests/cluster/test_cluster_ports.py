@@ -16,11 +16,11 @@ import trizone
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.http import HttpConnection
-from local.harness.settings import HOST, ZONES
 from runtime.listening import has_ipv6
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import HttpConnection
+from testbed.harness.settings import HOST, ZONES
 
 pytestmark = pytest.mark.cluster
 

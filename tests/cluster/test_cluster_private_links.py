@@ -25,10 +25,10 @@ from trizone import errors
 
 from local.certificates import ensure_link_authority, issue_link_client
 from local.credentials import signed_headers
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 from topology.certificates import operator_certificates
 from wire import services
 from wire.http_client import HttpClient, HttpError

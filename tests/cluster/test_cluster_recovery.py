@@ -19,10 +19,10 @@ import pytest
 from in_process_cli import run_on
 
 from chaos.clients.registers import FAILURES_ALLOWED, keys_for_partitions
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.http import Answer
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import Answer
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -14,11 +14,11 @@ from urllib.request import urlopen
 import pytest
 
 from chaos.clients.registers import keys_for_partitions
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.http import ConnectionLost
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import ConnectionLost
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -15,9 +15,9 @@ from in_process_cli import run_on
 
 from local.dynamo_client import DynamoClient
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.request_log import RequestLogs
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

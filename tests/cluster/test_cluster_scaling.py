@@ -17,13 +17,13 @@ from counting_writer import TABLE, Writer
 from in_process_cli import run_trizone
 
 from local.folder import ClusterFolder
-from local.harness.clients import client_of, make_table
-from local.harness.cluster import LocalCluster, processes_below
-from local.harness.regions import running_regions
-from local.harness.settings import free_http_port, settings_text
-from local.harness.waiting import wait_until
 from local.members import Members
 from local.region_layout import ports_of
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.cluster import LocalCluster, processes_below
+from testbed.harness.regions import running_regions
+from testbed.harness.settings import free_http_port, settings_text
+from testbed.harness.waiting import wait_until
 from topology.nodes import held_by
 from topology.settings import NodeSettings
 

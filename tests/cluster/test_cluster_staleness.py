@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from in_process_cli import run_on
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

@@ -17,9 +17,9 @@ from stream_reader import StreamReader
 from dynamo.streams.iterators import decode_iterator
 from local.admin import Operator
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from wire import catalog_pb2
 
 pytestmark = pytest.mark.cluster

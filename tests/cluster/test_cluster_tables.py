@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

@@ -22,14 +22,14 @@ from certificate_files import issue, new_directory
 from local.authority import key_text, new_key
 from local.certificates import Issuing, ensure_certificates, issue_link_client
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
 from local.processes import module_command
 from local.request_faults import RequestFaults
 from local.survey import Surveyor
 from runtime.files import write_atomically
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 from wire import data_pb2, faults_pb2, regions_pb2, replication_pb2
 from wire.http_client import HttpClient, HttpError
 from wire.services import CHANNEL_OPTIONS, REGION_PIPE

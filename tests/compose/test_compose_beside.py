@@ -15,9 +15,9 @@ import trizone
 from chaos.targets.compose import ComposeTarget
 from deploy.beside import Beside
 from deploy.docker import docker
-from local.harness.clients import client_of, make_table
-from local.harness.waiting import wait_until
 from scripts.generate_dashboards import OUTPUT
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

@@ -13,9 +13,9 @@ from chaos.clients.registers import Load, keys_for_partitions
 from chaos.targets.base import Ended, TargetError
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker
-from local.harness.clients import client_of
-from local.harness.http import HttpConnection
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of
+from testbed.harness.http import HttpConnection
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

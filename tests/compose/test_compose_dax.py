@@ -21,11 +21,11 @@ from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import Ports
 from deploy.secure import DIRECTORY
-from local.harness.clients import client_of, make_table
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import DAX_OPTION, SECURE_OPTION, call, wait_until_served
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 
 pytestmark = [
     pytest.mark.compose,

@@ -20,9 +20,9 @@ import yaml
 from deploy.docker import EngineError, docker
 from deploy.image import ROOT, ensure_image
 from deploy.project import PROJECT_LABEL
-from local.harness.clients import client_of, make_table
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

@@ -16,11 +16,11 @@ from chaos.clients.registers import Load, keys_for_partitions
 from deploy.docker import docker
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SCALE_TIMEOUT_S, SETTINGS_FILE, Ports, Project
-from local.harness.clients import client_of, make_table
-from local.harness.http import HttpConnection
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from scripts.compose.prove import PROJECT_PREFIX
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.http import HttpConnection
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 from topology import nodes
 from wire import catalog_pb2, data_pb2
 from wire.channels import BlockingChannel

@@ -18,10 +18,10 @@ from pytest_trizone.shared import SharedCluster
 
 from deploy.docker import compose_command, docker, run
 from deploy.image import SINGLE, ensure_image
-from local.harness.clients import client_of, make_table
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from scripts.compose.prove import PROJECT_PREFIX
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(600)]
 

@@ -18,11 +18,11 @@ from deploy.beside import SERVICES, Beside
 from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import FILE, PROJECT_LABEL, SERVICE_LABEL, Ports
-from local.harness.clients import client_of, make_table
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import call
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(300)]
 

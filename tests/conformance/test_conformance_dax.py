@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -15,7 +15,7 @@ import pytest
 from conformance_support import Index, Tables, item
 from fuzz_requests import RequestMaker, operations
 
-from local.harness.http import HttpConnection
+from testbed.harness.http import HttpConnection
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

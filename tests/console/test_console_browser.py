@@ -26,10 +26,10 @@ from botocore.model import OperationModel
 from dax_clients import dax_client
 from in_process_cli import run_trizone
 
-from local.harness.clients import client_of, make_table
-from local.harness.cluster import LocalCluster
-from local.harness.regions import running_regions
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.regions import running_regions
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

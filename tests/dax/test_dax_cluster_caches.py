@@ -14,8 +14,8 @@ from dax_clients import dax_client
 from in_process_cli import run_trizone
 from stream_reader import StreamReader
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
 

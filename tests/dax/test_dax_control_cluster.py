@@ -12,9 +12,9 @@ from dax_clients import dax_client
 from in_process_cli import run_trizone
 
 from local.console_api import Refused, best_api
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

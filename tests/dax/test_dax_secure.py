@@ -13,9 +13,9 @@ from botocore.exceptions import ClientError
 from dax_clients import dax_client
 
 from access.signing import Credentials
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

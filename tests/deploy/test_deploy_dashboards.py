@@ -23,12 +23,12 @@ from dax_clients import dax_client
 from deploy.project import SETTINGS_FILE
 from local.faults import FaultClient, link_rule
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.http import HttpConnection
-from local.harness.settings import HOST, free_http_port
-from local.harness.waiting import wait_until
 from scripts.generate_dashboards import DATA_SOURCE, FOLDER, OUTPUT, TABLES, render_all
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.http import HttpConnection
+from testbed.harness.settings import HOST, free_http_port
+from testbed.harness.waiting import wait_until
 from topology.settings import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]

@@ -21,11 +21,11 @@ from deploy.single.health import problem
 from deploy.single.serving import READY_LINE
 from local.control.access import control_address
 from local.folder import ClusterFolder
-from local.harness.clients import client_of
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
 from local.ports import PortClaims, free_ports
 from local.processes import module_command
+from testbed.harness.clients import client_of
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 TABLE = {
     "TableName": "Songs",

@@ -31,8 +31,8 @@ from page_steps import (
 from page_terminal import COLUMNS, ROWS, Terminal, TerminalTimeout
 from suite_ports import reserved_ports
 
-from local.harness.cluster import processes_below
 from local.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, is_free, spare_ports
+from testbed.harness.cluster import processes_below
 
 ROOT = Path(__file__).parents[2]
 COMMAND_TIMEOUT_S = 90.0

@@ -12,11 +12,11 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from scripts.api_remarks import all_operations, rejected_parameters
 from scripts.generate_api_support import state_of
 from server.features import FEATURES
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -10,10 +10,10 @@ import pytest
 from property_tests import examples
 from single_copy_histories import COUNTER, LIST, REGISTER, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
-from histories.linearizability import Verdict, examine
-from histories.model import step
-from histories.records import Action, Call
-from histories.search import search
+from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.model import step
+from testbed.histories.records import Action, Call
+from testbed.histories.search import search
 
 pytestmark = pytest.mark.unit
 

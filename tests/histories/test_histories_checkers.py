@@ -8,13 +8,13 @@ import random
 import pytest
 from single_copy_histories import REGISTER, Shape, mutations, single_copy
 
-from histories.check import check_history
-from histories.judgement import Verdict
-from histories.records import Action, Call, list_text, totals_text
-from histories.sessions import report_sessions
-from histories.sets import check_set
-from histories.staleness import BUCKETS_MS, to_text
-from histories.totals import check_bounds, check_total
+from testbed.histories.check import check_history
+from testbed.histories.judgement import Verdict
+from testbed.histories.records import Action, Call, list_text, totals_text
+from testbed.histories.sessions import report_sessions
+from testbed.histories.sets import check_set
+from testbed.histories.staleness import BUCKETS_MS, to_text
+from testbed.histories.totals import check_bounds, check_total
 
 pytestmark = pytest.mark.unit
 

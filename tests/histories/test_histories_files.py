@@ -14,10 +14,10 @@ from single_copy_histories import COUNTER, Shape, mutations, single_copy
 from typer.testing import CliRunner
 
 from cli.main import app
-from histories import files
-from histories.files import Header, HistoryError, HistoryWriter, load, save
-from histories.records import Action, Call
 from local.errors import CommandError
+from testbed.histories import files
+from testbed.histories.files import Header, HistoryError, HistoryWriter, load, save
+from testbed.histories.records import Action, Call
 
 pytestmark = pytest.mark.unit
 

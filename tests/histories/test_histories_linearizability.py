@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from histories.linearizability import Verdict, judge, step
-from histories.records import Action, Call
+from testbed.histories.linearizability import Verdict, judge, step
+from testbed.histories.records import Action, Call
 
 pytestmark = pytest.mark.unit
 

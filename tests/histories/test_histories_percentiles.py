@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from histories.percentiles import percentile
+from testbed.histories.percentiles import percentile
 
 pytestmark = pytest.mark.unit
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from histories.records import Action, Call
-from histories.regions import check_regions
+from testbed.histories.records import Action, Call
+from testbed.histories.regions import check_regions
 
 pytestmark = pytest.mark.unit
 

@@ -13,9 +13,9 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.history import history
-from histories.records import Outcome
-from histories.stream_records import VIEWS, Change, change_of, item_text
-from histories.streams import Write, check_chains, check_ends, check_writes
+from testbed.histories.records import Outcome
+from testbed.histories.stream_records import VIEWS, Change, change_of, item_text
+from testbed.histories.streams import Write, check_chains, check_ends, check_writes
 
 pytestmark = pytest.mark.unit
 

@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from histories.transactions import Transaction, _Order, check_transactions
+from testbed.histories.transactions import Transaction, _Order, check_transactions
 
 pytestmark = pytest.mark.unit
 

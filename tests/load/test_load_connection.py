@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from local.harness.connection import Lost, Pool, Routers, Unsent
+from testbed.harness.connection import Lost, Pool, Routers, Unsent
 
 pytestmark = pytest.mark.integration
 

@@ -8,7 +8,17 @@ from random import Random
 
 import pytest
 
-from load.keys import CHOOSERS, SCRAMBLED_ZETA, Chooser, Hotspot, Latest, ScrambledZipfian, Uniform, Zipfian, scramble
+from testbed.load.keys import (
+    CHOOSERS,
+    SCRAMBLED_ZETA,
+    Chooser,
+    Hotspot,
+    Latest,
+    ScrambledZipfian,
+    Uniform,
+    Zipfian,
+    scramble,
+)
 
 pytestmark = pytest.mark.unit
 

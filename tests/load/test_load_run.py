@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from load import result as results
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
+from testbed.load import result as results
 
 pytestmark = pytest.mark.cluster
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from load import runner
-from load.drivers.base import CallFailed
-from load.planning import workload_of
-from load.runner import Plan, Run, RunFailed
+from testbed.load import runner
+from testbed.load.drivers.base import CallFailed
+from testbed.load.planning import workload_of
+from testbed.load.runner import Plan, Run, RunFailed
 
 pytestmark = pytest.mark.unit
 
@@ -83,7 +83,7 @@ def test_a_table_that_is_still_being_made_is_removed_when_it_is_ours(
         monkeypatch.setattr(runner, "make_driver", make_driver)
         task = asyncio.create_task(Run(plan(), print).run())
         if how == "timed out":
-            monkeypatch.setattr("load.tables.ACTIVE_TIMEOUT_S", 0.0)
+            monkeypatch.setattr("testbed.load.tables.ACTIVE_TIMEOUT_S", 0.0)
             with pytest.raises(RunFailed, match="still CREATING"):
                 await task
         else:

@@ -17,22 +17,22 @@ import pytest
 from jumping_clock import run_jumping
 
 from cli.load.display import show_result
-from load import result as results
-from load import workload
-from load.client import Clients
-from load.drivers.base import ON_RETRIED, CallFailed
-from load.generator import Generator, Table
-from load.loading import Loading, LoadingFailed
-from load.planning import changed, workload_of
-from load.recorder import Recorder
-from load.report import figures, render
-from load.result import LoadResult
-from load.schedule import ClosedLoop
-from load.throttling import UNPROCESSED, throttling_reason
-from load.totals import Totals
-from load.values import Values
 from local.errors import CommandError
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
+from testbed.load import result as results
+from testbed.load import workload
+from testbed.load.client import Clients
+from testbed.load.drivers.base import ON_RETRIED, CallFailed
+from testbed.load.generator import Generator, Table
+from testbed.load.loading import Loading, LoadingFailed
+from testbed.load.planning import changed, workload_of
+from testbed.load.recorder import Recorder
+from testbed.load.report import figures, render
+from testbed.load.result import LoadResult
+from testbed.load.schedule import ClosedLoop
+from testbed.load.throttling import UNPROCESSED, throttling_reason
+from testbed.load.totals import Totals
+from testbed.load.values import Values
 
 HOT = "TableWriteKeyRangeThroughputExceeded"
 LISTED = [{"reason": HOT, "resource": "arn"}]

@@ -7,9 +7,9 @@ import psutil
 import pytest
 
 from local.forking.client import ForkServer
-from local.harness.forks import shared_fork_server
 from local.launcher import Launcher
 from local.processes import identify, member_command, wait_for_end
+from testbed.harness.forks import shared_fork_server
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 

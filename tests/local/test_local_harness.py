@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from local.harness.cluster import LocalCluster
+from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.unit
 

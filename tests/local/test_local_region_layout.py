@@ -8,8 +8,8 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.folder import SHIPPED_CONFIG, ClusterFolder
-from local.harness.settings import settings_text
 from local.region_layout import for_region
+from testbed.harness.settings import settings_text
 from topology.settings import load_settings
 
 pytestmark = pytest.mark.unit

@@ -18,11 +18,11 @@ from in_process_cli import run_trizone
 
 from local.console_api import ConsoleApi, Refused
 from local.folder import ClusterFolder
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.reset.resetter import Resetter
 from local.seed.reading import read_seed
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -18,9 +18,9 @@ from local.certificates import Issuing, ensure_certificates
 from local.credentials import credentials_of
 from local.errors import CommandError
 from local.folder import ClusterFolder, read_settings
-from local.harness.settings import free_http_port
 from local.security import require_stopped
 from local.starting import resolve_here, warn_of_risks
+from testbed.harness.settings import free_http_port
 from topology.settings import ClusterSettings
 
 pytestmark = pytest.mark.integration

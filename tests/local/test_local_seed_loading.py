@@ -14,12 +14,12 @@ from dynamo.limits import TAGS_PER_TABLE_MAX
 from dynamo.records import encode_record
 from local.errors import CommandError
 from local.folder import ClusterFolder
-from local.harness.cluster import LocalCluster
-from local.harness.regions import LocalRegions, running_regions
 from local.seed.loading import INCOMPLETE_TAG, load_seed
 from local.seed.model import Seed
 from local.seed.reading import read_seed
 from local.seed.remembered import Source, remember_seed, remembered_seed, unfinished_seed
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.regions import LocalRegions, running_regions
 
 pytestmark = pytest.mark.cluster
 

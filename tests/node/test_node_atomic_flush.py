@@ -10,12 +10,12 @@ from contextlib import closing
 import pytest
 import rocksdict
 
-from local.harness.waiting import wait_until
 from node.storage.errors import StoreDamaged
 from node.storage.flushing import FlushSlots
 from node.storage.integrity import find_gap
 from node.storage.rocks import RocksStore, RocksView
 from replication.ports import Family
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -10,11 +10,11 @@ import pytest
 import rocksdict
 from store_files import flip, manifest
 
-from local.harness.waiting import wait_until
 from node.storage.errors import StoreDamaged
 from node.storage.flushing import FlushSlots
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

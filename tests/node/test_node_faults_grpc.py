@@ -17,7 +17,6 @@ import pytest
 from stream_servers import SERVER_OPTIONS
 
 from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
-from local.harness.waiting import wait_until
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.storage.memory import MemoryStore
@@ -27,6 +26,7 @@ from replication.transport.shaping import KEEPALIVE_S
 from runtime.clock import block_thread
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.pacing import Pacer
+from testbed.harness.waiting import wait_until
 from wire import data_pb2, replication_pb2, services
 from wire.http2.server import PipeServer
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

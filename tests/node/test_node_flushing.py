@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from local.harness.waiting import wait_until
 from node.background.compaction import is_worth_compacting
 from node.storage.flushing import BEGIN_WITHIN_MS, SLOT_MS, FlushSlots, slots_of_zone
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from archive.chain import FOREVER
 from dynamo.records import encode_record
 from node.background.stream_ages import GRACE_S
 from node.background.streams import STREAMS_PER_PASS, StreamUpkeep
@@ -20,6 +19,7 @@ from node.stream_pages import read_page
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
+from services.archive.chain import FOREVER
 from simulation.quiet import QuietCluster
 from topology.settings import DAY_MS, StreamSettings
 from wire import catalog_pb2, data_pb2, log_pb2

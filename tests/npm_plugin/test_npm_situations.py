@@ -15,8 +15,8 @@ import pytest
 from npm_project import WAIT_S, Project, running_cluster
 from pytest_trizone.uploads import uploads_of
 
-from local.harness.waiting import wait_until
 from local.seed.files import find_files
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

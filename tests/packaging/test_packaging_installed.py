@@ -18,9 +18,9 @@ import psutil
 import pytest
 from built_wheels import build, install
 
-from local.harness.clients import client_of, make_table
-from local.harness.cluster import processes_below
 from runtime import compiled
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.cluster import processes_below
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
@@ -28,7 +28,15 @@ ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "gift_cards"
 NAME = "trizone_server"
 # What a project of somebody else has, and what it says of itself.
-THEIRS = ("cli/__init__.py", "node.py", "router.py", "runtime/__init__.py", "load/__main__.py", "wire.py", "local.py")
+THEIRS = (
+    "cli/__init__.py",
+    "node.py",
+    "router.py",
+    "runtime/__init__.py",
+    "testbed/load/__main__.py",
+    "wire.py",
+    "local.py",
+)
 IMPORTS = "import cli, node, router, wire; print(node.OWNER, router.OWNER, cli.OWNER, wire.OWNER)"
 
 

@@ -10,10 +10,10 @@ import psutil
 import pytest
 
 from local.compiling.tools import missing_tool
-from local.harness.cluster import processes_below
 from local.processes import identify, send
 from local.temporary.directory import end_command
 from runtime.system.ports import claim_file, remove_stale_claims
+from testbed.harness.cluster import processes_below
 
 pytestmark = pytest.mark.integration
 

@@ -12,8 +12,8 @@ import pytest
 from page_run import a_reader
 from portable_mode import TIMEOUT_S
 
-from local.harness.waiting import wait_until
 from local.processes import identify
+from testbed.harness.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 COVERED = "runtime/system", "tests/support/like_macos", "tests/support/portable_mode.py", "local/temporary"

@@ -13,7 +13,7 @@ import psutil
 import pytest
 from plugin_helpers import ORDERS, run_wide_project
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

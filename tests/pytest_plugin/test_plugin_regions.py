@@ -19,7 +19,7 @@ from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, 
 from pytest_trizone.options import Seed
 from pytest_trizone.shared import SharedCluster
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 from trizone_server.testing import TrizoneError
 
 pytestmark = pytest.mark.cluster

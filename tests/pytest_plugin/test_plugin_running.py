@@ -16,9 +16,9 @@ from pytest_trizone.control import Control
 from pytest_trizone.shared import SharedCluster
 
 from deploy.single.serving import READY_LINE
-from local.harness.settings import HOST
 from local.ports import PortClaims, free_ports
 from local.processes import module_command
+from testbed.harness.settings import HOST
 
 pytestmark = pytest.mark.cluster
 

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from archive.locations import stores_of
 from router import limits
 from router.routing.pending import Failure, Pending
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
 from server.core import build_core
+from services.archive.locations import stores_of
 from topology.settings import load_settings
 from wire import data_pb2
 

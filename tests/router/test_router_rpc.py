@@ -18,7 +18,6 @@ from signed_peer import ACCESS, ALICE, SignedPeer
 from access.callers import NOBODY, UNRESTRICTED
 from access.signing import sign
 from dynamo.errors import DynamoError
-from local.harness.settings import free_http_port
 from router import limits
 from router.counts import Counts
 from router.operations.registry import CORE_OPERATIONS
@@ -26,6 +25,7 @@ from router.rpc.server import RpcServer
 from router.rpc.session import FrameRefused, RpcCall, Session
 from router.rpc.standard_services import Health
 from runtime.clock import SystemClock
+from testbed.harness.settings import free_http_port
 from wire import api_pb2, data_pb2, services
 
 pytestmark = pytest.mark.unit

@@ -19,8 +19,8 @@ from trizone import errors
 from trizone.ranges import Ask
 
 from dynamo.streams.iterators import decode_iterator, encode_iterator
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from local.harness.settings import free_http_port
-from local.harness.waiting import wait_until
 from server import router_main
 from server.node_file import NodeFile
+from testbed.harness.settings import free_http_port
+from testbed.harness.waiting import wait_until
 from wire import data_pb2, services
 from wire.catalog_pb2 import Catalog, Node
 from wire.http2.server import PipeServer

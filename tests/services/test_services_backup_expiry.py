@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from archive.chain import Base
-from archive.folder_store import FolderStore
-from archive.runs import Run, write_object
 from runtime.clock import ManualClock, SkewedClock
 from runtime.steady_clock import SteadyClock
+from services.archive.chain import Base
+from services.archive.folder_store import FolderStore
+from services.archive.runs import Run, write_object
 from services.backups.expiry import expire_bases
 from services.backups.recording import Recording
 from services.jobs.table import Job

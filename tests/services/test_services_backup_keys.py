@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import orjson
 import pytest
 
-from archive.encryption import EncryptedArchive, KeyUnavailable
-from archive.folder_store import FolderStore
-from archive.manifest import Manifest, write_manifest
-from archive.runs import Damaged, read_run, write_object
 from dynamo.arns import table_arn
 from dynamo.keys import KeyAttribute, KeySchema
 from runtime.clock import ManualClock
 from runtime.root_key import open_root_key
+from services.archive.encryption import EncryptedArchive, KeyUnavailable
+from services.archive.folder_store import FolderStore
+from services.archive.manifest import Manifest, write_manifest
+from services.archive.runs import Damaged, read_run, write_object
 from services.backups.keys import DATA_KEYS, data_key_of, key_in_catalog, recording_reader, saved_form
 from services.backups.recording import Recording
 from services.backups.records import Backup, all_backups, job_of

@@ -14,11 +14,11 @@ import pytest
 from botocore.exceptions import ClientError
 from in_process_cli import run_trizone
 
-from archive.encryption import is_encrypted
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from runtime.root_key import open_root_key
+from services.archive.encryption import is_encrypted
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

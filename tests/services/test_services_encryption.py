@@ -15,14 +15,14 @@ from botocore.exceptions import ClientError
 from inside_cluster import inside
 
 from dynamo.errors import DynamoError
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.regions import running_regions
-from local.harness.waiting import wait_until
 from services.encryption.admin_api import describe_encryption, rotate_root_key
 from services.global_tables.strong.calls import partition_of
 from services.jobs.cluster import Cluster
 from services.kms.table_keys import check_each
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.regions import running_regions
+from testbed.harness.waiting import wait_until
 from topology.job_kinds import BACKUP, KEY_CHECKS
 from topology.security_settings import KmsSettings
 from wire import data_pb2

@@ -18,9 +18,9 @@ import pytest
 from amazon.ion import simpleion
 from botocore.exceptions import ClientError
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from topology.ring import HASH_BYTES
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]

@@ -18,12 +18,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from property_tests import examples
 
-from archive.folder_store import FolderStore
-from archive.stores import ObjectInfo
-from archive.zstd import zstd
 from dynamo.ion_text import ion_struct
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
+from services.archive.folder_store import FolderStore
+from services.archive.stores import ObjectInfo
+from services.archive.zstd import zstd
 from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input
 from services.imports.checks import CONDITION_MEMBERS, Put, Rules
 from services.imports.csv_items import CsvOptions

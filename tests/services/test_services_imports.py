@@ -17,12 +17,12 @@ from in_process_cli import Ended, run_trizone
 from s3_server import LocalS3, refusal
 from stream_reader import StreamReader
 
-from archive.folder_store import FolderStore
-from archive.zstd import zstd
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from services.archive.folder_store import FolderStore
+from services.archive.zstd import zstd
 from services.jobs.queues import RUNNING_MAX
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
@@ -276,7 +276,7 @@ def test_imports_wait_for_their_turn_and_are_cancelled_in_any_phase(s3_user: Use
 def test_a_restore_ends_at_once_when_it_is_cancelled_or_denied(s3_user: User, s3: LocalS3) -> None:
     user = s3_user
     arn = user.db.list_backups()["BackupSummaries"][0]["BackupArn"]
-    with s3.hanging("archive/backups") as has_request:
+    with s3.hanging("services/archive/backups") as has_request:
         user.db.restore_table_from_backup(BackupArn=arn, TargetTableName="hanging")
         until(has_request.is_set, what="the restore hangs in S3")
         user.db.delete_table(TableName="hanging")
@@ -291,7 +291,7 @@ def test_a_restore_ends_at_once_when_it_is_cancelled_or_denied(s3_user: User, s3
 
 def test_backups_wait_for_their_turn(s3_user: User, s3: LocalS3) -> None:
     user = s3_user
-    with s3.hanging("archive/backups"):
+    with s3.hanging("services/archive/backups"):
         begun = [user.db.create_backup(TableName="source", BackupName=f"queued{n}") for n in range(RUNNING_MAX + 2)]
 
         def states() -> list[bool]:

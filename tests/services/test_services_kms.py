@@ -23,14 +23,11 @@ from botocore.exceptions import ClientError
 from inside_cluster import inside
 
 from access.callers import UNRESTRICTED
-from archive.locations import stores_of
 from dynamo.errors import DynamoError
 from dynamo.requests.encryption import specification_of
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from runtime.clock import SkewedClock
 from runtime.root_key import open_root_key, version_of
+from services.archive.locations import stores_of
 from services.jobs.json_endpoint import BODY_BYTES_MAX
 from services.jobs.table import Job
 from services.kms import key_api
@@ -42,6 +39,9 @@ from services.kms.port import AWS_MANAGED_ALIAS, DataKey, KmsRefused, KmsUnavail
 from services.kms.root import use_root_key
 from services.kms.store import KeyStore
 from services.kms.table_keys import new_table_key
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from topology.job_kinds import KMS_DELETION, KMS_KEY
 from topology.security_settings import KmsSettings
 from topology.settings import DAY_MS

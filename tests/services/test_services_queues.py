@@ -10,10 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from archive.folder_store import FolderStore
-from archive.stores import StoreUnavailable
 from runtime.threads import THREADS_MAX, Threads
 from server.features import job_kinds
+from services.archive.folder_store import FolderStore
+from services.archive.stores import StoreUnavailable
 from services.backups.sources import ClosableStore
 from services.jobs.context import Context
 from services.jobs.queues import RUNNING_MAX, Lane, admit

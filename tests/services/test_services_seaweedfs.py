@@ -15,11 +15,11 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from in_process_cli import run_trizone
 
-from local.harness.clients import make_table
-from local.harness.cluster import LocalCluster
-from local.harness.settings import HOST
-from local.harness.waiting import wait_until
 from local.ports import is_free, spare_ports
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

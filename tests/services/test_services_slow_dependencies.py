@@ -6,12 +6,12 @@ from types import SimpleNamespace
 import pytest
 from jumping_clock import run_jumping
 
-from archive.folder_store import FolderStore
-from archive.manifest import Manifest, write_manifest
 from dynamo.arns import table_arn
 from router.operations.change_table import info_of
 from runtime.clock import ManualClock
 from runtime.threads import WAIT_TIMEOUTS_MAX, run_within
+from services.archive.folder_store import FolderStore
+from services.archive.manifest import Manifest, write_manifest
 from services.backups.objects import PUT_S_MAX, finish_write
 from services.backups.records import LISTING_S_MAX, all_backups
 from services.encryption.schedule import CheckSchedule

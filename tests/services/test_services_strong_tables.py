@@ -17,9 +17,9 @@ import trizone
 from botocore.exceptions import ClientError
 
 from local.console_api import ConsoleApi
-from local.harness.clients import client_of
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from wire import api_pb2
 from wire.services import CLIENT_SESSION
 

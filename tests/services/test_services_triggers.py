@@ -28,14 +28,14 @@ from inside_cluster import inside
 from stream_reader import StreamReader
 
 from local.folder import ClusterFolder
-from local.harness.clients import client_of, make_table
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
 from local.request_faults import RequestFaults
 from local.request_log import RequestLogs
 from services.jobs.leases import Lease, LeaseLost
 from services.jobs.table import Job
 from services.triggers.window_states import WindowStates
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -8,12 +8,12 @@ from itertools import count
 
 import pytest
 
-from archive.zstd import zstd
 from node.encryption import store
 from node.encryption.areas import END
 from node.encryption.rows import RowCipher
 from node.storage import keyspace
 from replication.ports import Family
+from services.archive.zstd import zstd
 from simulation.encryption.plaintext import PlaintextChecks
 from simulation.knobs import Encryption, draw_knobs, with_encryption
 from simulation.run import run_seed

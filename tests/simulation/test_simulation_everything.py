@@ -11,9 +11,6 @@ from functools import partial
 import pytest
 
 from dynamo import expiry
-from histories.features.expiry import ATTRIBUTE
-from histories.features.table import Restored
-from histories.streams import by_item
 from services.triggers.batches import Lane
 from simulation.everything.run import HOME, REPLICA, EverythingRun
 from simulation.limited import limited
@@ -21,6 +18,9 @@ from simulation.log_events import captured_logs
 from simulation.table import key_item
 from simulation.workloads.transfers import ACCOUNTS
 from simulation.world import Violation
+from testbed.histories.features.expiry import ATTRIBUTE
+from testbed.histories.features.table import Restored
+from testbed.histories.streams import by_item
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
 

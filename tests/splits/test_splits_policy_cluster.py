@@ -12,8 +12,8 @@ from botocore.exceptions import ClientError
 from in_process_cli import run_on
 
 from dynamo.keys import KeyAttribute, KeySchema
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from wire import catalog_pb2 as pb
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]

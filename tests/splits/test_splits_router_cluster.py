@@ -15,8 +15,8 @@ import trizone
 from dax_clients import dax_client
 from in_process_cli import run_trizone
 
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -24,8 +24,8 @@ from in_process_cli import run_trizone
 from stream_reader import StreamReader
 
 from dynamo.streams.iterators import decode_iterator, encode_iterator
-from local.harness.cluster import LocalCluster
-from local.harness.waiting import wait_until
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

@@ -15,7 +15,7 @@ from botocore.config import Config
 
 if TYPE_CHECKING:
     from access.signing import Credentials
-    from local.harness.cluster import LocalCluster
+    from testbed.harness.cluster import LocalCluster
 
 CONNECT_TIMEOUT_S = 15
 READ_TIMEOUT_S = 30

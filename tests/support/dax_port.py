@@ -28,7 +28,6 @@ from dax.serving.permissions import Permissions
 from dax.serving.responder import Responder
 from dax.serving.server import DaxServer
 from dynamo.errors import resource_not_found
-from local.harness.waiting import wait_until
 from router.access.authorizer import Authorizer
 from router.access.files import AccessFiles
 from router.access.gate import Gate
@@ -36,6 +35,7 @@ from router.routing.catalog_copy import CatalogCopy
 from runtime.clock import ManualClock, SystemClock
 from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
+from testbed.harness.waiting import wait_until
 from topology.dax_settings import DaxSettings, built_in_cache_nodes
 from wire.listening_sockets import ListeningSockets
 

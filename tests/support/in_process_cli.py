@@ -21,7 +21,7 @@ from typer.main import get_command
 from cli import main
 
 if TYPE_CHECKING:
-    from local.harness.cluster import LocalCluster
+    from testbed.harness.cluster import LocalCluster
 
 EXAMPLE = "Example: "
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")

@@ -6,12 +6,12 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from archive.locations import stores_of
-from local.harness.cluster import LocalCluster
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
 from server.core import RouterCore, build_core
+from services.archive.locations import stores_of
 from services.jobs.cluster import Cluster
+from testbed.harness.cluster import LocalCluster
 
 
 @asynccontextmanager

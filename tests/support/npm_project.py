@@ -14,7 +14,7 @@ from pathlib import Path
 
 import psutil
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 
 WAIT_S = 180
 COMMANDS = {"vitest": ["vitest/vitest.mjs", "run"], "jest": ["jest/bin/jest.js"], "tsc": ["typescript/bin/tsc"]}

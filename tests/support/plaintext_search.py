@@ -12,7 +12,7 @@ from pathlib import Path
 
 from table_file_blocks import is_complete, keys_and_values
 
-from archive.zstd import zstd
+from services.archive.zstd import zstd
 
 _ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
 

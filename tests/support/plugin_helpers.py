@@ -19,7 +19,7 @@ from pytest_trizone.lifecycle import Lifecycle
 from pytest_trizone.options import Options, Seed
 from pytest_trizone.shared import SharedCluster
 
-from local.harness.waiting import wait_until
+from testbed.harness.waiting import wait_until
 from trizone_server.testing import Cluster
 
 ORDERS: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""As much of S3 as archive.s3_store uses, in memory and on a free port of this machine.
+"""As much of S3 as services.archive.s3_store uses, in memory and on a free port of this machine.
 
 For tests: `with LocalS3("backups") as s3`, then `s3.settings` is the section `s3` of a cluster. It can be switched
 off, and keeps its port meanwhile. Of a signature only the key's id is checked.
@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple, Self
 from urllib.parse import parse_qsl, quote, unquote
 
-from local.harness.settings import HOST
+from testbed.harness.settings import HOST
 
 ACCESS_KEY_ID = "harness"
 # Small, so that every test of listings meets several pages.

@@ -10,8 +10,8 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from histories.model import step
-from histories.records import Action, Call, elements_of
+from testbed.histories.model import step
+from testbed.histories.records import Action, Call, elements_of
 
 REGISTER = (Action.READ, Action.READ, Action.PUT, Action.PUT, Action.SWAP_IF, Action.DELETE)
 REGISTER_WITHOUT_DELETE = (Action.READ, Action.READ, Action.PUT, Action.PUT, Action.SWAP_IF)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from local.harness.clients import client_of
-from local.harness.waiting import wait_until
+from testbed.harness.clients import client_of
+from testbed.harness.waiting import wait_until
 
 Json = dict[str, Any]
 

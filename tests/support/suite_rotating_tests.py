@@ -29,7 +29,7 @@ COVERED = {
     ),
     "bench/*": ("tests/bench",),
     "chaos/*": ("chaos", "cli/chaos", "histories"),
-    "load/*": ("load", "cli/load"),
+    "testbed/load/*": ("load", "cli/load"),
     "pytest_plugin/*": ("plugins/pytest", "local/control", "local/reset", "local/temporary"),
     "pytest_plugin/test_plugin_installed.py*": ("pyproject.toml", "trizone_server"),
     "pytest_plugin/test_plugin_explore.py*": ("cli/explore.py", "examples", "local/explore", "services/interception"),

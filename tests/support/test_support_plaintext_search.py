@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from plaintext_search import search
 
-from archive.zstd import zstd
 from node.storage.rocks import RocksStore
 from replication.ports import Family
+from services.archive.zstd import zstd
 
 pytestmark = pytest.mark.integration
 

@@ -42,7 +42,7 @@ CLOCKS += ("time.clock_gettime",)
 EXEMPT_CALLS = {("services/triggers/bootstrap.py", "time.time"), ("client/trizone/dialer.py", "time.time")}
 BANNED_CALLS: dict[str, tuple[tuple[str, ...], str]] = {
     **dict.fromkeys(
-        CLOCKS, (("runtime", "local/harness", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)")
+        CLOCKS, (("runtime", "testbed/harness", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)")
     ),
     "datetime.datetime.now": (("runtime", "cli/chaos", "cli/load"), "time is an argument (runtime.clock)"),
     "print": ((), "processes log (runtime.logs), commands write through their console"),
@@ -61,7 +61,7 @@ CLIENT_LIBRARIES: dict[str, tuple[str, ...]] = {
     "grpc.insecure_channel": ("wire/channels.py",),
     "grpc.secure_channel": (),
     # Only catches the exceptions that botocore lets through.
-    "urllib3": ("archive/s3_store.py",),
+    "urllib3": ("services/archive/s3_store.py",),
 }
 # Names that differ between operating systems. On macOS, a plain fsync does not survive a power cut.
 SYSTEM_NAMES = frozenset({"sys.platform", "ctypes.CDLL", "ctypes.cdll", "os.fsync", "os.fdatasync", "resource.prlimit"})

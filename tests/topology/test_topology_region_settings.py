@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from local.harness.settings import settings_text
+from testbed.harness.settings import settings_text
 from topology.settings import ClusterSettings, SettingsError, load_settings
 
 pytestmark = pytest.mark.unit

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from chaos import scenario
-from load import workload
+from testbed.load import workload
 from topology.sections import Section, meant
 from topology.settings import load_settings
 

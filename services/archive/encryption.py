@@ -1,0 +1,190 @@
+"""Encrypts objects whole, and lets encrypted and plaintext objects share an archive (docs/decisions/0033). Blocking.
+
+    `TZE` | format(1) | header length(2) | header | salt(32) | nonce(12) | AES-256-GCM ciphertext | checksum(4)
+
+The header is JSON and names the key: {"root_key": version}, or the members of a WrappedKey. Each object is encrypted
+with its own key, which is derived from that key and the salt. Its name and all bytes before the nonce are
+authenticated. The checksum is the CRC-32 of the name and all other bytes. Invariant: only an object with a correct
+checksum can raise KeyUnavailable, and only an altered one can raise Damaged.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import io
+import struct
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, BinaryIO, Final
+
+import orjson
+
+from runtime import ciphers
+from runtime.root_key import RootKey, RootKeyUnavailable
+from services.archive.runs import Damaged
+from services.archive.stores import ObjectMissing, ObjectStore, StoreUnavailable
+
+FORMAT: Final = 1
+_MAGIC: Final = b"TZE"
+_START: Final = struct.Struct(">3sBH")
+_SALT_BYTES: Final = 32
+_CHECKSUM_BYTES: Final = 4
+_ROOT_KEY: Final = "root_key"
+
+
+class KeyUnavailable(StoreUnavailable):
+    """A key that an object needs cannot be had. This says nothing about the data. The message names the cause."""
+
+
+@dataclass(frozen=True, slots=True)
+class WrappedKey:
+    """A table's data key as its KMS encrypted it, with all that the KMS needs to decrypt it. Not secret."""
+
+    arn: str
+    # In base64.
+    ciphertext: str
+    context: dict[str, str]
+
+    @staticmethod
+    def of(arn: str, ciphertext: bytes, context: dict[str, str]) -> WrappedKey:
+        """From the ciphertext as the KMS returned it."""
+        return WrappedKey(arn, base64.b64encode(ciphertext).decode(), context)
+
+    @property
+    def blob(self) -> bytes:
+        """The ciphertext as the KMS takes it."""
+        return base64.b64decode(self.ciphertext)
+
+    @property
+    def id(self) -> str:
+        """Distinguishes it from other data keys."""
+        return hashlib.sha256(self.ciphertext.encode()).hexdigest()[:32]
+
+
+@dataclass(frozen=True, slots=True)
+class UsableKey:
+    """A table's data key in both forms."""
+
+    wrapped: WrappedKey
+    plaintext: bytes = field(repr=False)
+
+
+# A data key, or the id of a version of the root key.
+ObjectKey = UsableKey | str
+
+
+def is_encrypted(data: bytes) -> bool:
+    """Whether these stored bytes claim to be an encrypted object."""
+    return data.startswith(_MAGIC)
+
+
+@contextmanager
+def needing_root_key() -> Iterator[None]:
+    """Turns RootKeyUnavailable into KeyUnavailable."""
+    try:
+        yield
+    except RootKeyUnavailable as error:
+        raise KeyUnavailable(str(error)) from error
+
+
+def _checksum(name: str, data: bytes) -> bytes:
+    return zlib.crc32(data, zlib.crc32(name.encode())).to_bytes(_CHECKSUM_BYTES, "big")
+
+
+def _split(name: str, data: bytes) -> tuple[WrappedKey | str, bytes, bytes]:
+    """The key that an encrypted object names, its bytes before the nonce, and its nonce and ciphertext."""
+    body = data[:-_CHECKSUM_BYTES]
+    if _checksum(name, body) != data[-_CHECKSUM_BYTES:]:
+        raise Damaged(f"{name} is damaged")
+    try:
+        _, version, header_bytes = _START.unpack_from(body)
+        if version > FORMAT:
+            raise KeyUnavailable(f"{name} has encryption format {version}, which requires a newer version of Trizone")
+        end = _START.size + header_bytes
+        header: dict[str, Any] = orjson.loads(body[_START.size : end])
+        key = str(header[_ROOT_KEY]) if _ROOT_KEY in header else WrappedKey(**header)
+    except (struct.error, ValueError, TypeError):
+        raise Damaged(f"{name} is damaged") from None
+    return key, body[: end + _SALT_BYTES], body[end + _SALT_BYTES :]
+
+
+class EncryptedArchive:
+    """An ObjectStore on top of another one. It does not use the root key until an object needs it."""
+
+    def __init__(
+        self,
+        store: ObjectStore,
+        root_key: RootKey,
+        data_keys: Iterable[UsableKey] = (),
+        *,
+        write_key: ObjectKey | None = None,
+        accepts_plaintext: bool = True,
+    ) -> None:
+        """It reads objects under the root key and under `data_keys`. Without a `write_key` it writes plaintext."""
+        self.list, self.delete = store.list, store.delete
+        self._store = store
+        self._root_key = root_key
+        self._data_keys = {key.wrapped.id: key for key in data_keys}
+        self._write_key = write_key
+        self._accepts_plaintext = accepts_plaintext
+
+    def put(self, name: str, data: bytes) -> None:
+        """Also raises KeyUnavailable."""
+        self._store.put(name, data if self._write_key is None else self._encrypt(name, data, self._write_key))
+
+    def get(self, name: str) -> bytes:
+        """Also raises KeyUnavailable and Damaged."""
+        data = self._store.get(name)
+        if not is_encrypted(data) and not self._accepts_plaintext:
+            raise Damaged(f"{name} is damaged: it is not encrypted")
+        return self.decrypt(name, data)
+
+    def open(self, name: str) -> BinaryIO:
+        return io.BytesIO(self.get(name))
+
+    def decrypt(self, name: str, data: bytes) -> bytes:
+        """The content of an object that is stored as `data`. Raises KeyUnavailable and Damaged."""
+        if not is_encrypted(data):
+            return data
+        named, head, encrypted = _split(name, data)
+        key = named if isinstance(named, str) else self._data_keys.get(named.id)
+        if key is None:
+            assert isinstance(named, WrappedKey)
+            raise KeyUnavailable(f"{name} is encrypted with a data key under {named.arn}, which is not available")
+        try:
+            return ciphers.decrypt(self._object_key(key, head), encrypted, head + name.encode())
+        except ciphers.NotAuthentic:
+            raise Damaged(f"{name} is damaged") from None
+
+    def encrypt_in_place(self, name: str) -> None:
+        """Put an object under the write key, unless it is already. A missing or damaged one stays as it is."""
+        wanted = self._write_key
+        assert wanted is not None
+        try:
+            data = self._store.get(name)
+            if is_encrypted(data):
+                key = _split(name, data)[0]
+                if isinstance(key, str) if isinstance(wanted, str) else key == wanted.wrapped:
+                    return
+                data = self.decrypt(name, data)
+            elif not self._accepts_plaintext:
+                # Encrypting it would make a forged object authentic.
+                return
+        except (ObjectMissing, Damaged):
+            return
+        self.put(name, data)
+
+    def _encrypt(self, name: str, data: bytes, key: ObjectKey) -> bytes:
+        header = orjson.dumps({_ROOT_KEY: key} if isinstance(key, str) else key.wrapped)
+        random_bytes = self._root_key.random_bytes
+        head = _START.pack(_MAGIC, FORMAT, len(header)) + header + random_bytes(_SALT_BYTES)
+        body = head + ciphers.encrypt(self._object_key(key, head), data, head + name.encode(), random_bytes)
+        return body + _checksum(name, body)
+
+    def _object_key(self, key: ObjectKey, head: bytes) -> bytes:
+        with needing_root_key():
+            parent = self._root_key.derive(key, b"archive") if isinstance(key, str) else key.plaintext
+        return ciphers.derive_key(parent, b"archive object " + head[-_SALT_BYTES:])

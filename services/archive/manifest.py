@@ -1,0 +1,147 @@
+"""The manifest of a backup: all that a cluster needs to restore it, also one that has never seen the table. Blocking.
+
+`manifests/<id>.json` holds {"format", "sha256", "backup"}. Invariant: it is written behind the objects that it names
+and deleted before them. The manifest of an encrypted backup is written and read through an EncryptedArchive.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Final
+
+import orjson
+
+from dynamo.arns import in_own_account
+from runtime.root_key import RootKey
+from services.archive.chain import Chain
+from services.archive.encryption import EncryptedArchive, KeyUnavailable, WrappedKey, is_encrypted
+from services.archive.runs import Damaged, decode_object, stored_object
+from services.archive.stores import ObjectMissing, ObjectStore
+
+FORMAT: Final = 1
+BACKUP_ID: Final = re.compile(r"[0-9]{13,14}-[0-9a-f]{8}")
+_PREFIX: Final = "manifests/"
+
+
+@dataclass(slots=True)
+class Manifest:
+    """One backup. What has a default is known when it is whole."""
+
+    backup_id: str
+    name: str
+    # USER or SYSTEM.
+    type: str
+    created_ms: int
+    # As DescribeTable says it, and TimeToLiveDescription.
+    table: dict[str, Any]
+    # 0: never.
+    expires_ms: int = 0
+    # It has the changes up to the end of this millisecond.
+    moment_ms: int = 0
+    items: int = 0
+    size_bytes: int = 0
+    chain: Chain | None = None
+    # The manifest and all runs are encrypted: the runs with `data_key`, or without one under the root key.
+    is_encrypted: bool = False
+    data_key: WrappedKey | None = None
+
+    @staticmethod
+    def from_json(plain: dict[str, Any]) -> Manifest:
+        """The reverse of `to_json`."""
+        chain, key = plain["chain"], plain.get("data_key")
+        return Manifest(**plain | {"chain": chain and Chain.from_json(chain), "data_key": key and WrappedKey(**key)})
+
+    def to_json(self) -> dict[str, Any]:
+        """That of a plaintext backup has no members for encryption, which older programs would refuse."""
+        plain = asdict(self)
+        if not self.is_encrypted:
+            del plain["is_encrypted"], plain["data_key"]
+        return plain
+
+    @property
+    def arn(self) -> str:
+        """BackupArn. It has this cluster's account, even if a cluster with another account made the backup."""
+        return f"{in_own_account(self.table['TableArn'])}/backup/{self.backup_id}"
+
+    def object_names(self) -> list[str]:
+        """Of all that it needs."""
+        chain = self.chain
+        return [name for run in chain.runs for name in run.names(chain.root)] if chain else []
+
+
+def backup_root(backup_id: str) -> str:
+    """What the names of a backup's objects begin with."""
+    return f"backups/{backup_id}/"
+
+
+def manifest_name(backup_id: str) -> str:
+    return f"{_PREFIX}{backup_id}.json"
+
+
+def backup_ids(store: ObjectStore) -> list[str]:
+    """Of all backups in an archive, oldest first."""
+    found = [one.name.removeprefix(_PREFIX).removesuffix(".json") for one in store.list(_PREFIX)]
+    return sorted(filter(BACKUP_ID.fullmatch, found))
+
+
+def _digest(backup: object) -> str:
+    return hashlib.sha256(orjson.dumps(backup)).hexdigest()
+
+
+def write_manifest(store: ObjectStore, manifest: Manifest) -> None:
+    """From now on the backup exists."""
+    plain = manifest.to_json()
+    whole = {"format": FORMAT, "sha256": _digest(plain), "backup": plain}
+    store.put(manifest_name(manifest.backup_id), orjson.dumps(whole, option=orjson.OPT_INDENT_2))
+
+
+def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
+    """Raises Damaged."""
+    name = manifest_name(backup_id)
+    try:
+        whole = orjson.loads(store.get(name))
+        if whole["format"] > FORMAT:
+            raise Damaged(f"{name} has format {whole['format']}, which requires a newer version of Trizone")
+        manifest = Manifest.from_json(whole["backup"])
+        if whole["sha256"] == _digest(whole["backup"]) and manifest.backup_id == backup_id:
+            return manifest
+    except ObjectMissing:
+        raise Damaged(f"{name} is missing") from None
+    except (ValueError, KeyError, TypeError):
+        pass
+    raise Damaged(f"{name} is damaged")
+
+
+def copy_backup(
+    manifest: Manifest,
+    source: ObjectStore,
+    target: ObjectStore,
+    root_key: RootKey,
+    on_object: Callable[[int, int], object] = lambda _done, _total: None,
+    *,
+    encrypt_with: str | None = None,
+) -> None:
+    """Copy a backup into another archive, as it is stored. Raises Damaged.
+
+    Objects under a KMS key are checked by their checksums; a restore authenticates them. With `encrypt_with`, a version
+    of the root key, whatever is in plaintext is encrypted on the way.
+    """
+    names, reader = manifest.object_names(), EncryptedArchive(source, root_key)
+    writer = EncryptedArchive(target, root_key, write_key=encrypt_with)
+    for done, name in enumerate(names, start=1):
+        data = stored_object(source, name)
+        if manifest.is_encrypted and not is_encrypted(data):
+            raise Damaged(f"{name} is damaged: it is not encrypted")
+        with suppress(KeyUnavailable):
+            decode_object(name, reader.decrypt(name, data))
+        (target if is_encrypted(data) else writer).put(name, data)
+        on_object(done, len(names))
+    if encrypt_with is None:
+        name = manifest_name(manifest.backup_id)
+        target.put(name, stored_object(source, name))
+    else:
+        write_manifest(writer, replace(manifest, is_encrypted=True))

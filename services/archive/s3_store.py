@@ -1,0 +1,230 @@
+"""Objects in a bucket of an S3-compatible server, through botocore, which is imported at the first request.
+
+Invariants: the address comes from the settings; so do the credentials, unless `s3.credential_chain` asks for those of
+the environment, ~/.aws or a metadata service; every wait has a limit.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, BinaryIO, Final
+
+from services.archive.aws_sessions import NoCredentials, new_client, new_session
+from services.archive.stores import (
+    NO_OPTIONS,
+    BadName,
+    BucketOptions,
+    ObjectInfo,
+    ObjectMissing,
+    StoreRefused,
+    StoreUnavailable,
+    check_name,
+    check_prefix,
+    stream_of,
+)
+from topology.archive_settings import S3Settings
+
+CONNECT_TIMEOUT_S: Final = 3.0
+READ_TIMEOUT_S: Final = 15.0
+_CONNECTIONS_KEPT_MAX: Final = 32
+_BAD_NAME_CODES: Final = frozenset({"KeyTooLongError", "InvalidBucketName", "XMinioInvalidObjectName"})
+# A response with one of these statuses will be the same next time, unless it has one of the codes below.
+_LASTING_STATUSES: Final = frozenset({301, 400, 401, 403, 404, 405, 501})
+_TEMPORARY_CODES: Final = frozenset(
+    {"RequestTimeout", "IncompleteBody", "BadDigest", "ExpiredToken", "TokenRefreshRequired", "KMS.ThrottlingException"}
+)
+
+
+class S3Server:
+    """The connections to one server, shared by its stores."""
+
+    def __init__(self, settings: S3Settings, read_timeout_s: float = READ_TIMEOUT_S) -> None:
+        self.settings = settings
+        self._read_timeout_s = read_timeout_s
+        self._lock = threading.Lock()
+        self._client: Any = None
+
+    def client(self) -> Any:
+        with self._lock:
+            if self._client is None:
+                self._client = self._new_client()
+            return self._client
+
+    def _new_client(self) -> Any:
+        # Without one, botocore would choose Amazon's.
+        if not self.settings.endpoint:
+            raise StoreUnavailable("s3.endpoint is not set in cluster.yaml")
+        try:
+            session = new_session(self.settings, "s3")
+        except NoCredentials as error:
+            raise StoreRefused("AccessDenied", str(error)) from error
+        return new_client(
+            session,
+            "s3",
+            self.settings.endpoint,
+            self.settings.region,
+            signature_version="s3v4",
+            s3={"addressing_style": "path"},
+            connect_timeout=CONNECT_TIMEOUT_S,
+            read_timeout=self._read_timeout_s,
+            max_pool_connections=_CONNECTIONS_KEPT_MAX,
+            # Many compatible servers do not know checksums in trailers; all know Content-MD5.
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
+
+
+class S3Store:
+    """An ObjectStore. `prefix` is empty or ends with a slash."""
+
+    def __init__(self, server: S3Server, bucket: str, prefix: str = "", options: BucketOptions = NO_OPTIONS) -> None:
+        self._server = server
+        self._bucket = bucket
+        self._prefix = prefix
+        self._bucket_members = _given(Bucket=bucket, ExpectedBucketOwner=options.owner)
+        self._encryption = _given(ServerSideEncryption=options.encryption, SSEKMSKeyId=options.kms_key_id)
+
+    def __str__(self) -> str:
+        return f"s3://{self._bucket}/{self._prefix}".removesuffix("/")
+
+    def exists(self) -> bool:
+        """False when the server says that there is no such bucket."""
+        with self._translated():
+            client = self._server.client()
+            try:
+                client.head_bucket(Bucket=self._bucket)
+            except client.exceptions.ClientError as error:
+                status: int = error.response["ResponseMetadata"]["HTTPStatusCode"]
+                # A key may be allowed one prefix only. If it is wrong, the next request is told why; a HEAD is not.
+                if status not in (400, 403, 404):
+                    raise
+                return status != 404
+        return True
+
+    def put(self, name: str, data: bytes) -> None:
+        digest = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
+        with self._translated(name):
+            request = self._address(name) | self._encryption
+            response = self._server.client().put_object(**request, Body=data, ContentMD5=digest)
+        if _is_web_page(response) or "ETag" not in response:
+            raise self._not_s3()
+
+    def get(self, name: str) -> bytes:
+        with self.open(name) as stream:
+            return stream.read()
+
+    def open(self, name: str) -> BinaryIO:
+        with self._translated(name):
+            download = _Download(partial(self._server.client().get_object, **self._address(name)))
+        # An import would parse such a page as data, and a check would report a good backup as damaged.
+        if not download.is_object:
+            download.close()
+            raise self._not_s3()
+        return stream_of(download, self._translated)
+
+    def list(self, prefix: str) -> Iterator[ObjectInfo]:
+        check_prefix(self._prefix + prefix)
+        with self._translated():
+            pages = self._server.client().get_paginator("list_objects_v2")
+            for page in pages.paginate(**self._bucket_members, Prefix=self._prefix + prefix):
+                if "IsTruncated" not in page:
+                    raise self._not_s3()
+                for one in page.get("Contents", ()):
+                    # Consoles make such objects to show an empty folder.
+                    if not one["Key"].endswith("/"):
+                        yield ObjectInfo(one["Key"].removeprefix(self._prefix), one["Size"])
+
+    def delete(self, name: str) -> None:
+        try:
+            with self._translated(name):
+                response = self._server.client().delete_object(**self._address(name))
+        except ObjectMissing:
+            # Amazon does not say so; others do.
+            return
+        if _is_web_page(response):
+            raise self._not_s3()
+
+    def _not_s3(self) -> StoreUnavailable:
+        return StoreUnavailable(f"{self._server.settings.endpoint} did not send a valid S3 response; check s3.endpoint")
+
+    def _address(self, name: str) -> dict[str, str]:
+        check_name(self._prefix + name)
+        return self._bucket_members | {"Key": self._prefix + name}
+
+    @contextmanager
+    def _translated(self, name: str = "") -> Iterator[None]:
+        from botocore import exceptions, parsers  # type: ignore[import-untyped]
+        from urllib3.exceptions import HTTPError
+
+        where = f"{self} at {self._server.settings.endpoint}"
+        try:
+            yield
+        except exceptions.ClientError as error:
+            code, message = (error.response.get("Error", {}).get(key, "") for key in ("Code", "Message"))
+            if code == "NoSuchKey" and name:
+                raise ObjectMissing(f"{name} does not exist in {self}") from error
+            reason = f"{where} rejected the request{f' for {name}' if name else ''}: {code}: {message}"
+            if code in _BAD_NAME_CODES:
+                raise BadName(reason) from error
+            if lasting := _lasting_code(error.response["ResponseMetadata"]["HTTPStatusCode"], code):
+                raise StoreRefused(lasting, reason) from error
+            raise StoreUnavailable(reason) from error
+        except (exceptions.BotoCoreError, HTTPError, OSError) as error:
+            raise StoreUnavailable(f"{where} cannot be reached: {error}") from error
+        except parsers.ResponseParserError as error:
+            raise self._not_s3() from error
+
+
+def _given(**members: str) -> dict[str, str]:
+    return {name: value for name, value in members.items() if value}
+
+
+def _lasting_code(status: int, code: str) -> str:
+    """The code of an error that a retry will not fix; empty for any other."""
+    if not code or code.isdigit():
+        # Not S3's own error. A proxy may respond with 404 while the server behind it restarts.
+        return "AccessDenied" if status in (401, 403) else ""
+    return code if status in _LASTING_STATUSES and code not in _TEMPORARY_CODES else ""
+
+
+def _is_web_page(response: Any) -> bool:
+    """Whether a web server or a proxy responded instead of S3. Web servers send an ETag too."""
+    headers = response["ResponseMetadata"]["HTTPHeaders"]
+    return bool(headers.get("content-type", "").startswith("text/html")) and "x-amz-request-id" not in headers
+
+
+class _Download:
+    """Goes on where a connection broke: servers hang up on a reader that is slow, as an import is."""
+
+    def __init__(self, get_object: Callable[..., Any]) -> None:
+        self._get_object = get_object
+        answer = get_object()
+        self._body = answer["Body"]
+        self._etag = answer.get("ETag")
+        self._offset = 0
+        self.is_object = bool(self._etag) and not _is_web_page(answer)
+
+    def read(self, size: int, /) -> bytes:
+        from botocore import exceptions
+        from urllib3.exceptions import HTTPError
+
+        try:
+            data: bytes = self._body.read(size)
+        except (exceptions.BotoCoreError, HTTPError):
+            self._body.close()
+            answer = self._get_object(Range=f"bytes={self._offset}-")
+            if not self._etag or answer.get("ETag") != self._etag or "ContentRange" not in answer:
+                answer["Body"].close()
+                raise
+            self._body = answer["Body"]
+            data = self._body.read(size)
+        self._offset += len(data)
+        return data
+
+    def close(self) -> None:
+        self._body.close()

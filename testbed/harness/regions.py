@@ -1,0 +1,85 @@
+"""A real cluster for each of several regions, connected as `trizone up --regions` does it."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from local.region_layout import connected
+from local.secure_settings import SECURITY_DIRECTORY
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import Overrides, Secure
+
+
+class LocalRegions:
+    """The laws of testbed.harness.cluster hold. `regions[name]` is a region's cluster."""
+
+    def __init__(
+        self,
+        folder: Path,
+        names: Sequence[str],
+        *,
+        routers: int = 1,
+        overrides: Overrides | None = None,
+        secure: Secure = False,
+        access: str = "",
+    ) -> None:
+        """Nothing runs yet. `overrides` are for every region, and may have a section `regions`."""
+        self.clusters = {
+            name: LocalCluster(
+                folder / name,
+                routers=routers,
+                overrides=overrides,
+                secure=secure,
+                access=access,
+                security_folder=folder / SECURITY_DIRECTORY,
+            )
+            for name in names
+        }
+        resolved = {name: cluster.resolve() for name, cluster in self.clusters.items()}
+        for name, settings in connected(resolved, secrets.token_hex(32)).items():
+            self.clusters[name].override({"regions": settings.regions.model_dump(mode="json")})
+
+    def __getitem__(self, name: str) -> LocalCluster:
+        return self.clusters[name]
+
+    def start(self) -> None:
+        """Start what is missing, also a region that was lost, and wait until all serve."""
+        for cluster in self.clusters.values():
+            cluster.start()
+
+    def kill(self, name: str) -> None:
+        """Lose a region: kill -9 of all its processes at once. Its data stays."""
+        supervisor = self[name].supervisor
+        supervisor.kill_some(sorted(supervisor.running()))
+
+    def dynamodb(self, name: str, *, router: int = 0, retries: bool = False, user: str = "") -> Any:
+        """A boto3 client of a region."""
+        return self[name].dynamodb(router=router, region=name, retries=retries, user=user)
+
+    def close(self) -> None:
+        with ExitStack() as stack:
+            for cluster in self.clusters.values():
+                stack.callback(cluster.close)
+
+
+@contextmanager
+def running_regions(
+    folder: Path,
+    names: Sequence[str],
+    *,
+    routers: int = 1,
+    overrides: Overrides | None = None,
+    secure: Secure = False,
+    access: str = "",
+) -> Iterator[LocalRegions]:
+    """Started, and closed at the end."""
+    regions = LocalRegions(folder, names, routers=routers, overrides=overrides, secure=secure, access=access)
+    try:
+        regions.start()
+        yield regions
+    finally:
+        regions.close()

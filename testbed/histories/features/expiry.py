@@ -1,0 +1,92 @@
+"""Time to live deletes every expired item in every region, and no other item.
+
+A region may delete an item by the expiry time that it knows, although another region has just extended it. So an item
+counts as wrongly deleted if no region's stream shows an expiry of it, or if the expired image was not due.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+from testbed.histories.features.base import Contents, Feature, Finding, Step
+from testbed.histories.features.table import TAG, SharedTable
+from testbed.histories.records import Outcome
+from testbed.histories.stream_records import item_text
+from testbed.histories.stream_writer import Json
+
+ATTRIBUTE = "expires"
+SHORT_LIFE_S_MAX = 3
+LONG_LIFE_S = 30 * 24 * 3600
+_PROBABILITY_OF_EXTENSION = 0.3
+
+
+class Expiry(Feature):
+    """A client writes items that expire within seconds, items that must stay, and extends some just in time."""
+
+    def __init__(self, table: SharedTable) -> None:
+        super().__init__(table)
+        self._numbers = itertools.count()
+        self._acknowledged: list[Json] = []
+
+    async def enable(self) -> None:
+        """Enable time to live in the home region. The other regions must follow."""
+        members = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": ATTRIBUTE}}
+        await self.table.change("UpdateTimeToLive", members, self._is_enabled)
+        # One item that expires, however few writes succeed during the faults.
+        item = {**self.table.key_of("expired"), ATTRIBUTE: {"N": str(int(self.table.wall_s()))}}
+        await self.table.request(self.table.home, "PutItem", Item=item)
+
+    async def _is_enabled(self, region: str) -> bool:
+        description = (await self.table.request(region, "DescribeTimeToLive"))["TimeToLiveDescription"]
+        return bool(description["TimeToLiveStatus"] == "ENABLED")
+
+    def steps(self) -> list[Step]:
+        """One client, which uses all regions."""
+        return [self._write]
+
+    async def _write(self) -> None:
+        table, draw, now_s = self.table, self.table.draw, int(self.table.wall_s())
+        ask = table.regions[draw.choice(list(table.regions))]
+        soon, late = str(now_s + draw.randint(-1, SHORT_LIFE_S_MAX)), {"N": str(now_s + LONG_LIFE_S)}
+        if self._acknowledged and draw.random() < _PROBABILITY_OF_EXTENSION:
+            request = {
+                "Key": draw.choice(self._acknowledged[-5:]),
+                "UpdateExpression": f"SET {ATTRIBUTE} = :late",
+                "ConditionExpression": f"attribute_exists({ATTRIBUTE})",
+                "ExpressionAttributeValues": {":late": late},
+            }
+            await ask("UpdateItem", {"TableName": table.name, **request})
+            return
+        number = next(self._numbers)
+        key = table.key_of(f"e{number}")
+        # A time that is stored as a string never expires.
+        expires = draw.choice(({"N": soon}, {"N": soon}, {"N": soon}, {"S": soon}, late))
+        item = {**key, TAG: {"S": f"e{number}"}, ATTRIBUTE: expires}
+        if (await ask("PutItem", {"TableName": table.name, "Item": item})).outcome is Outcome.OK:
+            self._acknowledged.append(key)
+
+    async def check(self, contents: Contents) -> Finding:
+        """Compare the items that are left with the expiries in the streams."""
+        problems, expired = [], set()
+        for region, record in self._expiries():
+            key, expires_s = item_text(record["Keys"]), _expires_s(record["OldImage"])
+            expired.add(key)
+            if expires_s is None or expires_s > record["ApproximateCreationDateTime"]:
+                problems.append(f"{region} deleted an item that had not expired: {item_text(record['OldImage'])}")
+        soon_s = self.table.wall_s() + LONG_LIFE_S / 2
+        for region, items in contents.items():
+            left = [item for item in items if (_expires_s(item) or soon_s) < soon_s]
+            problems += [f"{region} still has the expired item {item_text(item)}" for item in left]
+            missing = set(map(item_text, self._acknowledged)) - expired - self.table.texts(items).keys()
+            problems += [f"{region} is missing {key}, which did not expire" for key in sorted(missing)]
+        return Finding("only expired items are deleted", problems, len(expired), "expired item")
+
+    def _expiries(self) -> Iterator[tuple[str, Json]]:
+        for region, consumer in self.table.consumers.items():
+            yield from ((region, record["dynamodb"]) for record in consumer.records if "userIdentity" in record)
+
+
+def _expires_s(item: Json) -> int | None:
+    number = item.get(ATTRIBUTE, {}).get("N")
+    return None if number is None else int(number)

@@ -1,0 +1,49 @@
+"""In every region, each global index has exactly the items that have its key attribute."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+
+from testbed.histories.features.base import Contents, Feature, Finding
+from testbed.histories.features.table import TAG
+from testbed.histories.stream_records import item_text, shortened
+
+
+class Indexes(Feature):
+    """Two indexes whose entries move between partitions: by single writes, transactions, expiry and replication."""
+
+    @property
+    def _key_types(self) -> dict[str, str]:
+        return {TAG: "S", self.table.balance: "N"}
+
+    async def enable(self) -> None:
+        """Add the indexes in the home region. The other regions must follow."""
+        for attribute, kind in self._key_types.items():
+            index = {
+                "IndexName": f"by-{attribute}",
+                "KeySchema": [{"AttributeName": attribute, "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "ALL"},
+            }
+            members = {
+                "AttributeDefinitions": [{"AttributeName": attribute, "AttributeType": kind}],
+                "GlobalSecondaryIndexUpdates": [{"Create": index}],
+            }
+            await self.table.change("UpdateTable", members, partial(self._is_active, f"by-{attribute}"))
+
+    async def _is_active(self, name: str, region: str) -> bool:
+        indexes = (await self.table.request(region, "DescribeTable"))["Table"].get("GlobalSecondaryIndexes", ())
+        return any(index["IndexName"] == name and index["IndexStatus"] == "ACTIVE" for index in indexes)
+
+    async def check(self, contents: Contents) -> Finding:
+        """Scan each index."""
+        problems, entries = [], 0
+        for region, items in contents.items():
+            for attribute in self._key_types:
+                name = f"by-{attribute}"
+                expected = Counter(item_text(item) for item in items if attribute in item)
+                found = Counter(map(item_text, await self.table.scan(region, name)))
+                problems += [f"{region}: {name} is missing {shortened(text)}" for text in expected - found]
+                problems += [f"{region}: {name} has the extra entry {shortened(text)}" for text in found - expected]
+                entries += found.total()
+        return Finding("indexes equal the table", problems, entries, "index row")

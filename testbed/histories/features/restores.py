@@ -1,0 +1,38 @@
+"""A table that was restored to a point in time has every item as it was at that moment.
+
+The home region's stream says what that was. The workload of backups makes the restores, and checks that no transaction
+is restored in part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from testbed.histories.features.base import Contents, Feature, Finding
+from testbed.histories.features.table import Restored
+from testbed.histories.stream_records import Change
+from testbed.histories.streams import by_item
+
+
+class Restores(Feature):
+    """Checks `SharedTable.restored`."""
+
+    async def check(self, contents: Contents) -> Finding:
+        """Compare each restored table with the stream."""
+        table = self.table
+        chains, final = by_item(table.consumers[table.home].changes), table.texts(contents[table.home])
+        problems = [problem for restored in table.restored for problem in self._problems(restored, chains, final)]
+        return Finding("restores equal the table", problems, len(table.restored), "restored table")
+
+    def _problems(self, restored: Restored, chains: dict[str, list[Change]], final: dict[str, str]) -> Iterator[str]:
+        found = self.table.texts(restored.items)
+        for key in sorted(found.keys() | chains.keys() | final.keys()):
+            later = (one for one in chains.get(key, ()) if self.table.logged_ms(one.sequence) > restored.moment_ms)
+            following = next(later, None)
+            allowed = [following.old if following else final.get(key)]
+            if following and key in self.table.transaction_keys:
+                # A transaction counts from its commit time, and each partition logs it a little later.
+                allowed.append(following.new)
+            if found.get(key) not in allowed:
+                has, had = found.get(key, "nothing"), allowed[0] or "nothing"
+                yield f"{key}: the restore to {restored.moment_ms} ms has {has}, but the table had {had}"

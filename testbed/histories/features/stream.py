@@ -1,0 +1,70 @@
+"""The stream of each region has every change of that region's table, once and in order.
+
+Each region has a writer with keys of its own, and a consumer that reads during the faults.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from testbed.histories.features.base import Contents, Feature, Finding, Step
+from testbed.histories.features.table import TAG, SharedTable
+from testbed.histories.stream_consumer import StreamConsumer
+from testbed.histories.stream_records import item_text
+from testbed.histories.stream_writer import StreamWriter
+from testbed.histories.streams import check_chains, check_ends, check_writes
+
+KEYS_PER_REGION = 6
+_PAGE_LIMITS = (5, 100, 1000)
+
+
+class Stream(Feature):
+    """Uses the stream that every replica of a global table has."""
+
+    def __init__(self, table: SharedTable) -> None:
+        super().__init__(table)
+        self._writers: dict[str, StreamWriter] = {}
+        # Items that were there before the load may have no record.
+        self._initial: dict[str, dict[str, str]] = {}
+
+    async def enable(self) -> None:
+        """Find the streams."""
+        table = self.table
+        for region, ask in table.regions.items():
+            arn = (await table.request(region, "DescribeTable"))["Table"]["LatestStreamArn"]
+            table.consumers[region] = StreamConsumer(arn, ask, table.gather, table.draw)
+            keys = [table.key_of(f"s{number}-{region}") for number in range(KEYS_PER_REGION)]
+            table.transaction_keys.update(map(item_text, keys))
+            self._writers[region] = StreamWriter(table.name, keys, table.now_s, repeats_tokens=True, attribute=TAG)
+            self._initial[region] = table.texts(await table.scan(region))
+
+    def steps(self) -> list[Step]:
+        """A writer and a consumer in each region."""
+        table = self.table
+        writes: list[Step] = [partial(self._writers[name].step, ask, table.draw) for name, ask in table.regions.items()]
+        return writes + [partial(self._read, region) for region in table.regions]
+
+    async def _read(self, region: str) -> None:
+        await self.table.consumers[region].poll(self.table.draw.choice(_PAGE_LIMITS))
+
+    async def check(self, contents: Contents) -> Finding:
+        """Read the rest of each stream, and compare it with the writes and with the table."""
+        problems = []
+        for region, consumer in self.table.consumers.items():
+            await consumer.poll()
+            found = self._problems(region, self.table.texts(contents[region]))
+            problems += [f"{region}: {problem}" for problem in found]
+        records = sum(len(consumer.records) for consumer in self.table.consumers.values())
+        return Finding("streams have every change", problems, records, "stream record")
+
+    def _problems(self, region: str, items: dict[str, str]) -> list[str]:
+        consumer, writer, initial = self.table.consumers[region], self._writers[region], self._initial[region]
+        changes, own_keys = consumer.changes, set(map(item_text, writer.keys))
+        changed = {change.key for change in changes} | {key for key, _ in items.items() ^ initial.items()}
+        return [
+            *consumer.problems,
+            *writer.problems,
+            *check_chains(changes),
+            *check_writes([change for change in changes if change.key in own_keys], writer.writes),
+            *check_ends(changes, {key: items.get(key) for key in sorted(changed)}),
+        ]

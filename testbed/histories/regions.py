@@ -1,0 +1,125 @@
+"""Whether the regions of a global table could have told clients this, if the last writer wins. Pure.
+
+Called by the simulation and by chaos. Invariants: in the end all regions are equal; what a region has replaced never
+shows there again, and is nowhere the end. Clocks need not agree for that: a write beats all that its region had before
+it.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from testbed.histories.records import Action, Call, Outcome, by_key
+
+
+def check_regions(
+    calls: Mapping[str, Iterable[Call]],
+    final: Mapping[str, Mapping[str, str]],
+    *,
+    lost: Collection[str] = (),
+    clock_error_s: float = math.inf,
+) -> list[str]:
+    """What cannot be, at most one text for each key; empty: all is well.
+
+    `calls`: by region, its reads, puts, deletes and swaps on a table that began empty; a value may be written again.
+    `final`: the values by key of each region that is left, at rest. `lost`: regions that went before they had sent all.
+    `clock_error_s`: of two writes that are further apart, the later one must win whatever their regions.
+    """
+    keyed = {region: by_key(of_region) for region, of_region in calls.items()}
+    found = []
+    for key in sorted(set().union(*keyed.values(), *final.values())):
+        item = _Item(key, {region: keys.get(key, []) for region, keys in keyed.items()})
+        ends = {region: values.get(key) for region, values in final.items()}
+        if problem := next(item.problems(ends, lost, clock_error_s), ""):
+            found.append(f"{key}: {problem}")
+    return found
+
+
+def _writes(call: Call) -> bool:
+    return call.action is not Action.READ and not call.failed
+
+
+def _observes(call: Call) -> bool:
+    is_told = call.action is Action.SWAP_IF or (not call.failed and (call.action is Action.READ or call.sees_old))
+    return is_told and not call.is_open
+
+
+def _seen_by(call: Call) -> str | None:
+    return call.expected if call.action is Action.SWAP_IF and not call.failed else call.observed
+
+
+def _invoked_at(call: Call) -> float:
+    return call.invoked_at
+
+
+class _Item:
+    """The calls on one key."""
+
+    def __init__(self, key: str, calls: Mapping[str, list[Call]]) -> None:
+        self._calls = {region: sorted(of_region, key=_invoked_at) for region, of_region in calls.items()}
+        beginning = Call(key=key, action=Action.DELETE, invoked_at=-math.inf, returned_at=-math.inf)
+        self._writers: defaultdict[str | None, list[Call]] = defaultdict(list, {None: [beginning]})
+        for call in sorted((call for some in calls.values() for call in some if _writes(call)), key=_invoked_at):
+            self._writers[call.value].append(call)
+        # By region and id of a write: the first answer which proves that the region had it.
+        self._proofs = {(region, id(beginning)): beginning for region in calls}
+        for region, of_region in calls.items():
+            for call in sorted(of_region, key=lambda call: call.returned_at):
+                if _writes(call) and not call.is_open:
+                    self._proofs.setdefault((region, id(call)), call)
+                if _observes(call) and len(sources := self._sources(call)) == 1:
+                    self._proofs.setdefault((region, id(sources[0])), call)
+
+    def _sources(self, observer: Call) -> list[Call]:
+        """The writes that it may have seen."""
+        writers = self._writers[_seen_by(observer)]
+        return writers[: bisect_right(writers, observer.returned_at, key=_invoked_at)]
+
+    def _replacement(self, write: Call, region: str, before_s: float) -> Call | None:
+        """An answer which proves that the region was past `write` by then."""
+        proof = self._proofs.get((region, id(write)))
+        if proof is None or proof.returned_at >= before_s:
+            return None
+        if proof is not write and _writes(proof):
+            return proof
+        calls = self._calls[region]
+        for place in range(bisect_right(calls, proof.returned_at, key=_invoked_at), len(calls)):
+            call = calls[place]
+            if call.invoked_at >= before_s:
+                break
+            sees_another = _observes(call) and not call.is_eventual and _seen_by(call) != write.value
+            if call.returned_at < before_s and (_writes(call) or sees_another):
+                return call
+        return None
+
+    def problems(self, ends: Mapping[str, str | None], lost: Collection[str], clock_error_s: float) -> Iterator[str]:
+        """First those of the end, then those of answers."""
+        values = set(ends.values())
+        if len(values) > 1:
+            yield f"regions differ: {dict(ends)}"
+        elif values:
+            yield from self._problems_of_end(values.pop(), lost, clock_error_s)
+        for region, calls in self._calls.items():
+            for call in filter(_observes, calls):
+                sources = self._sources(call)
+                if not sources:
+                    yield f"{region} returned a value that had not been written: {call.describe()}"
+                elif not call.is_eventual and all(self._replacement(w, region, call.invoked_at) for w in sources[::-1]):
+                    yield f"a value that {region} had replaced reappeared: {call.describe()}"
+
+    def _problems_of_end(self, value: str | None, lost: Collection[str], clock_error_s: float) -> Iterator[str]:
+        kept = [region for region in self._calls if region not in lost]
+        done = (call for region in kept for call in self._calls[region] if _writes(call) and call.outcome is Outcome.OK)
+        last = max(done, key=_invoked_at, default=None)
+        why = "which was never written"
+        for write in self._writers[value]:
+            later = next(filter(None, (self._replacement(write, region, math.inf) for region in kept)), None)
+            if later is None and last is not None and last.invoked_at - write.returned_at > clock_error_s:
+                later = last
+            if later is None:
+                return
+            why = f"which is superseded by {later.describe()}"
+        yield f"the final value is {'nothing' if value is None else repr(value)}, {why}"

@@ -1,0 +1,207 @@
+"""A consumer that reads a stream through faults, parents before children, and keeps all that it is given.
+
+Driven by simulated and chaos runs. Invariant: it mends nothing: a record that comes twice or late is kept as it came,
+for testbed.histories.streams to find. Now and then it drops its iterator and goes on from its checkpoint, as after a
+restart.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+
+from testbed.histories.records import Outcome
+from testbed.histories.stream_records import Change, change_of
+from testbed.histories.stream_writer import Ask, Json, Reply
+
+# As asyncio.gather: a partition that does not answer must not hold up the others.
+Gather = Callable[..., Awaitable[Sequence[object]]]
+
+_RESTART_PROBABILITY = 0.15
+_PAGE_RECORDS_MAX = 1000
+# Of one shard in one poll: writers may be faster than a reader of small pages.
+_PAGES_MAX = 200
+_TRIMMED, _NOT_FOUND, _EXPIRED = "TrimmedDataAccessException", "ResourceNotFoundException", "ExpiredIteratorException"
+
+
+@dataclass(slots=True)
+class Lineage:
+    """Where the consumer stands in the shards of one partition."""
+
+    partition: int
+    shard: str = ""
+    finished_shard: str = ""
+    iterator: str | None = None
+    # The last record of this shard; empty: it is read from the trim horizon.
+    checkpoint: str = ""
+    last_sequence: int = 0
+    # Records without a gap; another run begins where unread ones were trimmed.
+    runs: list[list[Change]] = field(default_factory=lambda: [[]])
+
+
+def _partition_of(shard: str) -> int:
+    return int(shard.rpartition("-")[2], 16)
+
+
+class StreamConsumer:
+    def __init__(
+        self, arn: str, ask: Ask, gather: Gather, draw: random.Random, last_trimmed: Callable[[int], int] | None = None
+    ) -> None:
+        """`last_trimmed` knows a partition's last sequence number that is truly gone; None: nothing may go."""
+        self.arn = arn
+        self.status = ""
+        self.is_gone = False
+        self.records: list[Json] = []
+        self.lineages: dict[int, Lineage] = {}
+        self.finished_shards = 0
+        self.problems: list[str] = []
+        # By shard, what CHILD_SHARDS said when the shard had been read to its end.
+        self._children: dict[str, list[str]] = {}
+        self._ask = ask
+        self._gather = gather
+        self._draw = draw
+        self._last_trimmed = last_trimmed
+
+    @property
+    def runs(self) -> list[list[Change]]:
+        return [run for _, lineage in sorted(self.lineages.items()) for run in lineage.runs]
+
+    @property
+    def changes(self) -> list[Change]:
+        """All that was read, partition by partition. A split moves items to a partition with a higher id."""
+        return [change for run in self.runs for change in run]
+
+    @property
+    def changes_as_read(self) -> list[Change]:
+        """The same in the order in which it was read."""
+        return [change_of(record) for record in self.records]
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether records may have gone before they were read."""
+        return self.is_gone or len(self.runs) > len(self.lineages)
+
+    async def poll(self, limit: int = _PAGE_RECORDS_MAX) -> bool:
+        """Read what there is. False: something was left, for a request failed."""
+        shards = await self.describe()
+        return self.is_gone if shards is None else await self.read(shards, limit)
+
+    async def describe(self) -> list[Json] | None:
+        """All shards, and `status` is renewed; None: a request failed."""
+        shards: list[Json] = []
+        request = {"StreamArn": self.arn}
+        while (reply := await self._call("DescribeStream", request)).outcome is Outcome.OK:
+            description = reply.body["StreamDescription"]
+            shards += description["Shards"]
+            if "LastEvaluatedShardId" not in description:
+                self.status = description["StreamStatus"]
+                return shards
+            request["ExclusiveStartShardId"] = description["LastEvaluatedShardId"]
+        self.is_gone = self.is_gone or reply.error.startswith(_NOT_FOUND)
+        return None
+
+    async def read(self, shards: Sequence[Json], limit: int) -> bool:
+        """As `poll`, of shards that were described."""
+        listed: dict[int, list[Json]] = {}
+        for shard in shards:
+            partition, parent = _partition_of(shard["ShardId"]), shard.get("ParentShardId", "")
+            if parent in self._children and shard["ShardId"] not in self._children[parent]:
+                self.problems.append(f"CHILD_SHARDS of {parent} left out {shard['ShardId']}")
+            self.lineages.setdefault(partition, Lineage(partition))
+            listed.setdefault(partition, []).append(shard)
+        names = {shard["ShardId"] for shard in shards}
+        ready = [one for one in listed if not self._must_wait(listed[one][0], names)]
+        are_read = await self._gather(*(self._follow(self.lineages[one], listed[one], limit) for one in ready))
+        return all(are_read) and len(ready) == len(listed)
+
+    def _must_wait(self, first: Json, listed: set[str]) -> bool:
+        """Whether the first shard of a partition has a parent in another one that has not been read yet."""
+        parent = first.get("ParentShardId", "")
+        return parent in listed and not self._is_finished(parent)
+
+    def _is_finished(self, shard: str) -> bool:
+        lineage = self.lineages.get(_partition_of(shard))
+        return lineage is not None and shard <= lineage.finished_shard
+
+    async def _follow(self, at: Lineage, shards: Sequence[Json], limit: int) -> bool:
+        for shard in shards:
+            name = shard["ShardId"]
+            if name <= at.finished_shard:
+                continue
+            if name != at.shard:
+                parent = shard.get("ParentShardId", "")
+                is_in_other_partition = bool(parent) and _partition_of(parent) != at.partition
+                if not (self._is_finished(parent) if is_in_other_partition else parent == at.finished_shard):
+                    if self._last_trimmed is None or shard is not shards[0]:
+                        self.problems.append(f"{shard} is not the child of {at.finished_shard or 'nothing'}")
+                    at.runs.append([])
+                at.shard, at.iterator, at.checkpoint = name, None, ""
+            if not await self._drain(at, limit):
+                return False
+            if at.finished_shard != name:
+                # Of a closed shard: the replica that answered is behind.
+                return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
+        return True
+
+    async def _drain(self, at: Lineage, limit: int) -> bool:
+        for _ in range(_PAGES_MAX):
+            reply = await self._page(at, limit)
+            if reply.error.startswith(_TRIMMED):
+                if not self._has_missed(at):
+                    self.problems.append(f"{at.shard}: {_TRIMMED}, but nothing after {at.last_sequence} is trimmed")
+                at.checkpoint = ""
+            if reply.error:
+                at.iterator = None
+            if reply.outcome is not Outcome.OK:
+                return False
+            self._take(at, reply.body["Records"])
+            at.iterator = reply.body.get("NextShardIterator")
+            if at.iterator is None:
+                at.finished_shard = at.shard
+                self.finished_shards += 1
+                await self._note_children(at.shard)
+            if at.iterator is None or not reply.body["Records"]:
+                return True
+        return False
+
+    async def _note_children(self, shard: str) -> None:
+        """Many consumers ask for them only once."""
+        request = {"StreamArn": self.arn, "ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": shard}}
+        reply = await self._call("DescribeStream", request)
+        if reply.outcome is Outcome.OK:
+            self._children[shard] = [child["ShardId"] for child in reply.body["StreamDescription"]["Shards"]]
+
+    async def _page(self, at: Lineage, limit: int) -> Reply:
+        if at.iterator is None or self._draw.random() < _RESTART_PROBABILITY:
+            request = {"StreamArn": self.arn, "ShardId": at.shard, "ShardIteratorType": "TRIM_HORIZON"}
+            if at.checkpoint:
+                request |= {"ShardIteratorType": "AFTER_SEQUENCE_NUMBER", "SequenceNumber": at.checkpoint}
+            reply = await self._call("GetShardIterator", request)
+            if reply.outcome is not Outcome.OK:
+                return reply
+            at.iterator = reply.body["ShardIterator"]
+        return await self._call("GetRecords", {"ShardIterator": at.iterator, "Limit": limit})
+
+    def _take(self, at: Lineage, records: Sequence[Json]) -> None:
+        # Only the trim horizon may skip records without saying so.
+        if not at.checkpoint and self._has_missed(at):
+            at.runs.append([])
+        for record in records:
+            change = change_of(record)
+            at.checkpoint = record["dynamodb"]["SequenceNumber"]
+            if change.sequence <= at.last_sequence:
+                self.problems.append(f"{at.shard}: {change} is out of order: it came after {at.last_sequence}")
+            at.last_sequence = change.sequence
+            at.runs[-1].append(change)
+            self.records.append(record)
+
+    def _has_missed(self, at: Lineage) -> bool:
+        return self._last_trimmed is not None and self._last_trimmed(at.partition) > at.last_sequence
+
+    async def _call(self, action: str, request: Json) -> Reply:
+        reply = await self._ask(action, request)
+        expected = (_TRIMMED, _EXPIRED, _NOT_FOUND) if self._last_trimmed else (_TRIMMED, _EXPIRED)
+        if reply.error and not reply.error.startswith(expected):
+            self.problems.append(f"{action} {request} failed with {reply.error}")
+        return reply

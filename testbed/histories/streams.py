@@ -1,0 +1,183 @@
+"""Whether records of a stream are every change of their items, once and in order. Pure.
+
+Called by simulated and chaos runs and by `trizone history check`. Invariant: the old image of a record is the new image
+of its item's record before it, so a record that is lost, doubled or swapped breaks a chain. What a chain cannot show
+(its two ends, changes that undo each other) is judged where the writes and the table are known.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from runtime.plurals import counted
+from testbed.histories.check import Finding
+from testbed.histories.judgement import Verdict
+from testbed.histories.records import Outcome
+from testbed.histories.stream_records import Change, shortened
+
+PROBLEMS_SHOWN_MAX = 20
+
+
+@dataclass(slots=True, kw_only=True)
+class Write:
+    """What a client asked for one item. Items are texts of `stream_records.item_text`."""
+
+    key: str
+    # What the item becomes, and no other write makes it; None: it is deleted.
+    image: str | None
+    invoked_at: float
+    returned_at: float = math.inf
+    outcome: Outcome = Outcome.UNKNOWN
+    # The item before, if there was one and the client was told.
+    replaced: str | None = None
+
+
+def by_item(changes: Iterable[Change]) -> dict[str, list[Change]]:
+    """The records of each item, in the order in which they were read."""
+    items: dict[str, list[Change]] = {}
+    for change in changes:
+        items.setdefault(change.key, []).append(change)
+    return items
+
+
+def check_chains(changes: Iterable[Change], *, began_empty: bool = False) -> list[str]:
+    """What the records alone show to be wrong. `began_empty`: no item was there before its first record."""
+    problems = []
+    for key, chain in by_item(changes).items():
+        if began_empty and chain[0].event != "INSERT":
+            problems.append(f"{shortened(key)}: {chain[0]} is the first record of an item that did not exist")
+        problems += [f"{shortened(key)}: {problem}" for problem in _of_chain(chain)]
+    return problems
+
+
+def _of_chain(chain: Sequence[Change]) -> Iterator[str]:
+    once: dict[int, Change] = {}
+    for change in chain:
+        if change.sequence in once:
+            yield f"{change} is a duplicate: its sequence number appeared earlier"
+        else:
+            once[change.sequence] = change
+            yield from _of_record(change)
+    for before, change in pairwise(once.values()):
+        if change.sequence < before.sequence:
+            yield f"{change} is out of order: it came after {before}"
+    # By number, or one swap would also be told as three losses.
+    for before, change in pairwise(once[sequence] for sequence in sorted(once)):
+        if (before.event == "REMOVE") != (change.event == "INSERT"):
+            yield f"the chain is broken: {change} cannot follow {before}"
+        elif before.has_new and change.has_old and before.new != change.old:
+            left, found = _difference(before.new, change.old)
+            yield f"the chain is broken: {before} left {left}, but {change} found {found}"
+        elif (change.new and change.new == before.new) or (change.old and change.old == before.old):
+            yield f"{before} and {change} have the same image, so one of them changes nothing"
+
+
+def _of_record(change: Change) -> Iterator[str]:
+    for name, image, is_due in (
+        ("OldImage", change.old, change.has_old and change.event != "INSERT"),
+        ("NewImage", change.new, change.has_new and change.event != "REMOVE"),
+    ):
+        if (image is not None) != is_due:
+            yield f"{change} must have {'its' if is_due else 'no'} {name} in the view {change.view}"
+    if change.new is not None and change.new == change.old:
+        yield f"{change} changes nothing: its images are equal"
+
+
+def _difference(one: str | None, other: str | None) -> tuple[str, str]:
+    """Of long images, the parts where they begin to differ."""
+    one, other = one or "nothing", other or "nothing"
+    place = next((place for place, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), 0)
+    return shortened(one, around=place), shortened(other, around=place)
+
+
+def check_writes(changes: Iterable[Change], writes: Iterable[Write]) -> list[str]:
+    """Acknowledged changes are there once and in their order, those in doubt at most once, and no others."""
+    chains = by_item(changes)
+    asked: dict[str, list[Write]] = {key: [] for key in chains}
+    for write in writes:
+        asked.setdefault(write.key, []).append(write)
+    problems = []
+    for key, own in asked.items():
+        chain = chains.get(key, [])
+        found = [*_of_new_images(chain, own), *_of_old_images(chain, own)] or _of_counts(chain, own)
+        problems += [f"{key}: {problem}" for problem in found]
+    return problems
+
+
+def _of_new_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+    if not all(change.has_new for change in chain):
+        return
+    makers = {write.image: write for write in writes if write.image is not None}
+    seen: set[str] = set()
+    last_invoked_at = -math.inf
+    for change in chain:
+        if change.new is None:
+            continue
+        write = makers.get(change.new)
+        if write is None or write.outcome is Outcome.FAILED:
+            yield f"{change} shows {change.new}, which {'was rejected' if write else 'was never written'}"
+            continue
+        if change.new in seen:
+            yield f"{change} is a duplicate: {change.new} was written only once"
+        elif write.returned_at < last_invoked_at:
+            yield f"{change} is out of order: it was acknowledged before the write of an earlier record began"
+        seen.add(change.new)
+        last_invoked_at = max(last_invoked_at, write.invoked_at)
+    for image, write in makers.items():
+        if write.outcome is Outcome.OK and image not in seen:
+            yield f"lost: {image} was acknowledged at {write.returned_at:.3f} s and has no record"
+
+
+def _of_old_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+    if not all(change.has_old for change in chain):
+        return
+    replaced = {(change.old, change.event == "REMOVE") for change in chain}
+    for write in writes:
+        if write.outcome is Outcome.OK and write.replaced and (write.replaced, write.image is None) not in replaced:
+            yield f"lost: the write that replaced {write.replaced} at {write.returned_at:.3f} s has no record"
+
+
+def _of_counts(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+    """All that can be said without images, and of deletes that were not told what they deleted."""
+    found = Counter(change.event == "REMOVE" for change in chain)
+    for removes, name in ((False, "puts and updates"), (True, "deletes")):
+        possible = [one for one in writes if (one.image is None) == removes and one.outcome is not Outcome.FAILED]
+        certain = [one for one in possible if one.outcome is Outcome.OK and (one.image or one.replaced)]
+        if not len(certain) <= found[removes] <= len(possible):
+            yield f"{found[removes]} records for {len(certain)} to {len(possible)} {name}"
+
+
+def check_ends(changes: Iterable[Change], items: Mapping[str, str | None]) -> list[str]:
+    """The last record of each of `items` leaves what the table has; an item without records is not there."""
+    last = {change.key: change for change in changes}
+    problems = []
+    for key, item in items.items():
+        change = last.get(key)
+        if change is None or change.event == "REMOVE":
+            fits = item is None
+        else:
+            fits = change.new == item if change.has_new else item is not None
+        if not fits:
+            problems.append(f"{key}: the table has {item or 'nothing'}, but the stream ends with {change or 'nothing'}")
+    return problems
+
+
+def judge_saved(changes: Sequence[Change]) -> Finding:
+    """The verdict on what a consumer saved; undecided where a lost record would not show."""
+    problems = check_chains(changes)
+    items = len({change.key for change in changes})
+    summary = f"{counted(len(changes), 'record')} of {counted(items, 'item')}, {counted(len(changes) - items, 'link')}"
+    verdict, details = Verdict.LINEARIZABLE, ""
+    if problems:
+        verdict, details = Verdict.VIOLATED, "\n".join(problems[:PROBLEMS_SHOWN_MAX])
+        summary += f": {len(problems)} wrong"
+    elif not changes:
+        verdict, details = Verdict.UNDECIDED, "there are no records to check"
+    elif not all(change.has_new and change.has_old for change in changes):
+        verdict = Verdict.UNDECIDED
+        details = "no record is duplicated or out of order, but detecting lost records requires NEW_AND_OLD_IMAGES"
+    return Finding(checker="chain of images", verdict=verdict, summary=summary, details=details)

@@ -1,0 +1,134 @@
+"""Two results side by side, and which of their differences are more than noise. Pure.
+
+Called by cli.load.commands. Invariant: a difference is called real only when it exceeds what the seconds of both runs
+differ among themselves; runs that are too short to know their noise are said to be so.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, fields
+from itertools import pairwise
+from statistics import fmean, variance
+
+from testbed.load.result import LoadResult, Second
+
+# Fewer seconds say too little about their own noise.
+SECONDS_MIN = 8
+# So many standard errors apart: by chance once in some hundred comparisons.
+ERRORS_APART = 3.0
+# What must be the same for a comparison to say something of the endpoint alone.
+SETTINGS = (
+    "workload",
+    "via",
+    "machine",
+    "workers",
+    "clients",
+    "rate",
+    "records",
+    "distribution",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Difference:
+    """One figure of one kind of operation in both runs."""
+
+    kind: str
+    figure: str
+    first: float
+    second: float
+    ratio: float | None  # second / first; None when the first is 0
+    is_real: bool | None  # None: the runs are too short to say
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Comparison:
+    """All of them, and what was not the same about the runs."""
+
+    differences: tuple[Difference, ...]
+    unlike: tuple[str, ...]
+
+
+def _rate(one: Second) -> float:
+    return float(one.done)
+
+
+def _p50(one: Second) -> float:
+    return math.log(one.p50_ms)
+
+
+def _p99(one: Second) -> float:
+    return math.log(one.p99_ms)
+
+
+# Figure -> (its name in a KindTotal, the same of one second). Latencies by their logarithm: their noise is a factor.
+FIGURES: dict[str, tuple[str, Callable[[Second], float]]] = {
+    "per s": ("per_s", _rate),
+    "p50 ms": ("p50_ms", _p50),
+    "p99 ms": ("p99_ms", _p99),
+}
+
+
+def compare(first: LoadResult, second: LoadResult) -> Comparison:
+    """What differs from the first run to the second."""
+    totals = {one.kind: one for one in second.totals}
+    found = []
+    for total in first.totals:
+        other = totals.get(total.kind)
+        if other is None or not (total.done and other.done):
+            continue
+        for figure, (name, of_second) in FIGURES.items():
+            before, after = getattr(total, name), getattr(other, name)
+            samples = [_samples(run, total.kind, of_second) for run in (first, second)]
+            found.append(
+                Difference(
+                    kind=total.kind,
+                    figure=figure,
+                    first=before,
+                    second=after,
+                    ratio=round(after / before, 3) if before else None,
+                    is_real=differ(*samples),
+                )
+            )
+    unlike = [
+        f"{name}: {getattr(first, name)} and {getattr(second, name)}"
+        for name in (field.name for field in fields(LoadResult))
+        if name in SETTINGS and getattr(first, name) != getattr(second, name)
+    ]
+    overloaded = [run.machine_load is not None and run.machine_load.overloaded for run in (first, second)]
+    if overloaded[0] != overloaded[1] and first.machine_load and second.machine_load:
+        unlike.append(f"the machine was overloaded only in the {'first' if overloaded[0] else 'second'} run")
+    return Comparison(differences=tuple(found), unlike=tuple(unlike))
+
+
+def _samples(run: LoadResult, kind: str, of_second: Callable[[Second], float]) -> list[float]:
+    """One figure of every whole measured second in which the operation was done."""
+    return [
+        of_second(one)
+        for one in run.series
+        if one.kind == kind and one.done and one.second >= 0 and one.second + 1 <= run.seconds
+    ]
+
+
+def differ(first: Sequence[float], second: Sequence[float]) -> bool | None:
+    """Are the means of two series further apart than their noise? None when one is too short."""
+    if min(len(first), len(second)) < SECONDS_MIN:
+        return None
+    error = math.sqrt(squared_error(first) + squared_error(second))
+    return abs(fmean(first) - fmean(second)) > ERRORS_APART * error
+
+
+def squared_error(series: Sequence[float]) -> float:
+    """The squared standard error of a series' mean.
+
+    Neighbouring seconds are alike (a compaction, a busy neighbour): such a series knows less than its length says.
+    """
+    spread = variance(series)
+    if not spread:
+        return 0.0
+    mean = fmean(series)
+    alike = sum((one - mean) * (other - mean) for one, other in pairwise(series)) / (len(series) - 1) / spread
+    alike = min(max(alike, 0.0), 0.9)
+    return spread / len(series) * (1 + alike) / (1 - alike)

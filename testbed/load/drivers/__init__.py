@@ -1,0 +1,25 @@
+"""testbed.load.drivers: how operations reach the database, see ../OVERVIEW.md."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from testbed.load.drivers.base import OPEN, Access, Driver
+from testbed.load.drivers.http import HttpDriver
+from testbed.load.drivers.signing import aws_credentials, signing_writer
+
+VIAS = ("http", "sdk")
+
+
+async def make_driver(via: str, endpoints: Sequence[str], *, region: str, sign: bool, access: Access = OPEN) -> Driver:
+    """The driver that a run asked for; what it needs is imported only then. Raises DriverUnavailable."""
+    if via == "sdk":
+        from testbed.load.drivers.sdk import SdkDriver
+
+        return await SdkDriver.open(endpoints, region, access)
+    write = None
+    if (own := access.credentials) is not None:
+        write = signing_writer(endpoints[0], region, lambda: own)
+    elif sign:
+        write = signing_writer(endpoints[0], region, aws_credentials())
+    return HttpDriver(endpoints, write, access.ca_file)

@@ -1,0 +1,110 @@
+"""DynamoDB's HTTP protocol over kept connections: nothing is retried, so every failure is seen and counted.
+
+Made by testbed.load.drivers.make_driver. Invariant: only a request that certainly had no effect goes to another router.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+import orjson
+
+from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
+from testbed.harness.http import request_bytes
+from testbed.load.drivers.base import CallFailed, DriverUnavailable
+
+# Longer than timeouts.operation_ms: a router that lives answers before.
+ANSWER_TIMEOUT_S = 6.0
+PORTS = {"http": 80, "https": 443}
+# Some emulators refuse a signature without its date, and none looks at the value.
+DATE_HEADER = "X-Amz-Date: 20260101T000000Z\r\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """An endpoint's URL, taken apart."""
+
+    scheme: str
+    host: str
+    port: int
+
+    @property
+    def header(self) -> str:
+        """What its Host header says."""
+        name = f"[{self.host}]" if ":" in self.host else self.host
+        return name if self.port == PORTS[self.scheme] else f"{name}:{self.port}"
+
+
+def address_of(url: str) -> Address:
+    """The address in `http://host:port`. Raises ValueError."""
+    parts = urlsplit(url)
+    port = parts.port  # raises for one that is no number
+    if parts.scheme not in PORTS or not parts.hostname:
+        raise ValueError(f"invalid endpoint {url!r}; expected a URL such as http://127.0.0.1:8000")
+    if parts.path not in ("", "/") or parts.query:
+        raise ValueError(f"invalid endpoint {url!r}; expected a URL without a path or query")
+    return Address(parts.scheme, parts.hostname, port or PORTS[parts.scheme])
+
+
+# Makes the bytes of a request from its action and body.
+Writer = Callable[[str, bytes], bytes]
+
+
+class HttpDriver:
+    """Clients spread over the endpoints."""
+
+    def __init__(self, endpoints: Sequence[str], write: Writer | None = None, ca_file: str = "") -> None:
+        """`write`: how requests are written, for endpoints that check signatures. Raises DriverUnavailable."""
+        addresses = [address_of(url) for url in endpoints]
+        tls = _tls_context(ca_file) if any(one.scheme == "https" for one in addresses) else None
+        self._routers = Routers(
+            [Pool(one.header, "", one.host, one.port, tls=tls if one.scheme == "https" else None) for one in addresses]
+        )
+        host = addresses[0].header
+        self._write = write or (lambda action, body: request_bytes(action, body, host=host, headers=DATE_HEADER))
+
+    async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
+        data = self._write(action, orjson.dumps(request))
+        try:
+            _, reply = await self._routers.call(client, data, ANSWER_TIMEOUT_S)
+        except Unsent as error:
+            raise CallFailed(f"not sent: {short_reason(error)}", is_unknown=False) from error
+        except Lost as error:
+            raise CallFailed(f"no answer: {short_reason(error)}", is_unknown=True) from error
+        return judge(reply)
+
+    async def close(self) -> None:
+        for pool in self._routers.pools:
+            pool.close()
+
+
+def _tls_context(ca_file: str) -> ssl.SSLContext:
+    """Trusts only `ca_file` if it is given, and otherwise the system's authorities and AWS_CA_BUNDLE."""
+    bundle = ca_file or os.environ.get("AWS_CA_BUNDLE")
+    try:
+        context = ssl.create_default_context(cafile=ca_file or None)
+        if bundle:
+            context.load_verify_locations(bundle)
+    except OSError as error:
+        raise DriverUnavailable(f"cannot load the CA certificates in {bundle}: {error.strerror}") from error
+    return context
+
+
+def judge(reply: Reply) -> Mapping[str, Any]:
+    """The document of a success. Raises CallFailed for anything else."""
+    try:
+        document: Any = orjson.loads(reply.body) if reply.body else {}
+    except ValueError:
+        document = None
+    if not isinstance(document, dict):
+        raise CallFailed(f"HTTP {reply.status} without JSON", repr(reply.body[:200]), is_unknown=True)
+    if reply.status == 200:
+        return document
+    code = str(document.get("__type", "")).rpartition("#")[2] or f"HTTP {reply.status}"
+    message = str(document.get("message") or document.get("Message") or "")
+    raise CallFailed(code, message, is_unknown=reply.status >= 500, answer=document)

@@ -1,0 +1,302 @@
+"""From a workload and a seed to requests: what the next operation is, and what its answers change. Pure.
+
+Used by testbed.load.client, one generator for each worker. Invariants: a seed decides all choices; an item is asked for
+only when its insert was acknowledged; every write but an insert adds 1 to the item's `rev`, so that what was
+acknowledged can be counted in the table whoever wrote at the same time (testbed.load.ledger).
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from random import Random
+from typing import Any
+
+from testbed.load.keys import CHOOSERS, Chooser, Hotspot, MovingHotspot
+from testbed.load.transfers import AMOUNT_MAX, BALANCE, OPENING_BALANCE, balances_body, transfer_body
+from testbed.load.values import Values
+from testbed.load.workload import Workload
+
+REVISION = "rev"
+# Revisions that conditional updates remember; all are forgotten when there are more.
+REVISIONS_MAX = 100_000
+# So often another item is drawn for a transaction about two.
+CHOICES_MAX = 50
+CONDITION_FAILED = "ConditionalCheckFailedException"
+
+Document = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """One API call. `inserts` and `updates`: the numbers of the items that it writes."""
+
+    action: str
+    body: dict[str, Any]
+    inserts: Sequence[int] = ()
+    updates: Sequence[int] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """What is measured as one: a request, or the two of a read-modify-write."""
+
+    kind: str
+    requests: Sequence[Request]
+
+
+class Numbers:
+    """Which items exist, by number: those loaded first, then those that this worker has inserted.
+
+    Every worker has numbers of its own for what it inserts, so that no two write the same new item.
+    """
+
+    def __init__(self, records: int, worker: int, workers: int) -> None:
+        self.records = records
+        self._next = records + worker
+        self._step = workers
+        self._inserted = array("q")
+
+    @property
+    def count(self) -> int:
+        """How many may be asked for."""
+        return self.records + len(self._inserted)
+
+    def at(self, position: int) -> int:
+        """The number of the item at a position, 0 the oldest."""
+        return position if position < self.records else self._inserted[position - self.records]
+
+    def new(self) -> int:
+        """A number that nobody has used."""
+        number = self._next
+        self._next += self._step
+        return number
+
+    def add(self, number: int) -> None:
+        self._inserted.append(number)
+
+
+class Table:
+    """How a number becomes a key, and what the table looks like."""
+
+    def __init__(self, name: str, workload: Workload) -> None:
+        self.name = name
+        # What every item is put with, beside its key and revision.
+        self.fields = [f"field{number}" for number in range(workload.fields.count)]
+        self._capacity = workload.table
+        self._has_sort_key = workload.items_per_partition > 1
+        self._partitions = -(-workload.records // workload.items_per_partition)
+
+    def key(self, number: int) -> dict[str, Any]:
+        """The key of an item."""
+        if not self._has_sort_key:
+            return {"pk": {"S": f"user{number}"}}
+        sort, partition = divmod(number, self._partitions)
+        return {"pk": {"S": f"user{partition}"}, "sk": {"N": str(sort)}}
+
+    def number(self, item: Document) -> int:
+        """The number of an item that was read."""
+        partition = int(item["pk"]["S"].removeprefix("user"))
+        return int(item["sk"]["N"]) * self._partitions + partition if self._has_sort_key else partition
+
+    def create_request(self) -> dict[str, Any]:
+        keys = [("pk", "S", "HASH"), ("sk", "N", "RANGE")][: 2 if self._has_sort_key else 1]
+        return {
+            "TableName": self.name,
+            "KeySchema": [{"AttributeName": name, "KeyType": role} for name, _, role in keys],
+            "AttributeDefinitions": [{"AttributeName": name, "AttributeType": kind} for name, kind, _ in keys],
+            **self._capacity.create_members(),
+        }
+
+
+class Generator:
+    """The operations of one worker."""
+
+    def __init__(self, workload: Workload, table: Table, values: Values, seed: int, worker: int, workers: int) -> None:
+        self.numbers = Numbers(workload.records, worker, workers)
+        self._workload = workload
+        self._table = table
+        self._values = values
+        self._random = Random(f"operations {seed} {worker}")
+        self._keys_random = Random(f"keys {seed} {worker}")
+        self._chooser = _chooser(workload, self._keys_random)
+        self._revisions: dict[int, str] = {}
+        makers = {
+            "read": self._read,
+            "update": self._update,
+            "insert": self._insert,
+            "read_modify_write": self._read_modify_write,
+            "query": self._query,
+            "conditional_update": self._conditional_update,
+            "batch_get": self._batch_get,
+            "batch_write": self._batch_write,
+            "transfer": self._transfer,
+            "transact_get": self._transact_get,
+        }
+        self._kinds = [(kind, makers[kind]) for kind in workload.weights]
+        self._bounds = list(accumulate(workload.weights.values()))
+
+    def follow(self, hot_items: Callable[[], float]) -> None:
+        """From now on let the hot items be the share of all that this says whenever one is chosen."""
+        operations = self._workload.keys.hot_operations
+        self._chooser = MovingHotspot(self._keys_random, hot_items, operations=operations)
+
+    def next(self) -> Operation:
+        drawn = self._random.random() * self._bounds[-1]
+        kind, make = self._kinds[min(bisect(self._bounds, drawn), len(self._kinds) - 1)]
+        return Operation(kind, make())
+
+    def answered(self, request: Request, answer: Document) -> None:
+        """Learn from a success."""
+        for number in acknowledged_inserts(request, answer, self._table):
+            self.numbers.add(number)
+        if "Attributes" in answer:
+            self._remember(request.updates[0], answer["Attributes"])
+
+    def refused(self, request: Request, code: str, answer: Document) -> None:
+        """Learn from a refusal: a condition that failed shows the item as it is."""
+        if code == CONDITION_FAILED and request.updates:
+            self._remember(request.updates[0], answer.get("Item") or {})
+
+    def _remember(self, number: int, attributes: Document) -> None:
+        if len(self._revisions) >= REVISIONS_MAX:
+            self._revisions.clear()
+        if REVISION in attributes:
+            self._revisions[number] = attributes[REVISION]["N"]
+
+    def load(self, numbers: Iterator[int], *, once: bool) -> Iterator[Request]:
+        """What writes the first items: batches, or with `once` puts that never write an item again."""
+        if once:
+            for number in numbers:
+                yield self._put(number, once=True)
+            return
+        batch: list[int] = []
+        for number in numbers:
+            batch.append(number)
+            if len(batch) == self._workload.batch_write_items:
+                yield self._batch_put(batch)
+                batch = []
+        if batch:
+            yield self._batch_put(batch)
+
+    # --- the operations ---------------------------------------------------------------------------------------------
+
+    def _choose(self) -> int:
+        return self.numbers.at(self._chooser.choose(self.numbers.count))
+
+    def _about(self, number: int) -> dict[str, Any]:
+        return {"TableName": self._table.name, "Key": self._table.key(number)}
+
+    def _consistent(self) -> dict[str, Any]:
+        share = self._workload.consistent
+        return {"ConsistentRead": True} if share and self._random.random() < share else {}
+
+    def _read_of(self, number: int) -> Request:
+        return Request("GetItem", self._about(number) | self._consistent())
+
+    def _update_of(self, number: int) -> Request:
+        # `rev` and its step are written out in each request: that is what makes an update count.
+        body = self._about(number) | {
+            "UpdateExpression": f"SET {self._random.choice(self._table.fields)} = :v ADD {REVISION} :one",
+            "ExpressionAttributeValues": {":v": {"S": self._values.make(number)}, ":one": {"N": "1"}},
+        }
+        return Request("UpdateItem", body, updates=(number,))
+
+    def _read(self) -> Sequence[Request]:
+        return (self._read_of(self._choose()),)
+
+    def _update(self) -> Sequence[Request]:
+        return (self._update_of(self._choose()),)
+
+    def _read_modify_write(self) -> Sequence[Request]:
+        number = self._choose()
+        return self._read_of(number), self._update_of(number)
+
+    def _insert(self) -> Sequence[Request]:
+        return (self._put(self.numbers.new(), once=False),)
+
+    def _conditional_update(self) -> Sequence[Request]:
+        """Optimistic locking: it holds when nobody has changed the item since this worker saw it last."""
+        number = self._choose()
+        request = self._update_of(number)
+        body = request.body | {"ReturnValues": "UPDATED_NEW", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
+        seen = self._revisions.get(number)
+        body["ConditionExpression"] = "attribute_exists(pk)" if seen is None else f"{REVISION} = :seen"
+        if seen is not None:
+            body["ExpressionAttributeValues"] = body["ExpressionAttributeValues"] | {":seen": {"N": seen}}
+        return (Request("UpdateItem", body, updates=(number,)),)
+
+    def _query(self) -> Sequence[Request]:
+        key = self._table.key(self._choose())
+        body = {
+            "TableName": self._table.name,
+            "KeyConditionExpression": "pk = :p AND sk >= :s",
+            "ExpressionAttributeValues": {":p": key["pk"], ":s": key["sk"]},
+            "Limit": 1 + int(self._random.random() * self._workload.query_items),
+        }
+        return (Request("Query", body | self._consistent()),)
+
+    def _batch_get(self) -> Sequence[Request]:
+        # The same key twice in one request would be refused.
+        numbers = {self._choose() for _ in range(self._workload.batch_get_items)}
+        keys = {"Keys": [self._table.key(number) for number in numbers]}
+        return (Request("BatchGetItem", {"RequestItems": {self._table.name: keys | self._consistent()}}),)
+
+    def _batch_write(self) -> Sequence[Request]:
+        return (self._batch_put([self.numbers.new() for _ in range(self._workload.batch_write_items)]),)
+
+    def _two(self) -> tuple[int, int]:
+        """Two different items."""
+        first = self._choose()
+        for _ in range(CHOICES_MAX):
+            if (second := self._choose()) != first:
+                return first, second
+        # Only one is hot.
+        return first, next(number for number in map(self.numbers.at, (0, 1)) if number != first)
+
+    def _transfer(self) -> Sequence[Request]:
+        giver, taker = self._two()
+        amount = 1 + int(self._random.random() * AMOUNT_MAX)
+        body = transfer_body(self._table.name, self._table.key(giver), self._table.key(taker), amount)
+        return (Request("TransactWriteItems", body, updates=(giver, taker)),)
+
+    def _transact_get(self) -> Sequence[Request]:
+        keys = tuple(self._table.key(number) for number in self._two())
+        return (Request("TransactGetItems", balances_body(self._table.name, keys)),)
+
+    def _item(self, number: int) -> dict[str, Any]:
+        fields = {name: {"S": self._values.make(number)} for name in self._table.fields}
+        balance = {BALANCE: {"N": str(OPENING_BALANCE)}} if self._workload.has_accounts else {}
+        return self._table.key(number) | fields | balance | {REVISION: {"N": "0"}}
+
+    def _put(self, number: int, *, once: bool) -> Request:
+        body = {"TableName": self._table.name, "Item": self._item(number)}
+        if once:
+            body["ConditionExpression"] = "attribute_not_exists(pk)"
+        return Request("PutItem", body, inserts=(number,))
+
+    def _batch_put(self, numbers: Sequence[int]) -> Request:
+        puts = [{"PutRequest": {"Item": self._item(number)}} for number in numbers]
+        return Request("BatchWriteItem", {"RequestItems": {self._table.name: puts}}, inserts=tuple(numbers))
+
+
+def acknowledged_inserts(request: Request, answer: Document, table: Table) -> Sequence[int]:
+    """The items of a request that its answer says are written: a batch may be done in part."""
+    left = (answer.get("UnprocessedItems") or {}).get(table.name)
+    if not left:
+        return request.inserts
+    undone = {table.number(one["PutRequest"]["Item"]) for one in left}
+    return [number for number in request.inserts if number not in undone]
+
+
+def _chooser(workload: Workload, random: Random) -> Chooser:
+    keys = workload.keys
+    if keys.distribution == "hotspot":
+        return Hotspot(random, items=keys.hot_items, operations=keys.hot_operations)
+    if keys.distribution == "hotkey":
+        # A hotspot always has at least one item.
+        return Hotspot(random, items=0.0, operations=keys.hot_operations)
+    return CHOOSERS[keys.distribution](random)

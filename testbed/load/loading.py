@@ -1,0 +1,95 @@
+"""Writes the items that a workload begins with.
+
+Run by testbed.load.worker before the clock starts. Invariant: every item is there at the end, or LoadingFailed says
+why; with `once` an item is never written a second time, so that a request that was given up cannot undo a later update.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+
+from testbed.load.drivers.base import CallFailed, Driver
+from testbed.load.generator import CONDITION_FAILED, Generator, Request, Table
+from testbed.load.throttling import PATIENCE_S, unprocessed_items
+
+WRITERS = 16
+# An election or a restart is waited for; a wrong request is not.
+RETRY_S = 30.0
+PAUSE_S = 0.1
+
+
+class LoadingFailed(Exception):
+    """The items could not be written."""
+
+
+class Loading:
+    """One worker's share of the items."""
+
+    def __init__(self, driver: Driver, table: Table, now: Callable[[], float]) -> None:
+        self._driver = driver
+        self._table = table
+        self._now = now
+        self.written = 0
+        self.was_throttled = False
+        self._progressed_s = now()
+
+    async def run(self, generator: Generator, numbers: Iterator[int], *, once: bool) -> None:
+        """Write all. Raises LoadingFailed."""
+        requests = generator.load(numbers, once=once)
+        broken: BaseException | None = None
+        try:
+            async with asyncio.TaskGroup() as group:
+                for writer in range(WRITERS):
+                    group.create_task(self._writer(writer, requests))
+        except* LoadingFailed as errors:
+            broken = errors.exceptions[0]
+        # What is raised within `except*` would come out in a group.
+        if broken is not None:
+            raise broken
+
+    async def _writer(self, writer: int, requests: Iterator[Request]) -> None:
+        for request in requests:
+            await self._write(writer, request)
+
+    def _count(self, items: int) -> None:
+        if items:
+            self.written += items
+            self._progressed_s = self._now()
+
+    async def _write(self, writer: int, request: Request) -> None:
+        """Until it is done: what a batch left out is sent again, and so is what failed for a reason that may pass."""
+        until_s = self._now() + RETRY_S
+        body, left, maybe_written = request.body, len(request.inserts), False
+        while True:
+            try:
+                answer = await self._driver.call(writer, request.action, body)
+            except CallFailed as failed:
+                if failed.code == CONDITION_FAILED and maybe_written:
+                    self._count(left)
+                    return
+                if failed.code == CONDITION_FAILED:
+                    reason = f"table {self._table.name} has items from an earlier run; use an empty table with --verify"
+                    raise LoadingFailed(reason) from failed
+                may_pass = failed.is_unknown or failed.code.startswith("not sent")
+                if failed.throttling_reason:
+                    self.was_throttled = True
+                    self._require_progress(f"it is throttled ({failed.throttling_reason})")
+                    until_s = self._now() + RETRY_S
+                elif not may_pass or self._now() > until_s:
+                    raise LoadingFailed(f"{request.action}: {failed}") from failed
+                maybe_written = maybe_written or failed.is_unknown
+            else:
+                unprocessed = unprocessed_items(answer)
+                self._count(left - unprocessed)
+                if not unprocessed:
+                    return
+                body, left = {"RequestItems": answer["UnprocessedItems"]}, unprocessed
+                self._require_progress("it leaves them unprocessed")
+                until_s = self._now() + RETRY_S
+            await asyncio.sleep(PAUSE_S)
+
+    def _require_progress(self, cause: str) -> None:
+        """One request may wait for capacity as long as others succeed."""
+        if self._now() > self._progressed_s + PATIENCE_S:
+            raise LoadingFailed(f"table {self._table.name} has accepted no items for {PATIENCE_S:g} s: {cause}")

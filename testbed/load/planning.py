@@ -1,0 +1,123 @@
+"""From what a person typed to what a run needs. Every mistake is a CommandError (usage) that says what to type instead.
+
+Called by cli.load.commands.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from local.credentials import ca_file_of, required_credentials
+from local.errors import EXIT_USAGE, CommandError
+from local.folder import ClusterFolder
+from local.invocation import TRIZONE
+from testbed.load import result as results
+from testbed.load import saved, workload
+from testbed.load.drivers.base import OPEN, Access
+from testbed.load.drivers.http import address_of
+from testbed.load.result import LoadResult
+from testbed.load.workload import Keys, Workload, WorkloadError
+from testbed.reports.results import ResultUnreadable
+
+
+def workload_of(what: str) -> Workload:
+    """The workload of this name, or in this file. Raises CommandError (usage)."""
+    path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else workload.FOLDER / f"{what}.yaml"
+    try:
+        return workload.load_file(path)
+    except FileNotFoundError:
+        hint = f"pass the path of a YAML file, or use one of: {', '.join(workload.names())}"
+        raise CommandError(f"workload {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
+    except OSError as error:
+        hint = "pass the name of a built-in workload or the path of a YAML file"
+        raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
+    except WorkloadError as error:
+        raise CommandError(str(error), hint="fix the errors listed above", exit_code=EXIT_USAGE) from error
+
+
+def result_of(path: Path) -> LoadResult:
+    """The result in a file or a run's folder. Raises CommandError (usage)."""
+    file = path / saved.RESULT if path.is_dir() else path
+    try:
+        return results.load(file)
+    except FileNotFoundError:
+        hint = f"`{TRIZONE} load run` prints the path of its results when it finishes"
+        raise CommandError(f"result file {file} not found", hint=hint, exit_code=EXIT_USAGE) from None
+    except OSError as error:
+        hint = f"pass the path of a run's {saved.RESULT}"
+        raise CommandError(f"{file}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
+    except ResultUnreadable as error:
+        hint = f"pass the path of a run's {saved.RESULT}"
+        raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
+
+
+def changed(
+    found: Workload,
+    records: int | None,
+    keys: str | None,
+    hot_items: list[float] | None,
+    consistent: bool,
+    hot_share: float | None = None,
+) -> Workload:
+    """The workload with what the command line says otherwise."""
+    changes: dict[str, Any] = {}
+    if records is not None:
+        changes["records"] = records
+    if consistent:
+        changes["consistent"] = 1.0
+    if keys is not None:
+        known = Keys.model_json_schema()["properties"]["distribution"]["enum"]
+        if keys not in known:
+            raise CommandError(f"invalid --keys {keys!r}", hint=f"use one of: {', '.join(known)}", exit_code=EXIT_USAGE)
+        steps = found.keys.hot_items_steps if keys == "hotspot" else ()
+        changes["keys"] = found.keys.model_copy(update={"distribution": keys, "hot_items_steps": steps})
+    if hot_items:
+        of_keys = changes.get("keys", found.keys)
+        if of_keys.distribution != "hotspot":
+            reason = f"--hot-items requires the hotspot key distribution, not {of_keys.distribution}"
+            raise CommandError(reason, hint="add --keys hotspot", exit_code=EXIT_USAGE)
+        changes["keys"] = of_keys.model_copy(update={"hot_items": hot_items[0], "hot_items_steps": tuple(hot_items)})
+    if hot_share is not None:
+        of_keys = changes.get("keys", found.keys)
+        if of_keys.distribution not in ("hotkey", "hotspot"):
+            reason = f"--hot-share requires the hotkey or hotspot key distribution, not {of_keys.distribution}"
+            raise CommandError(reason, hint="add --keys hotkey", exit_code=EXIT_USAGE)
+        changes["keys"] = of_keys.model_copy(update={"hot_operations": hot_share})
+    if found.has_accounts and changes.get("records", found.records) < 2:
+        raise CommandError(
+            "transfers require at least two items", hint="set --records to 2 or more", exit_code=EXIT_USAGE
+        )
+    return found.model_copy(update=changes)
+
+
+def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ...]:
+    """Where the load goes: what was asked for, or all routers of the cluster in `data`."""
+    for url in given or ():
+        try:
+            if via == "http":
+                address_of(url)
+            elif "/" in url or ":" not in url:
+                raise ValueError(f"invalid SDK address {url!r}; expected HOST:PORT")
+        except ValueError as error:
+            hint = "--via http takes a URL such as http://127.0.0.1:8000; --via sdk an address such as 127.0.0.1:8100"
+            raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
+    if given:
+        return tuple(given)
+    settings = ClusterFolder(data).settings()
+    if via == "http":
+        return tuple(settings.endpoint_of(router) for router in settings.routers)
+    doors = tuple(door for router in settings.routers if (door := router.grpc_address))
+    if not doors:
+        hint = "use --via http, or set grpc_port for the routers in cluster.yaml"
+        raise CommandError("no router in this cluster has a gRPC endpoint for the SDK", hint=hint)
+    return doors
+
+
+def access_of(given: list[str] | None, data: Path, *, sign: bool) -> Access:
+    """The key and the authority of the cluster in `data`. Neither is used for endpoints that the user has named."""
+    if given:
+        return OPEN
+    settings = ClusterFolder(data).settings()
+    credentials = None if sign else required_credentials(settings)
+    return Access(credentials, str(ca_file_of(settings) or ""))

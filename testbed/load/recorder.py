@@ -1,0 +1,103 @@
+"""What a worker has seen of each operation, second by second. Pure.
+
+Filled by testbed.load.client; every full second leaves it as one JSON document, which testbed.load.totals adds up.
+Invariant: an operation is either in the latencies or among the errors, never in neither.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from testbed.load.histogram import Latencies
+from testbed.load.throttling import UNPROCESSED
+
+DONE_IN_PART = "batch done in part"
+_COUNTERS = ("errors", "throttled", "other_errors", "retried")
+
+
+@dataclass(slots=True)
+class Slice:
+    """One kind of operation in one second."""
+
+    latencies: Latencies = field(default_factory=Latencies)
+    # What was answered instead, by DynamoDB's code or, without an answer, by what the connection said.
+    errors: Counter[str] = field(default_factory=Counter)
+    # The same operations again, in two groups: throttled ones by reason, and the others by code.
+    throttled: Counter[str] = field(default_factory=Counter)
+    other_errors: Counter[str] = field(default_factory=Counter)
+    # Throttled attempts that the SDK retried, by reason. They are not operations.
+    retried: Counter[str] = field(default_factory=Counter)
+    unprocessed_items: int = 0
+
+    def to_json(self) -> dict[str, Any]:
+        """For the pipe to the command."""
+        counts = {name: getattr(self, name) for name in (*_COUNTERS, "unprocessed_items")}
+        return {"latencies": self.latencies.encode() if self.latencies.count else "", **counts}
+
+    @classmethod
+    def from_json(cls, document: dict[str, Any]) -> Slice:
+        """What `to_json` has made."""
+        text = document["latencies"]
+        return cls(
+            latencies=Latencies.decode(text) if text else Latencies(),
+            unprocessed_items=document["unprocessed_items"],
+            **{name: Counter(document[name]) for name in _COUNTERS},
+        )
+
+    def add(self, other: Slice) -> None:
+        """Count what the other has counted."""
+        self.latencies.add(other.latencies)
+        self.unprocessed_items += other.unprocessed_items
+        for name in _COUNTERS:
+            getattr(self, name).update(getattr(other, name))
+
+
+class Recorder:
+    """Counts operations by the second in which they ended. Seconds before `measured_from_s` are negative: warm-up."""
+
+    def __init__(self, measured_from_s: float) -> None:
+        self._from_s = measured_from_s
+        self._slices: dict[int, dict[str, Slice]] = {}
+
+    def _slice(self, kind: str, due_s: float, ended_s: float) -> Slice:
+        # What was due in the warm-up belongs to it, however late its answer came.
+        second = (
+            int((ended_s - self._from_s) // 1) if due_s >= self._from_s else min(-1, int((ended_s - self._from_s) // 1))
+        )
+        kinds = self._slices.setdefault(second, {})
+        found = kinds.get(kind)
+        if found is None:
+            found = kinds[kind] = Slice()
+        return found
+
+    def done(self, kind: str, due_s: float, ended_s: float) -> None:
+        """It was answered as it was asked."""
+        self._slice(kind, due_s, ended_s).latencies.record(ended_s - due_s)
+
+    def failed(self, kind: str, due_s: float, ended_s: float, code: str, throttling_reason: str = "") -> None:
+        """It was not."""
+        found = self._slice(kind, due_s, ended_s)
+        found.errors[code] += 1
+        if throttling_reason:
+            found.throttled[throttling_reason] += 1
+        else:
+            found.other_errors[code] += 1
+
+    def done_in_part(self, kind: str, due_s: float, ended_s: float, unprocessed_items: int) -> None:
+        """A batch returned some of its items as unprocessed."""
+        self.failed(kind, due_s, ended_s, DONE_IN_PART, UNPROCESSED)
+        self._slice(kind, due_s, ended_s).unprocessed_items += unprocessed_items
+
+    def retried(self, kind: str, due_s: float, now_s: float, reason: str) -> None:
+        """An attempt was throttled, and the operation continues."""
+        self._slice(kind, due_s, now_s).retried[reason] += 1
+
+    def take(self, before_s: float) -> list[dict[str, Any]]:
+        """The seconds that were over at this moment, oldest first; they are forgotten here."""
+        over = sorted(second for second in self._slices if self._from_s + second + 1 <= before_s)
+        return [
+            {"second": second, "kinds": {kind: one.to_json() for kind, one in self._slices.pop(second).items()}}
+            for second in over
+        ]

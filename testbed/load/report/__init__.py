@@ -1,0 +1,5 @@
+"""The HTML report of a load: see testbed/load/OVERVIEW.md."""
+
+from testbed.load.report.page import render, render_comparison
+
+__all__ = ["render", "render_comparison"]

@@ -1,0 +1,56 @@
+"""One HTML page of a result, which needs nothing else: no network, no other file. Pure but for its template.
+
+Called by testbed.load.saved. Invariant: what a chart shows is said in a table too.
+"""
+
+from __future__ import annotations
+
+from testbed.load.compare import Comparison
+from testbed.load.report import figures
+from testbed.load.result import ALL, NOT_SENT, LoadResult
+from testbed.reports.page import draw
+
+
+def render(result: LoadResult) -> str:
+    """The report of one run."""
+    measured = result.all.done > 0
+    charts = {"timeline": figures.timeline(result), "curves": figures.latency_curves(result)} if measured else {}
+    if result.contention:
+        charts["contention"] = figures.contention(result)
+    kinds = [one.kind for one in result.totals if one.kind not in (ALL, NOT_SENT)]
+    errors = sorted(
+        (
+            (count, one.kind, code)
+            for one in result.totals
+            if one.kind != ALL
+            for code, count in one.unthrottled_errors.items()
+        ),
+        reverse=True,
+    )
+    return draw(
+        "testbed.load.report",
+        charts,
+        result=result,
+        status=status_of(result),
+        colors={kind: figures.kind_color(kind) for kind in kinds},
+        errors=errors,
+    )
+
+
+def render_comparison(first: LoadResult, second: LoadResult, found: Comparison) -> str:
+    """A page of two runs side by side."""
+    charts = {"rates": figures.rates_of_two(first, second), "curves": figures.curves_of_two(first, second)}
+    kinds = dict.fromkeys(one.kind for one in found.differences if one.kind != ALL)
+    colors = {kind: figures.kind_color(kind) for kind in kinds}
+    return draw(
+        "testbed.load.report", charts, template="comparison.html.j2", runs=(first, second), found=found, colors=colors
+    )
+
+
+def status_of(result: LoadResult) -> str:
+    """What the banner says: passed, failed or undecided, or measured where nothing was verified."""
+    if result.verification is not None and not result.verification.held:
+        return "failed" if result.verification.is_violated else "undecided"
+    if result.interrupted or not result.all.done:
+        return "undecided"
+    return "passed" if result.verification is not None else "measured"

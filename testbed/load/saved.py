@@ -1,0 +1,27 @@
+"""What a load leaves in its folder: result.json, result.csv and report.html.
+
+Used by cli.load.commands. Invariant: a file appears whole.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from runtime.files import write_atomically
+from testbed.load.report import render
+from testbed.load.result import LoadResult, to_csv, to_json
+
+RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
+
+
+def save(folder: Path, result: LoadResult) -> None:
+    """Write all three."""
+    folder.mkdir(parents=True, exist_ok=True)
+    write_atomically(folder / RESULT, to_json(result).decode())
+    write_atomically(folder / SERIES, to_csv(result))
+    save_report(folder, result)
+
+
+def save_report(folder: Path, result: LoadResult) -> None:
+    """Write the report, or write it again."""
+    write_atomically(folder / REPORT, render(result))

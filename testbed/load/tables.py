@@ -1,0 +1,94 @@
+"""The table of a load: made and waited for before, removed after.
+
+Used by testbed.load.runner. Invariant: only a table that this run has made is removed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from testbed.load.drivers.base import CallFailed, Driver
+from testbed.load.generator import Table
+
+ACTIVE_TIMEOUT_S = 60.0
+REMOVE_TIMEOUT_S = 30.0
+PAUSE_S = 0.1
+NOT_FOUND = "ResourceNotFoundException"
+IN_USE = "ResourceInUseException"
+
+
+class TableFailed(Exception):
+    """The table cannot be used."""
+
+
+async def create(driver: Driver, table: Table) -> bool:
+    """Make the table unless it is there. Is it this run's? Raises TableFailed when it was certainly not made.
+
+    It is asked for first: a table that was not there is ours also when the answer to CreateTable is lost.
+    """
+    try:
+        await driver.call(0, "DescribeTable", {"TableName": table.name})
+        return False
+    except CallFailed as failed:
+        if failed.code != NOT_FOUND:
+            raise TableFailed(f"cannot describe table {table.name}: {failed}") from failed
+    try:
+        await driver.call(0, "CreateTable", table.create_request())
+    except CallFailed as failed:
+        if failed.code == IN_USE:
+            return False
+        if not failed.is_unknown:
+            raise TableFailed(f"cannot create table {table.name}: {failed}") from failed
+    return True
+
+
+async def wait_until_active(driver: Driver, table: Table, now: Callable[[], float]) -> str:
+    """Wait until the table can be used, and return its region, or "" if the endpoint names none.
+
+    Raises TableFailed, also when its keys are not those of the workload.
+    """
+    until_s = now() + ACTIVE_TIMEOUT_S
+    while True:
+        try:
+            found = (await driver.call(0, "DescribeTable", {"TableName": table.name}))["Table"]
+        except CallFailed as failed:
+            if not failed.is_unknown or now() > until_s:
+                raise TableFailed(f"cannot describe table {table.name}: {failed}") from failed
+        else:
+            if found["TableStatus"] == "ACTIVE":
+                break
+            if now() > until_s:
+                raise TableFailed(f"table {table.name} is still {found['TableStatus']} after {ACTIVE_TIMEOUT_S:g} s")
+        # Nobody tells when a table turns active: it has to be asked again.
+        await asyncio.sleep(PAUSE_S)
+    wanted = _keys(table.create_request())
+    if _keys(found) != wanted:
+        raise TableFailed(f"table {table.name} has the key schema {_keys(found)}; this workload requires {wanted}")
+    arn = str(found.get("TableArn", "")).split(":")
+    return arn[3] if len(arn) > 3 else ""
+
+
+def _keys(description: dict[str, object]) -> str:
+    """`pk HASH S, sk RANGE N`."""
+    schema, attributes = description["KeySchema"], description["AttributeDefinitions"]
+    assert isinstance(schema, list), "DynamoDB gives a list"
+    assert isinstance(attributes, list), "DynamoDB gives a list"
+    types = {one["AttributeName"]: one["AttributeType"] for one in attributes}
+    return ", ".join(f"{one['AttributeName']} {one['KeyType']} {types[one['AttributeName']]}" for one in schema)
+
+
+async def remove(driver: Driver, table: Table, now: Callable[[], float]) -> str:
+    """Remove the table; what went wrong, or nothing."""
+    until_s = now() + REMOVE_TIMEOUT_S
+    while True:
+        try:
+            await driver.call(0, "DeleteTable", {"TableName": table.name})
+            return ""
+        except CallFailed as failed:
+            if failed.code == NOT_FOUND:
+                return ""
+            if failed.code != IN_USE or now() > until_s:
+                return str(failed)
+        # It is still being made, and cannot be removed before.
+        await asyncio.sleep(PAUSE_S)

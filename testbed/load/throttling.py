@@ -1,0 +1,40 @@
+"""Recognizes throttled requests and names their reasons. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from dynamo.throttling import THROTTLING_CODES
+from testbed.load.transfers import CANCELLED
+
+_CANCELLATION_CODES = frozenset(("ProvisionedThroughputExceeded", "ThrottlingError"))
+# The reason for a batch that was done in part. DynamoDB does not say why it leaves items unprocessed.
+UNPROCESSED = "unprocessed batch items"
+# A provisioned table can take this long to pay for one round of large batches.
+PATIENCE_S = 300.0
+
+
+def throttling_reason(code: str, members: Mapping[str, Any]) -> str:
+    """Why the request with this error was throttled. Empty if it failed for another reason."""
+    if code == CANCELLED:
+        found = _CANCELLATION_CODES.intersection(one.get("Code") for one in members.get("CancellationReasons", ()))
+        return f"cancelled for {', '.join(sorted(found))}" if found else ""
+    if code not in THROTTLING_CODES:
+        return ""
+    listed = members.get("ThrottlingReasons") or members.get("throttlingReasons") or ()
+    return ", ".join(sorted({str(one.get("reason", code)) for one in listed})) or code
+
+
+def is_capacity_limit(reason: str) -> bool:
+    """Whether the reason points to a table's capacity. An outage or an overloaded cluster can cause the others."""
+    return reason not in (UNPROCESSED, "ThrottlingException")
+
+
+def unprocessed_items(answer: Mapping[str, Any]) -> int:
+    """The number of items that the response to a batch leaves unprocessed."""
+    if writes := answer.get("UnprocessedItems"):
+        return sum(len(requests) for requests in writes.values())
+    if reads := answer.get("UnprocessedKeys"):
+        return sum(len(request["Keys"]) for request in reads.values())
+    return 0

@@ -1,0 +1,195 @@
+"""Reads every item back, strongly, and compares it with what the workers were told.
+
+Run by testbed.load.runner when all clients have ended. Invariants: an item is judged by its ledger and its own text
+only; what cannot be read is counted as such, never as right.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from runtime.plurals import counted
+from testbed.load.drivers.base import CallFailed, Driver
+from testbed.load.generator import REVISION, Table
+from testbed.load.ledger import UNKNOWN, WRITTEN, Ledger
+from testbed.load.result import Verification
+from testbed.load.throttling import PATIENCE_S
+from testbed.load.transfers import BALANCE, wrong_total
+from testbed.load.values import Values
+
+READERS = 16
+BATCH_ITEMS = 50
+# An election or a restart is waited for.
+RETRY_S = 30.0
+PAUSE_S = 0.1
+EXAMPLES_MAX = 20
+
+
+@dataclass(slots=True)
+class Findings:
+    """What was found so far. Pure."""
+
+    items: int = 0
+    acknowledged: int = 0
+    unknown: int = 0
+    missing_items: int = 0
+    missing_updates: int = 0
+    wrong: int = 0
+    unread: int = 0
+    examples: list[str] = field(default_factory=list)
+    # Items with a balance, and all balances together.
+    accounts: int = 0
+    balances: int = 0
+
+    def judge(self, expected: Expected, item: Mapping[str, Any] | None, values: Values, fields: Sequence[str]) -> None:
+        """Compare one item with what is known of it; it was put with all `fields`."""
+        self.items += 1
+        self.acknowledged += expected.updates + expected.must_exist
+        self.unknown += expected.unknown + (not expected.must_exist)
+        if item is None:
+            if expected.must_exist:
+                self.missing_items += 1
+                self._show(f"item {expected.number} is missing")
+            return
+        if BALANCE in item:
+            self.accounts += 1
+            self.balances += int(item[BALANCE]["N"])
+        revision = int(item.get(REVISION, {}).get("N", "-1"))
+        if revision < expected.updates:
+            self.missing_updates += expected.updates - revision
+            self._show(f"item {expected.number} has {revision} updates, but {expected.updates} were acknowledged")
+        elif revision > expected.updates + expected.unknown:
+            self.wrong += 1
+            sent = f"{expected.updates} were acknowledged and {expected.unknown} unknown"
+            self._show(f"item {expected.number} has {revision} updates, but {sent}")
+            return
+        # An update of an item that was lost makes a new one, with nothing but what it sets.
+        if absent := [name for name in fields if name not in item]:
+            self.wrong += 1
+            self._show(f"item {expected.number} lacks {', '.join(absent)}, which it was written with")
+        elif damaged := [
+            name
+            for name, value in item.items()
+            if name.startswith("field") and not values.is_whole(expected.number, str(value.get("S", "")))
+        ]:
+            self.wrong += 1
+            self._show(f"item {expected.number} has values that were never written in {', '.join(damaged)}")
+
+    def give_up(self, expected: Sequence[Expected], reason: str) -> None:
+        """Items that could not be read."""
+        self.items += len(expected)
+        self.unread += len(expected)
+        self._show(f"{counted(len(expected), 'item')} starting at {expected[0].number} could not be read: {reason}")
+
+    def judge_total(self) -> None:
+        """When all items have been read: transfers have moved money, and neither made nor lost any."""
+        if not (self.missing_items or self.unread) and (wrong := wrong_total(self.accounts, self.balances)):
+            self.wrong += 1
+            self._show(wrong)
+
+    def _show(self, text: str) -> None:
+        if len(self.examples) < EXAMPLES_MAX:
+            self.examples.append(text)
+
+
+@dataclass(frozen=True, slots=True)
+class Expected:
+    """What is known of one item."""
+
+    number: int
+    must_exist: bool
+    updates: int
+    unknown: int
+
+
+def expected_items(ledgers: Sequence[Ledger]) -> Iterator[Expected]:
+    """Every item that was written or may have been. Merges what the workers know of the first items."""
+    common = ledgers[0]
+    for other in ledgers[1:]:
+        common.merge(other)
+    for number in range(common.records):
+        yield Expected(number, True, common.acknowledged[number], common.unknown[number])
+    for ledger in ledgers:
+        for position, state in enumerate(ledger.inserted):
+            index = ledger.records + position
+            if state in (WRITTEN, UNKNOWN):
+                number = ledger.number(index)
+                yield Expected(number, state == WRITTEN, ledger.acknowledged[index], ledger.unknown[index])
+
+
+class Reader:
+    """Reads the items of one table."""
+
+    def __init__(self, driver: Driver, table: Table, values: Values, now: Callable[[], float]) -> None:
+        self._driver = driver
+        self._table = table
+        self._values = values
+        self._now = now
+        self.found = Findings()
+        self._is_stopped = False
+        # When something was answered last: one silence is waited for, not one for each batch.
+        self._heard_s = 0.0
+
+    def stop(self) -> None:
+        """Read nothing more: the rest counts as unread."""
+        self._is_stopped = True
+
+    async def run(self, ledgers: Sequence[Ledger]) -> Verification:
+        """Read all and judge it."""
+        began_s = self._heard_s = self._now()
+        expected = expected_items(ledgers)
+        async with asyncio.TaskGroup() as group:
+            for reader in range(READERS):
+                group.create_task(self._reader(reader, expected))
+        found = self.found
+        found.judge_total()
+        return Verification(
+            items=found.items,
+            acknowledged=found.acknowledged,
+            unknown=found.unknown,
+            missing_items=found.missing_items,
+            missing_updates=found.missing_updates,
+            wrong=found.wrong,
+            unread=found.unread,
+            seconds=round(self._now() - began_s, 2),
+            examples=tuple(found.examples),
+        )
+
+    async def _reader(self, reader: int, expected: Iterator[Expected]) -> None:
+        while batch := [one for _, one in zip(range(BATCH_ITEMS), expected, strict=False)]:
+            if self._is_stopped:
+                self.found.give_up(batch, "interrupted")
+                continue
+            try:
+                items = await self._read(reader, [one.number for one in batch])
+            except CallFailed as failed:
+                self.found.give_up(batch, str(failed))
+                continue
+            for one in batch:
+                self.found.judge(one, items.get(one.number), self._values, self._table.fields)
+
+    async def _read(self, reader: int, numbers: Sequence[int]) -> dict[int, Mapping[str, Any]]:
+        """The items by number; strong reads, repeated until all are answered. Raises CallFailed."""
+        name = self._table.name
+        asked = {name: {"Keys": [self._table.key(number) for number in numbers], "ConsistentRead": True}}
+        found: dict[int, Mapping[str, Any]] = {}
+        while asked:
+            try:
+                answer = await self._driver.call(reader, "BatchGetItem", {"RequestItems": asked})
+            except CallFailed as failed:
+                patience_s = PATIENCE_S if failed.throttling_reason else RETRY_S
+                if self._is_stopped or self._now() > self._heard_s + patience_s:
+                    raise
+                await asyncio.sleep(PAUSE_S)
+                continue
+            items = answer["Responses"].get(name, ())
+            found.update((self._table.number(item), item) for item in items)
+            asked = answer.get("UnprocessedKeys") or {}
+            if items or not asked:
+                self._heard_s = self._now()
+            elif self._now() > self._heard_s + RETRY_S:
+                raise CallFailed("UnprocessedKeys", "keys were still unprocessed after retries", is_unknown=False)
+        return found

@@ -1,0 +1,146 @@
+"""One process of a load: `python -m testbed.load.worker`, told what to do on its standard input.
+
+Started by testbed.load.worker_pool. Invariants: it ends when its input ends, so a killed command leaves no load behind;
+Ctrl-C on the terminal is the command's business, which then says `stop`; what it has counted is told every second and
+at the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import orjson
+import uvloop
+
+from runtime.clock import SystemClock
+from testbed.load.client import LATE_S, Clients
+from testbed.load.drivers import make_driver
+from testbed.load.drivers.base import Driver
+from testbed.load.generator import Generator, Table
+from testbed.load.ledger import Ledger
+from testbed.load.loading import Loading, LoadingFailed
+from testbed.load.recorder import Recorder
+from testbed.load.schedule import ClosedLoop, OpenLoop, Schedule
+from testbed.load.steps import Steps
+from testbed.load.values import Values
+from testbed.load.worker_config import WorkerConfig, from_line
+
+REPORT_S = 0.25
+now = SystemClock.monotonic
+
+
+def tell(event: str, **details: Any) -> None:
+    """One line for the command."""
+    sys.stdout.buffer.write(orjson.dumps({"event": event, **details}) + b"\n")
+    sys.stdout.buffer.flush()
+
+
+class Worker:
+    """Does one worker's part of a run."""
+
+    def __init__(self, config: WorkerConfig, driver: Driver) -> None:
+        self._config = config
+        self._driver = driver
+        self._table = Table(config.table, config.workload)
+        # Of the same seed everywhere: whoever reads an item back knows its pool.
+        values = Values(config.workload.fields.bytes, config.seed)
+        self._generator = Generator(config.workload, self._table, values, config.seed, config.worker, config.workers)
+        self._clients: Clients | None = None
+
+    async def load(self) -> None:
+        """Write this worker's share of the first items."""
+        config = self._config
+        loading = Loading(self._driver, self._table, now)
+        numbers = iter(range(config.worker, config.workload.records, config.workers))
+        task = asyncio.create_task(loading.run(self._generator, numbers, once=bool(config.ledger_file)))
+        while not task.done():
+            await asyncio.wait((task,), timeout=REPORT_S)
+            tell("loading", items=loading.written, throttled=loading.was_throttled)
+        try:
+            task.result()
+        except LoadingFailed as error:
+            tell("failed", reason=str(error))
+        else:
+            tell("loaded")
+
+    async def run(self, begins_s: float) -> None:
+        """The measured part and its warm-up."""
+        config = self._config
+        from_s = begins_s + config.warmup_s
+        ends_s = from_s + config.seconds
+        random = Random(f"arrivals {config.seed} {config.worker}")
+        schedule: Schedule = (
+            ClosedLoop(begins_s, ends_s) if config.rate is None else OpenLoop(begins_s, ends_s, config.rate, random)
+        )
+        shares = config.workload.keys.hot_items_steps
+        if shares:
+            steps = Steps(shares, config.seconds)
+            self._generator.follow(lambda: steps.share(now() - from_s))
+        recorder = Recorder(from_s)
+        ledger = Ledger(config.workload.records, config.worker, config.workers) if config.ledger_file else None
+        clients = self._clients = Clients(self._driver, self._generator, self._table, recorder, ledger, now)
+        # What stays is not looked at again: a full collection would stop all clients.
+        gc.collect()
+        gc.freeze()
+        task = asyncio.create_task(clients.run(schedule, config.clients, ends_s + LATE_S))
+        while not task.done():
+            await asyncio.wait((task,), timeout=REPORT_S)
+            for second in recorder.take(now()):
+                tell("second", **second)
+        task.result()
+        for second in recorder.take(float("inf")):
+            tell("second", **second)
+        if ledger is not None:
+            ledger.save(Path(config.ledger_file))
+        tell("done", messages=clients.first_messages)
+
+    def stop(self) -> None:
+        """End as soon as everybody has an answer."""
+        if self._clients is not None:
+            self._clients.stop()
+
+
+async def _serve() -> None:
+    loop = asyncio.get_running_loop()
+    reader = asyncio.StreamReader()
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
+    config = from_line(await reader.readline())
+    driver = await make_driver(
+        config.via, config.endpoints, region=config.region, sign=config.sign, access=config.access
+    )
+    worker = Worker(config, driver)
+    tasks: set[asyncio.Task[None]] = set()
+    tell("ready")
+    try:
+        while line := await reader.readline():
+            command = orjson.loads(line)
+            if command["do"] == "stop":
+                worker.stop()
+                continue
+            task = asyncio.create_task(worker.load() if command["do"] == "load" else worker.run(command["at_s"]))
+            tasks.add(task)
+            task.add_done_callback(_end_when_broken)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await driver.close()
+
+
+def _end_when_broken(task: asyncio.Task[None]) -> None:
+    """A defect of the worker itself: the traceback goes to standard error, and the command sees the end."""
+    if not task.cancelled() and (error := task.exception()) is not None:
+        tell("failed", reason=f"{type(error).__name__}: {error}")
+
+
+def main() -> None:
+    uvloop.run(_serve())
+
+
+if __name__ == "__main__":
+    main()

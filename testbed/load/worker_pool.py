@@ -1,0 +1,108 @@
+"""The worker processes of one run, as the command sees them.
+
+Used by testbed.load.runner. Invariants: all workers go through the same phases together; one that ends or fails before
+its time ends the run with its reason; after `close` none is left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import orjson
+
+from local.processes import module_command
+from testbed.load.worker_config import LINE_BYTES_MAX, WorkerConfig, to_line
+
+END_TIMEOUT_S = 5.0
+Listener = Callable[[int, dict[str, Any]], None]
+
+
+class PoolFailed(Exception):
+    """A worker could not do its part."""
+
+
+class WorkerPool:
+    """Workers that run."""
+
+    def __init__(self, on_event: Listener) -> None:
+        """`on_event` hears every event with the number of its worker."""
+        self._on_event = on_event
+        self._processes: list[asyncio.subprocess.Process] = []
+
+    async def start(self, configs: Sequence[WorkerConfig]) -> None:
+        """Start a process for each. Raises PoolFailed."""
+        for config in configs:
+            process = await asyncio.create_subprocess_exec(
+                *module_command("testbed.load.worker"),
+                stdin=asyncio.subprocess.PIPE,
+                stdout=asyncio.subprocess.PIPE,
+                limit=LINE_BYTES_MAX,
+                # Ctrl-C on the terminal is for the command, which tells them to stop.
+                start_new_session=True,
+            )
+            self._processes.append(process)
+            self._send(process, to_line(config))
+        await self._until("ready")
+
+    async def load(self) -> None:
+        """Write the first items. Raises PoolFailed."""
+        self._tell({"do": "load"})
+        await self._until("loaded")
+
+    async def run(self, at_s: float) -> None:
+        """The run, from this moment on, until every worker has told all. Raises PoolFailed."""
+        self._tell({"do": "run", "at_s": at_s})
+        await self._until("done")
+
+    def stop(self) -> None:
+        """Let the run end now."""
+        self._tell({"do": "stop"})
+
+    async def close(self) -> None:
+        for process in self._processes:
+            if process.stdin is not None:
+                process.stdin.close()
+        for process in self._processes:
+            try:
+                async with asyncio.timeout(END_TIMEOUT_S):
+                    await process.wait()
+            except TimeoutError:
+                process.kill()
+                await process.wait()
+        self._processes.clear()
+
+    def _tell(self, command: dict[str, Any]) -> None:
+        for process in self._processes:
+            self._send(process, orjson.dumps(command) + b"\n")
+
+    @staticmethod
+    def _send(process: asyncio.subprocess.Process, line: bytes) -> None:
+        assert process.stdin is not None, "a worker has a pipe"
+        if not process.stdin.is_closing():
+            process.stdin.write(line)
+
+    async def _until(self, event: str) -> None:
+        """Hear all workers until each has said this."""
+        failed: BaseException | None = None
+        try:
+            async with asyncio.TaskGroup() as group:
+                for number, process in enumerate(self._processes):
+                    group.create_task(self._hear(number, process, event))
+        except* PoolFailed as errors:
+            failed = errors.exceptions[0]
+        # What is raised within `except*` would come out in a group.
+        if failed is not None:
+            raise failed
+
+    async def _hear(self, number: int, process: asyncio.subprocess.Process, until: str) -> None:
+        assert process.stdout is not None, "a worker has a pipe"
+        while line := await process.stdout.readline():
+            event = orjson.loads(line)
+            if event["event"] == "failed":
+                raise PoolFailed(event["reason"])
+            self._on_event(number, event)
+            if event["event"] == until:
+                return
+        raise PoolFailed(f"worker {number} exited unexpectedly with status {await process.wait()}")
