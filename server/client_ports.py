@@ -20,7 +20,7 @@ from router.http.answers import AnswerWriter
 from router.http.listener import HttpListener
 from router.http.refusals import wrong_port
 from router.http.server import HttpServer
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from router.rpc.region_streams import RegionStreams
 from router.rpc.server import RpcServer
 from router.rpc.standard_services import Health

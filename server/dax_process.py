@@ -26,7 +26,7 @@ from router import limits
 from router.access.files import AccessFiles
 from router.capacity.metrics import CapacityCollector
 from router.operations.large import LargeCalls
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from router.routing.discovery import NodeSources
 from runtime import compiled
 from runtime.clock import SystemClock

@@ -25,7 +25,7 @@ from router.access.resources import resource_policy_warnings
 from router.capacity.metrics import CapacityCollector
 from router.http.authorization import DEFAULT_REGION, scope_of
 from router.http.server import HttpServer
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from runtime.clock import Clock, SystemClock
 from runtime.listening import bind_each
 from runtime.logs import get_logger

@@ -16,7 +16,7 @@ from dynamo.throttling import cancellation_reason, throttling_error
 from router.limits import LIGHT_TEXTS_BYTES_MAX
 from router.operations.call import Call
 from router.operations.registry import Operations
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from services.interception.calls import LoggedCall
 from services.interception.detours import Conflicting, Detour, Refusing, Skipping, Throttling, ToFollowers
 from services.interception.errors import ERRORS, throttling_reasons

@@ -19,7 +19,7 @@ from dynamo.records import record_json
 from dynamo.values import canonical_item
 from router.operations.large import check_size, has_long_text, is_large
 from router.operations.registry import Operations
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.interception.calls import LoggedCall

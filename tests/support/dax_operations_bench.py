@@ -31,7 +31,7 @@ from dax.protocol.replies import EncodedItem
 from dynamo.errors import DynamoError
 from replication.group import ReplicationSettings
 from router.operations.registry import target_of
-from router.regions.elsewhere import reject_remote_regions
+from router.regions.region_check import reject_remote_regions
 from runtime.tasks import TaskOwner
 from services.jobs.client import AwaitedCall
 from simulation.cluster import Cluster
