@@ -16,7 +16,7 @@ BATCH_BOUNDS: Final = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024)
 
 
 class Histogram:
-    """Counts by upper bound (inclusive), not cumulated, and the sum."""
+    """A sum and non-cumulative bucket counts. Each bucket includes its upper bound."""
 
     __slots__ = ("_bounds", "counts", "total")
 
@@ -26,12 +26,11 @@ class Histogram:
         self.total = 0.0
 
     def observe(self, value: float) -> None:
-        """Count one value."""
         self.counts[bisect_left(self._bounds, value)] += 1
         self.total += value
 
     def buckets(self) -> list[tuple[str, float]]:
-        """Cumulated, as Prometheus wants them."""
+        """Return (upper bound, cumulative count) pairs, as Prometheus expects."""
         result: list[tuple[str, float]] = []
         running = 0
         for bound, count in zip((*map(str, self._bounds), "+Inf"), list(self.counts), strict=True):
@@ -41,21 +40,21 @@ class Histogram:
 
 
 class RequestNotes:
-    """What the request log needs to know of a request besides its response. Its operations fill this in."""
+    """Details that operations record about a request for the request log."""
 
     __slots__ = ("items_read", "stored", "units")
 
     def __init__(self) -> None:
         # The capacity that was charged, for the table and its indexes together.
         self.units = 0.0
-        # By Query and Scan, before their filters.
+        # Items that a Query or Scan read, before its filter was applied.
         self.items_read = 0
         # The JSON of the first item that has failed a condition, or b"" if that item does not exist.
         self.stored: bytes | None = None
 
 
 class Subject:
-    """What one request was about, for the request metrics of CloudWatch. Its operation fills this in."""
+    """The tables and dimensions of one request, for CloudWatch's request metrics. Filled in by the operation."""
 
     __slots__ = ("dimension", "notes", "region", "returned", "table_ids")
 
@@ -63,7 +62,7 @@ class Subject:
         self.table_ids: tuple[int, ...] = ()
         # A dimension besides the table and the operation, in the form " Name=Value".
         self.dimension = ""
-        # How much a read has returned, by the name of the metric.
+        # (metric name, amount) pairs for the data that a read returned.
         self.returned: tuple[tuple[str, int], ...] = ()
         # Set only when the request fails.
         self.region = ""
@@ -84,9 +83,9 @@ class StreamCounts:
 
 
 class Counts:
-    """Everything counted in this process. `operations` are the names that `metric` indexes.
+    """The counters of this process. The `metric` argument of `observe` is an index into `operations`.
 
-    A private link has counts of its own. Its requests also count in `total`, the router's.
+    Each private link has its own instance, whose requests are also added to the router's, `total`.
     """
 
     def __init__(self, operations: Sequence[str], total: Counts | None = None) -> None:
@@ -100,18 +99,18 @@ class Counts:
         self.sdk_sessions = 0
         self.retries = 0
         self.repeats = 0
-        # Answers that HTTP gave itself because it could not take the request, by status.
+        # Requests that the HTTP layer rejected, by status code.
         self.http_refusals: dict[int, int] = {}
         # Requests without a valid signature, by error code.
         self.authentication_failures: dict[str, int] = {}
         self.rate_limited = 0
         self.late_results = 0
         self.streams: dict[str, StreamCounts] = {}
-        # Also gets every request: router.capacity.meter.Meter.count_request.
+        # Called for every request, normally as router.capacity.meter.Meter.count_request.
         self.on_request: Callable[[str, Subject, str, float], None] | None = None
 
     def observe(self, metric: int, error_code: str, elapsed_s: float, subject: Subject | None = None) -> None:
-        """One request has been answered; `error_code` is empty on success."""
+        """Count a completed request. `error_code` is empty on success."""
         self.latency[metric].observe(elapsed_s)
         if error_code:
             key = (metric, error_code)
@@ -122,13 +121,12 @@ class Counts:
             self.on_request(self.operations[metric], subject, error_code, elapsed_s)
 
     def count_authentication_failure(self, error_code: str) -> None:
-        """A request had no valid signature."""
         self.authentication_failures[error_code] = self.authentication_failures.get(error_code, 0) + 1
         if self._total is not None:
             self._total.count_authentication_failure(error_code)
 
     def outcomes(self) -> list[tuple[str, str, int]]:
-        """The number of requests by operation and error code. May be called from another thread."""
+        """Return (operation, error code, number of requests) tuples. May be called from another thread."""
         errors = list(self.errors.items())
         result = [(self.operations[key[0]], key[1], number) for key, number in errors]
         for metric, histogram in enumerate(self.latency):
@@ -138,9 +136,8 @@ class Counts:
         return result
 
     def refuse(self, status: int) -> None:
-        """A request was refused before any operation saw it."""
+        """Count a request that the HTTP layer rejected before it reached an operation."""
         self.http_refusals[status] = self.http_refusals.get(status, 0) + 1
 
     def stream(self, node_id: str) -> StreamCounts:
-        """The counters of one node's stream."""
         return self.streams.setdefault(node_id, StreamCounts())

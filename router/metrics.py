@@ -18,20 +18,18 @@ from runtime.memory import MemoryBudget
 
 @dataclass(frozen=True, slots=True)
 class Gauges:
-    """Functions asked at each scrape; they run in the scrape's thread and must only read."""
+    """The sources of values that are read at scrape time. They run in the scrape's thread and must not modify state."""
 
     parked: Callable[[], int]
     outstanding: Callable[[], dict[str, int]]
     catalog_version: Callable[[], int]
     catalog_reads: Callable[[], int]
     memory: MemoryBudget
-    # By kind.
+    # Keyed by the kind of transaction.
     transactions: Mapping[str, TransactionCounts]
 
 
 class RouterCollector(Collector):
-    """The metric families of a router."""
-
     def __init__(self, counts: Counts, gauges: Gauges) -> None:
         self._counts = counts
         self._gauges = gauges

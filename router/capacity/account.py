@@ -1,8 +1,8 @@
 """One router's share of the token buckets for the reads or the writes of a table or global index.
 
-A busy router keeps a small stock of units and admits requests from it without waiting. A request that the stock does
-not cover waits for the next draw from the shared buckets. Invariants: one draw is in flight at a time, every claim is
-decided exactly once, and an account that is not used gives its stock back and stops its timer.
+A busy router keeps a small stock of capacity units and admits requests from it without waiting. Any other request
+becomes a claim, which waits for the next draw (one round trip to the shared buckets). Invariants: at most one draw is
+in flight, every claim is decided exactly once, and an unused account returns its stock and stops its timer.
 """
 
 from __future__ import annotations
@@ -30,32 +30,32 @@ TICK_MS: Final = 200
 STOCK_TICKS: Final = 2
 # With fewer units per tick, a router keeps no stock, and the shared buckets decide each request.
 BUSY_UNITS_MIN: Final = 4.0
-# An empty bucket is not asked again sooner than this.
+# The minimum time before the next draw from an empty bucket.
 PAUSE_S_MIN: Final = 0.05
-# After so long without a response to a draw, a router with a recent copy of the buckets goes on alone.
+# If a draw takes this long, a router with a recent copy of the buckets falls back to drawing from that copy.
 FALLBACK_AFTER_S: Final = 0.25
-# An older copy says nothing about what the other routers have consumed.
+# An older copy no longer reflects what the other routers have consumed.
 COPY_AGE_S_MAX: Final = 1.0
-# How long a draw that starts the refill waits, so that it decides all entries of a batch together.
+# Delay of the draw that starts the refill, so that all entries of a batch request are decided together.
 FIRST_USE_DELAY_MS: Final = 10
-# Further requests are refused as overload.
+# Claims that may wait for a draw. Further requests are rejected as overload.
 WAITING_MAX: Final = 20_000
 # The buckets count time in whole milliseconds.
 _ROUNDING_S: Final = 0.001
 
-# Gets the limits that refuse a request, which are empty if it is admitted, or None if it cannot be decided.
+# Receives the limits that a request exceeds: an empty tuple if it is admitted, or None if no decision is possible.
 DecisionCallback = Callable[[tuple[Limit, ...] | None], None]
-# Draws from the stored buckets of a table or index. It calls back later, with None if that failed.
+# Draws from the stored buckets of a table or index. Calls back later with the grant, or with None on failure.
 DrawShared = Callable[[int, Terms, Draw, Callable[[Grant | None], None]], None]
 
 
 class AccountContext(NamedTuple):
-    """What all accounts of a process use."""
+    """The dependencies that all accounts of a process share."""
 
     draw_shared: DrawShared
     clock: Clock
     call_later: Callable[[int, Callable[[], None]], None]
-    # How many processes serve clients. Each takes an equal share while the shared buckets are out of reach.
+    # The number of processes that serve clients. Each takes an equal share while the shared buckets are unreachable.
     routers: int
 
 
@@ -66,11 +66,9 @@ class _Claim(NamedTuple):
 
 
 class _PendingDraw:
-    """A draw that has not been answered."""
-
     def __init__(self, request: Draw, claims: list[_Claim], sent_s: float) -> None:
         self.request = request
-        # Emptied if they are decided without it.
+        # Emptied if the claims are decided from the local copy before the grant arrives.
         self.claims = claims
         self.sent_s = sent_s
 
@@ -83,12 +81,12 @@ def _add(units_by_key: dict[int, float], key: int, units: float) -> None:
 class Account:
     def __init__(self, resource_id: int, terms: Terms, context: AccountContext) -> None:
         self.resource_id = resource_id
-        # May be replaced by newer terms for the same switch.
+        # May be replaced by newer terms with the same throttling switch.
         self.terms = terms
         self.is_frozen = terms.switch.is_frozen
         self.slices = terms.rules().slices
         self._context = context
-        # These are by key range, and for WHOLE.
+        # These four are keyed by key range or WHOLE.
         self._stock: dict[int, float] = {}
         self._used: dict[int, float] = {}
         self._used_before: dict[int, float] = {}
@@ -97,14 +95,14 @@ class Account:
         self._pending: _PendingDraw | None = None
         self._is_ticking = False
         self._is_closed = False
-        # While it is alone, the router draws from its last copy of the buckets, and pays for that later.
+        # In fallback mode, the router draws from its last copy of the buckets and reports the consumption later.
         self._is_fallback = False
         self._copy: Buckets | None = None
         self._copied_s = 0.0
         self._owed = 0.0
 
     def take(self, key_range: int, units: float) -> bool:
-        """Admit a request from the stock, if that is enough. Hot path."""
+        """Admit a request from the stock. Returns False if the stock is too small. Hot path."""
         stock, used, needed = self._stock, self._used, needed_units(units, self.is_frozen)
         whole = stock.get(WHOLE, 0.0)
         if whole < needed:
@@ -133,7 +131,7 @@ class Account:
                 self._context.call_later(FIRST_USE_DELAY_MS, self._draw)
 
     def charge(self, key_range: int, range_units: float, whole_units: float) -> None:
-        """Add what a request has cost beyond its admission. Negative units are a refund."""
+        """Charge the units that a request cost beyond its reservation. Negative units are a refund."""
         for key, units in ((key_range, range_units), (WHOLE, whole_units)):
             _add(self._stock, key, -units)
             _add(self._used, key, max(0.0, units))
@@ -142,11 +140,11 @@ class Account:
         self._start_ticking()
 
     def paused_ranges(self) -> list[int]:
-        """The key ranges that are known to be empty now."""
+        """Return the key ranges whose buckets are currently known to be empty."""
         return [key for key in self._paused if key != WHOLE and self._is_paused(key, 1.0)] if self._paused else []
 
     def close(self) -> None:
-        """The table is gone or has another switch. Requests that are waiting are still decided."""
+        """Retire the account after its table was deleted or its switch changed. Waiting claims are still decided."""
         self._is_closed = True
 
     def _is_paused(self, key: int, units: float) -> bool:
@@ -161,7 +159,10 @@ class Account:
 
     @property
     def _is_unsettled(self) -> bool:
-        """Whether other routers could admit too much, or too little of a frozen bucket, until the next draw."""
+        """Whether the shared buckets need an update now: the stock is in debt, or holds units of a frozen bucket.
+
+        Until the next draw, other routers would admit too much in the first case and too little in the second.
+        """
         if self.is_frozen:
             return any(self._stock.values())
         return any(units < 0 and not self._is_paused(key, 1.0) for key, units in self._stock.items())
@@ -180,12 +181,12 @@ class Account:
                 self._send(request, claims)
 
     def _next_draw(self) -> tuple[Draw, list[_Claim]]:
-        """Bring the stock to what the recent use calls for, and take along the waiting requests."""
+        """Build a draw that adjusts the stock to the recent demand and carries the waiting claims."""
         claims, self._waiting = self._waiting, []
         demand = {key: max(self._used.get(key, 0.0), units) for key, units in (self._used | self._used_before).items()}
         is_busy = demand.get(WHOLE, 0.0) >= BUSY_UNITS_MIN and not self.is_frozen and not self._is_closed
         targets = {key: STOCK_TICKS * units for key, units in demand.items()} if is_busy else {}
-        # Less than one unit is of no use here.
+        # Return any remainder of less than one unit, which is too small to be useful.
         kept = {key: min(units, targets[key]) for key, units in self._stock.items() if units >= 1 and key in targets}
         spent = {key: kept.get(key, 0.0) - units for key, units in self._stock.items() if units != kept.get(key, 0.0)}
         wanted = {key: units - kept.get(key, 0.0) for key, units in targets.items() if units >= kept.get(key, 0.0) + 1}
@@ -204,7 +205,7 @@ class Account:
             return
         self._is_fallback, self._copied_s = False, self._context.clock.monotonic()
         if not pending.claims:
-            # They were decided meanwhile, and must not be charged twice.
+            # The claims were decided from the local copy in the meantime, and must not be charged twice.
             for (key_range, units), limits in zip(pending.request.claims, grant.refusals, strict=True):
                 if not limits:
                     _add(self._stock, key_range, units)
@@ -212,7 +213,7 @@ class Account:
         self._apply(grant, pending.claims, 1)
 
     def _failed(self, pending: _PendingDraw) -> None:
-        # It may have been stored after all, so what it gave back is not given back again.
+        # The failed draw may still have been stored, so its refunds are not sent again.
         self._owed += max(0.0, pending.request.owed + pending.request.spent.get(WHOLE, 0.0))
         if not self.is_frozen:
             self._start_fallback(pending)
@@ -232,7 +233,7 @@ class Account:
         self._draw_from_copy()
 
     def _draw_from_copy(self) -> None:
-        """Each unit is taken from the copy once for every router, which leaves this router its share."""
+        """Draw from the local copy. Units are multiplied by the number of routers, to limit this one to its share."""
         request, claims = self._next_draw()
         routers = self._context.routers
         scaled = Draw(
@@ -268,12 +269,12 @@ class Account:
                 self._waiting.append(claim)
         if self._waiting or self._is_unsettled:
             self._draw()
-        # Last, because they may make new claims.
+        # Run the callbacks last, because they may make new claims.
         for claim, limits in decisions:
             claim.decided(limits)
 
     def change_terms(self, terms: Terms) -> None:
-        """The catalog has changed, but not the switch."""
+        """Apply the terms of a newer catalog. The throttling switch must be unchanged."""
         if terms.capacity != self.terms.capacity:
             self._paused = {}
         self.terms = terms

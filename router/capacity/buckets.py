@@ -1,7 +1,7 @@
-"""The token buckets for the reads or the writes of one table or global index, which all routers share. Pure.
+"""The token buckets that all routers share for the reads or the writes of one table or global index. Pure.
 
-A router draws from them in one step: it reports what it owes, has its waiting requests decided, and takes a stock of
-units for the requests that it expects next. Invariant: every unit that a router hands out was taken from the buckets.
+In a single draw, a router reports its consumption, has its waiting requests admitted or throttled, and takes a stock of
+units for the requests that it expects next. Invariant: every unit that a router grants was taken from the buckets.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from topology.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, r
 from topology.capacity_settings import CapacitySettings
 from topology.throttling import Switch
 
-# In the place of a key range: the buckets that every request is charged to.
+# Used in place of a key range for the buckets that every request is charged to.
 WHOLE: Final = -1
-# The key range of a request that is charged only to those.
+# The key range of a request that is charged only to the WHOLE buckets.
 NO_RANGE: Final = -2
-# A router whose clock is further behind the last draw than this assumes that the other clock was wrong.
+# If a router's clock is more than this far behind the last draw, the router assumes that the other clock was wrong.
 CLOCK_SKEW_MS_MAX: Final = 60_000
 _MINUTE_MS: Final = 60_000
 # Absorbs rounding, so that ten tenths of a unit are enough for one.
@@ -28,21 +28,23 @@ _EPSILON: Final = 1e-9
 
 
 class Terms(NamedTuple):
-    """Everything that determines the buckets, as of one catalog version."""
+    """The parameters that determine the buckets, as of one catalog version."""
 
     capacity: Capacity
-    # It has `left` only if that applies to this table or index.
+    # `switch.left` is set only if it applies to this table or index.
     switch: Switch
     settings: CapacitySettings
-    # The number that the cluster started with.
+    # The number of partitions that the cluster was created with.
     partitions: int
     catalog_version: int
-    # Each later partition and its parent, in the order of their ids.
+    # (child, parent) for each partition that a split created, in order of child id.
     splits: tuple[tuple[int, int], ...] = ()
 
     @property
     def starts_at_first_use(self) -> bool:
-        """Whether `left` is kept for the next request. On demand, it would be refilled before that could arrive."""
+        """Whether refilling starts at the first request. Otherwise an on-demand bucket would refill before then, and
+        `switch.left` would have no effect.
+        """
         return self.switch.left is not None and not self.switch.is_frozen and not self.capacity.provisioned
 
     def rules(self, peak: float = 0.0) -> Rules:
@@ -55,39 +57,40 @@ class Terms(NamedTuple):
 
 @dataclass(slots=True)
 class Buckets:
-    """The stored state. A negative level is a debt."""
+    """The stored state of the token buckets. A negative level is a debt."""
 
-    # Of the switch that they were started for.
+    # The number of the throttling switch that the buckets were created for.
     number: int
     at_ms: int
-    # The provisioned units at that time.
+    # The provisioned capacity units at `at_ms`.
     provisioned: int
-    # By the value of the limit. A bucket that is missing here or in `ranges` is full.
+    # Levels by `Limit.value`. A bucket that is missing here or in `ranges` is full.
     whole: dict[str, float] = field(default_factory=dict)
     ranges: dict[int, float] = field(default_factory=dict)
-    # For on-demand tables: the highest rate of any minute that is old enough, the higher ones since then with the time
-    # at which they ended, and the units of the current minute.
+    # For on-demand tables: the highest rate of any minute that ended at least `peak_age_s` ago, the higher rates since
+    # then with their end times, and the units consumed in the current minute.
     peak: float = 0.0
     recent_peaks: list[tuple[int, float]] = field(default_factory=list)
     minute_units: float = 0.0
-    # The partitions whose key ranges have been started at the levels of their parent's.
+    # The child partitions whose key ranges have already inherited their parent's levels.
     children: list[int] = field(default_factory=list)
 
 
 class Draw(NamedTuple):
-    """What a router asks for. Units are given by key range, or for WHOLE."""
+    """A router's request to the shared buckets. The mappings hold units by key range or WHOLE."""
 
-    # Consumed beyond its stock; negative for stock that it gives back.
+    # Units consumed beyond the router's stock. Negative for stock that it returns.
     spent: Mapping[int, float]
     # The key range and the units of each waiting request.
     claims: Sequence[tuple[int, float]]
     wanted: Mapping[int, float]
-    # Consumed while the buckets were out of reach. Only buckets that save capacity remember that far back.
+    # Units consumed while the buckets were unreachable. Charged only to provisioned and frozen buckets, because the
+    # others do not accumulate capacity for that long.
     owed: float = 0.0
 
 
 class Shortage(NamedTuple):
-    """Buckets that cannot admit even the smallest request."""
+    """The limits whose buckets cannot admit even the smallest request, and the time until they can."""
 
     limits: tuple[Limit, ...]
     wait_s: float
@@ -95,9 +98,9 @@ class Shortage(NamedTuple):
 
 class Grant(NamedTuple):
     buckets: Buckets
-    # Whether `buckets` must be stored. A refill alone need not be.
+    # Whether `buckets` must be stored. A refill alone does not require that.
     is_change: bool
-    # For each claim, the limits that refuse it. An admitted claim has none, and has been charged.
+    # For each claim, the limits that it exceeds. An admitted claim has none, and has been charged.
     refusals: list[tuple[Limit, ...]]
     stock: dict[int, float]
     shortages: dict[int, Shortage]
@@ -105,7 +108,7 @@ class Grant(NamedTuple):
 
 
 def needed_units(units: float, is_frozen: bool) -> float:
-    """What a bucket must hold to admit a request. A large request may overdraw it, or it could never be served."""
+    """Return the level needed to admit a request. A large request may overdraw a bucket, or it could starve."""
     return (units if is_frozen or units < 1.0 else 1.0) - _EPSILON
 
 
@@ -140,7 +143,7 @@ def draw(stored: Buckets | None, terms: Terms, request: Draw, now_ms: int) -> Gr
 
 
 def without_burst_capacity(stored: Buckets | None, terms: Terms, now_ms: int) -> Buckets:
-    """The buckets as of now, with at most one second of capacity in each."""
+    """Return the buckets as of now, with each WHOLE bucket capped at one second of capacity."""
     buckets, rules = _refilled(stored, terms, now_ms)
     buckets.whole = {rule.limit.value: min(rule.rate, buckets.whole[rule.limit.value]) for rule in rules.whole}
     return buckets
@@ -162,7 +165,7 @@ class _Levels:
         return [(rule, level) for rule, level in self.of(key) if level < units]
 
     def shortage(self, key: int, units: float) -> Shortage | None:
-        # A frozen bucket has none: only another router can refill it, by giving units back at any time.
+        # A frozen bucket is never reported, because another router may return units to it at any time.
         short = [(rule, level) for rule, level in self.below(key, units - _EPSILON) if rule.rate]
         if not short:
             return None
@@ -202,7 +205,7 @@ def _refilled(stored: Buckets | None, terms: Terms, now_ms: int) -> tuple[Bucket
 
 
 def _follow_splits(buckets: Buckets, terms: Terms) -> None:
-    """Both halves of a key range start at the level that it had."""
+    """Start the key ranges of each new child partition at the levels of its parent's."""
     known = set(buckets.children)
     for child, parent in terms.splits:
         if child not in known:
@@ -214,7 +217,7 @@ def _follow_splits(buckets: Buckets, terms: Terms) -> None:
 
 def _initial(terms: Terms, now_ms: int) -> Buckets:
     capacity, switch = terms.capacity, terms.switch
-    # The capacity before its last change is not known, so nothing is saved from that time.
+    # The capacity before the last change is unknown, so no burst capacity accrues for the time before it.
     at_ms = now_ms if terms.starts_at_first_use else max(switch.since_ms, capacity.changed_at_ms)
     buckets = Buckets(switch.number, at_ms, capacity.provisioned)
     if switch.left is not None:
@@ -225,7 +228,7 @@ def _initial(terms: Terms, now_ms: int) -> Buckets:
 
 
 def _at_change_of_capacity(before: Buckets, terms: Terms, now_ms: int) -> Buckets:
-    """Refill at the old rate until the provisioned units or the billing mode changed."""
+    """Refill at the old rate up to the time when the provisioned capacity or the billing mode changed."""
     capacity, settings = terms.capacity, terms.settings
     if terms.switch.is_frozen:
         (level,) = before.whole.values()

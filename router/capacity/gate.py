@@ -1,8 +1,8 @@
-"""What operations call to have their reads and writes admitted and counted.
+"""Admits and counts the reads and writes of API operations.
 
 Invariants: a throttled operation is never sent, and completes with the status THROTTLED. An operation is counted when
-it has succeeded or its condition has failed. A write that a client repeats is never throttled, because its first
-attempt may have been applied.
+it has succeeded or its condition has failed. A client's retry of a write is never throttled, because its first attempt
+may have been applied.
 """
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ class Metered(Pending):
 
 
 class Access(NamedTuple):
-    """What a request reads or writes."""
+    """The table or index, partition and key that a request reads or writes."""
 
     table_id: int
-    # The id of the table again, or that of a global index.
+    # The id of the table, or of one of its global indexes.
     resource_id: int
     partition: int
-    # As in router.capacity.usage.Sample. A Scan has None for its attributes, and the key at which it starts.
+    # As in router.capacity.usage.Sample. For a Scan, `key` is the start key and `attributes_json` is None.
     key: bytes
     attributes_json: bytes | None
 
@@ -66,29 +66,28 @@ class Gate:
         self._throttle = throttle
 
     def unthrottled(self, port: SubmitPort) -> Gate:
-        """A gate that admits everything to another port. Until an operation completes, it touches no shared state."""
+        """Return a gate to `port` that never throttles. It touches no shared state until an operation completes."""
         return Gate(port, self._copy, self._meter)
 
     def through(self, port: SubmitPort) -> Gate:
-        """The same gate in front of another port."""
+        """Return a gate to `port` that shares this gate's meter and throttle."""
         return Gate(port, self._copy, self._meter, self._throttle)
 
     def for_thread(self, on_loop: OnLoop) -> Gate:
-        """The same gate for operations that run in a thread. `on_loop` runs a function on the event loop."""
+        """Return a gate for operations that run in a thread. `on_loop` runs a function on the event loop."""
         return _ThreadGate(self, on_loop)
 
     def is_throttled(self, table: TableInfo) -> bool:
-        """Whether the table's requests need admission."""
         return self.accounts_of(table.table_id) is not None
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
-        """None if the table is not throttled."""
+        """Return the table's accounts, or None if the table is not throttled."""
         return None if self._throttle is None else self._throttle.accounts_of(table_id)
 
     # --- admission ----------------------------------------------------------------------------------------------
 
     def submit(self, pending: Metered) -> None:
-        """Submit the read or write of one item, or rows of a table that is not throttled. Hot path."""
+        """Submit a single-item operation, or a multi-row write to an unthrottled table. Hot path."""
         accounts = None if self._throttle is None else self._throttle.accounts_of(pending.table_id)
         if accounts is None:
             pending.ticket = None
@@ -135,7 +134,7 @@ class Gate:
     # --- outcomes -----------------------------------------------------------------------------------------------
 
     def count_read(self, pending: Metered, result: data_pb2.Result, record: bytes) -> float:
-        """A read of one item has a verdict of any kind. `record` is the result's item. Returns the units. Hot path."""
+        """Count a single-item read with any result, and return its units. `record` is the result's item. Hot path."""
         if not record and result.status != data_pb2.OK:
             self.count_refusal(pending, result)
             return 0.0
@@ -148,14 +147,14 @@ class Gate:
         return units
 
     def count_write(self, pending: Metered, table: TableInfo, result: data_pb2.Result) -> float:
-        """A write of one item has a verdict of any kind. Returns the units. Hot path."""
+        """Count a single-item write with any result, and return its units. Hot path."""
         status = result.status
         if status != data_pb2.OK:
             if status != data_pb2.CONDITION_FAILED:
                 self.count_refusal(pending, result)
                 return 0.0
             self._meter.sample(pending.table_id, "ConditionalCheckFailedRequests", "", 1.0)
-        # The leader does not read the item that a plain put replaces, and then reports no sizes.
+        # For a plain put, the leader does not read the old item and reports no sizes.
         new_size = record_size(pending.item) if pending.kind == _PUT and status == data_pb2.OK else result.new_size
         units = write_units(result.old_size, new_size)
         ticket = pending.ticket
@@ -177,7 +176,7 @@ class Gate:
         consumed: Sequence[data_pb2.IndexUnits],
         ticket: Ticket | None,
     ) -> float:
-        """Count a write together with what it has cost the indexes, and return the sum."""
+        """Count a write and the units that it consumed in indexes, and return the total."""
         partition_map = self._copy.partition_map
         assert partition_map is not None, "a table and the map come from the same catalog"
         total = units
@@ -195,7 +194,7 @@ class Gate:
         return total
 
     def count(self, access: Access, units: float, ticket: Ticket | None, *, is_write: bool) -> None:
-        """Count any one event."""
+        """Count one read or write, and settle its ticket."""
         usage = self._meter.usage(access.table_id, access.resource_id, is_write)
         if usage is not None:
             usage.add(access.partition, access.key, access.attributes_json, units)
@@ -203,7 +202,7 @@ class Gate:
             ticket.settle(units)
 
     def count_rows(self, table_id: int, partition: int, keys: Sequence[bytes], records: Sequence[bytes]) -> float:
-        """Puts and deletes that were written without reading the items that they replace. Returns the units."""
+        """Count puts and deletes that were written without reading the old items, and return their units."""
         usage, total = self._meter.usage(table_id, table_id, True), 0.0
         for key, record in zip(keys, records, strict=True):
             units = write_units(0, record_size(record) if record else 0)
@@ -213,7 +212,7 @@ class Gate:
         return total
 
     def count_refusal(self, pending: Metered, result: data_pb2.Result) -> None:
-        """An operation has a verdict that costs nothing."""
+        """Record a rejected operation, which consumes no capacity, and release its ticket."""
         if result.status == data_pb2.TRANSACTION_CONFLICT:
             self.count_conflicts([pending.table_id])
         ticket = pending.ticket
@@ -225,7 +224,7 @@ class Gate:
             ticket.release()
 
     def count_conflicts(self, table_ids: list[int]) -> None:
-        """One request has met items that transactions hold. The list has the table of each such item."""
+        """Count one request's transaction conflicts. `table_ids` has one entry for each locked item."""
         for table_id in sorted(set(table_ids)):
             self._meter.sample(table_id, "TransactionConflict", "", float(table_ids.count(table_id)))
 
@@ -234,12 +233,12 @@ class Gate:
         self._meter.count_request(operation, subject, error_code, elapsed_s)
 
     def count_failure(self, pending: Metered, failure: Failure) -> None:
-        """An operation has no verdict. If it may have been applied, its reservation stays charged."""
+        """Release the ticket of an operation that got no result, unless the operation may have been applied."""
         if pending.ticket is not None and failure is not Failure.UNKNOWN:
             pending.ticket.release()
 
     def count_throttled(self, ticket: Ticket, access: Access) -> None:
-        """This router has refused a ticket."""
+        """Count the throttled events of a ticket that this router rejected."""
         for account, limits in ticket.refusals:
             usage = self._meter.usage(access.table_id, account.resource_id, account.terms.capacity.is_write)
             if usage is not None:
@@ -247,7 +246,7 @@ class Gate:
                 usage.add_throttled(list(limits), access.key, attributes_json, ticket.units)
 
     def count_back_pressure(self, ticket: Ticket, result: data_pb2.Result) -> None:
-        """A leader has refused a write because of exhausted indexes."""
+        """Count a write that a leader throttled because of exhausted global indexes, and release its ticket."""
         ticket.refused_by_leader(result)
         by_id = {taken.index_id: taken for taken in result.index_units}
         for account, limits in ticket.refusals:
@@ -259,7 +258,7 @@ class Gate:
                 usage.add_throttled(list(limits), taken.ring_hash, taken.key_json, float(taken.units))
 
     def count_throttled_request(self, operation: str, tickets: Sequence[Ticket]) -> None:
-        """A whole request has failed. It counts once for each table that refused a part of it."""
+        """Count a request that failed as a whole, once for each table that throttled a part of it."""
         refused = {one.table.table_id: one.refusals[0][0].terms.capacity.is_write for one in tickets if one.refusals}
         for table_id, is_write in refused.items():
             usage = self._meter.usage(table_id, table_id, is_write)
@@ -274,7 +273,7 @@ class Gate:
 
 
 class _ThreadGate(Gate):
-    """Accounts, the meter and the port belong to the event loop, so this hands over whatever would touch them.
+    """A gate for use in a thread. It forwards calls to the event loop, which owns the accounts, meter and port.
 
     The inherited methods are only called when an operation completes, which happens on the event loop.
     """

@@ -1,6 +1,6 @@
-"""The consumption and the request metrics of this process, until services.capacity drains it.
+"""Accumulates this process's consumed capacity and request metrics until services.capacity drains them.
 
-Invariant: it reads no clock and has no timer, so an idle process stays idle.
+Invariant: the meter reads no clock and has no timer, so an idle process stays idle.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from topology.capacity_settings import CapacitySettings
 from topology.tables import SYSTEM_REGION
 from wire.levels import REQUEST_METRICS_LEVEL
 
-# Between two drains. Beyond this, further tables and indexes are not counted.
+# Usage records between two drains. Further tables and indexes are not counted.
 USAGES_MAX: Final = 20_000
-# The same for the series of request metrics.
+# Series of request metrics between two drains. Further series are not counted.
 SUMMARIES_MAX: Final = 50_000
 _REGION_CHARACTERS_MAX: Final = 64
 _SYSTEM_ERROR_CODES: Final = frozenset({"InternalServerError", "ServiceUnavailable"})
@@ -30,27 +30,27 @@ class Meter:
         self._copy = copy
         self._settings = settings
         self._random = random
-        # By the id of the table or global index.
+        # Keyed by the id of the table or global index.
         self._reads: dict[int, Usage] = {}
         self._writes: dict[int, Usage] = {}
-        # By the id of the table, the name of the metric, and its operation. UserErrors has its region in that place.
+        # Keyed by (table id, metric name, operation). UserErrors has the region in place of the operation.
         self._summaries: dict[tuple[int, str, str], Summary] = {}
         # Called just before the first event after a drain is counted. It must not drain the meter itself.
         self.on_first_event: Callable[[], None] | None = None
 
     def usage(self, table_id: int, resource_id: int, is_write: bool) -> Usage | None:
-        """Where to count an event. None for internal tables, and for tables and indexes that are gone. Hot path."""
+        """Return the record to count an event in, or None for an internal or deleted table or index. Hot path."""
         usage = (self._writes if is_write else self._reads).get(resource_id)
         return usage if usage is not None else self._new_usage(table_id, resource_id, is_write)
 
     def drain(self) -> list[Usage]:
-        """The consumption since the last call."""
+        """Return and reset the consumed capacity."""
         drained = [*self._reads.values(), *self._writes.values()]
         self._reads, self._writes = {}, {}
         return drained
 
     def count_request(self, operation: str, subject: Subject, error_code: str, elapsed_s: float) -> None:
-        """A client's request has its response. `error_code` is empty on success. Hot path."""
+        """Record the metrics of a completed client request. `error_code` is empty on success. Hot path."""
         operation += subject.dimension
         if not error_code:
             for table_id in subject.table_ids:
@@ -76,7 +76,7 @@ class Meter:
             self._summaries[table_id, name, operation] = Summary(value)
 
     def drain_requests(self) -> dict[tuple[int, str, str], Summary]:
-        """The request metrics since the last call."""
+        """Return and reset the request metrics."""
         drained, self._summaries = self._summaries, {}
         return drained
 

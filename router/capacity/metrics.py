@@ -1,7 +1,7 @@
 """Exports consumed capacity, configured capacity and throttled events to Prometheus.
 
-The event loop adds what was drained from the meter, so a request costs nothing extra. A scrape runs in another thread
-and reads only copies and values that are replaced as a whole. Invariant: no label contains a key.
+The counters are updated when the meter is drained, so they add no cost to a request. A scrape runs in another thread
+and reads only copies and values that are replaced as a whole. Invariant: no label contains an item's key.
 """
 
 from __future__ import annotations
@@ -21,34 +21,34 @@ from router.capacity.usage import Usage
 from topology.capacity import Capacity, capacity_of
 from topology.tables import SYSTEM_REGION, TableInfo, TablesByName
 
-# The oldest tables and global indexes have series of their own, so that all processes choose the same ones.
+# How many tables and global indexes get their own series. The oldest are chosen, so that all processes agree.
 NAMED_MAX: Final = 200
-# The `table` label of the sum of all others. It is not a valid table name.
+# The `table` label under which the remaining tables are summed. It is not a valid table name.
 OTHERS: Final = "(other)"
 
 _OTHERS_ID: Final = 0
 _LABELS: Final = ("region", "table", "index", "kind")
 _KINDS: Final = {False: "read", True: "write"}
 
-# By id: a table, or one of its global indexes.
+# Tables (with index None) and global indexes, keyed by id.
 _Resources = dict[int, tuple[TableInfo, IndexDefinition | None]]
-# The id of a resource, and whether it is about writes.
+# (resource id, is_write)
 _Series = tuple[int, bool]
 
 
 class CapacityCollector(Collector):
-    """`tables` returns the tables of the current catalog."""
+    """The Prometheus collector for table capacity. `tables` returns the tables of the current catalog."""
 
     def __init__(self, tables: Callable[[], TablesByName], named_max: int = NAMED_MAX) -> None:
         self._tables = tables
         self._named_max = named_max
         self._units: defaultdict[_Series, float] = defaultdict(float)
         self._throttled: Counter[tuple[_Series, Limit]] = Counter()
-        # The catalog that `add` last saw.
+        # The tables as of the last call of `add`.
         self._seen: TablesByName | None = None
         self._resources: _Resources = {}
         self._named: set[int] = set()
-        # The catalog that `collect` last saw, and what follows from it.
+        # The tables as of the last scrape, and the labels and rates derived from them.
         self._described: tuple[TablesByName, _Description] | None = None
 
     def add(self, usages: Iterable[Usage]) -> None:
@@ -121,7 +121,7 @@ class _Description:
 
 
 def _resources_of(tables: TablesByName) -> _Resources:
-    """Tables and indexes draw their ids from one counter, so a newer one has a higher id."""
+    """Return all user tables and their global indexes. They share one id counter, so higher ids are newer."""
     resources: _Resources = {}
     for table in tables.by_id.values():
         if table.region != SYSTEM_REGION:

@@ -17,13 +17,13 @@ from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
-    """While a table or one of its indexes is frozen, the others have no accounts."""
+    """The accounts of a table and its global indexes. While one of these is frozen, only that one has accounts."""
 
     def __init__(self, table: TableInfo, switch: Switch, parents: Mapping[int, int]) -> None:
         self.table = table
         self.switch = switch
         self.parents = parents
-        # By the id of the table or global index.
+        # Keyed by the id of the table or global index.
         self.reads: dict[int, Account] = {}
         self.writes: Account | None = None
         self.index_writes: list[Account] = []
@@ -37,7 +37,7 @@ class Throttle:
         self._copy = copy
         self._settings = settings
         self._context = context
-        # There is a new map for every catalog, and for every split that becomes known before the catalog has it.
+        # Detects changes: the map is replaced for every catalog, and for every split that is learned ahead of it.
         self._partition_map = copy.partition_map
         # None while no table is throttled.
         self._switches: Switches | None = None
@@ -45,7 +45,7 @@ class Throttle:
         self._apply_catalog()
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
-        """None if the table is not throttled. Hot path."""
+        """Return the table's accounts, or None if the table is not throttled. Hot path."""
         if self._copy.partition_map is not self._partition_map:
             self._apply_catalog()
         if self._switches is None:

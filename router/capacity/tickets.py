@@ -19,7 +19,7 @@ from topology.tables import TableInfo
 from wire import data_pb2
 
 _INDEX_UNITS: Final = 1.0
-# The hash of a key, and the partition that owns it.
+# Maps the hash of a key to the partition that owns it.
 Locate = Callable[[bytes], int]
 
 
@@ -57,13 +57,13 @@ class Ticket:
         self._reserved_indexes: Sequence[Account] = ()
         self._exhausted: Sequence[tuple[Account, tuple[Limit, ...]]] = ()
         self._undecided = 0
-        # The accounts that refuse the request, and their limits.
+        # The accounts that throttle the request, each with the exceeded limits.
         self.refusals: Sequence[tuple[Account, tuple[Limit, ...]]] = ()
-        # A frozen bucket was out of reach, or too many requests were waiting.
+        # Set if a frozen bucket was unreachable, or too many requests were waiting.
         self.is_undecidable = False
 
     def try_admit(self) -> bool:
-        """Admit the request if that needs no draw and involves no index. Otherwise, call `claim`. Hot path."""
+        """Admit the request if that needs no draw and involves no index. If False, call `claim`. Hot path."""
         account = self._account
         if self._indexes or account is None or not account.take(self._key_range, self.units):
             return False
@@ -71,7 +71,10 @@ class Ticket:
         return True
 
     def claim(self, decided: Callable[[], None]) -> None:
-        """`decided` is called once, possibly before this returns. By then, a refused ticket has been released."""
+        """Request admission. `decided` is called once, possibly before this returns.
+
+        A ticket that is not admitted is released before the callback runs.
+        """
         self._undecided = 1
         claims = [(index, NO_RANGE, _INDEX_UNITS) for index in self._indexes]
         if self._account is not None:
@@ -92,7 +95,7 @@ class Ticket:
 
     @property
     def reasons(self) -> list[Reason]:
-        """Why the request was throttled."""
+        """The ThrottlingReasons for the error response."""
         table, found = self.table, []
         for account, limits in self.refusals:
             capacity, arn = account.terms.capacity, table_arn(table.region, table.name)
@@ -102,7 +105,7 @@ class Ticket:
         return found
 
     def exhausted_indexes(self) -> list[data_pb2.ExhaustedIndex]:
-        """What the leader must not let this write change."""
+        """Return the indexes and index key ranges that the leader must not let this write change."""
         listed = [data_pb2.ExhaustedIndex(index_id=account.resource_id) for account, _ in self._exhausted]
         for account in self._reserved_indexes:
             if ranges := account.paused_ranges():
@@ -112,7 +115,7 @@ class Ticket:
         return listed
 
     def refused_by_leader(self, result: data_pb2.Result) -> None:
-        """The write would have changed the indexes that the result names."""
+        """Record that the leader throttled the write because of the indexes in `result`, and release the ticket."""
         changed, exhausted = {taken.index_id for taken in result.index_units}, dict(self._exhausted)
         self.refusals = [
             (account, exhausted.get(account, (Limit.KEY_RANGE,)))
@@ -122,7 +125,7 @@ class Ticket:
         self.release()
 
     def release(self) -> None:
-        """The request has had no effect, so it costs nothing."""
+        """Refund all reservations, because the request had no effect."""
         self.settle(0.0)
         self.settle_indexes((), None)
 
@@ -133,7 +136,7 @@ class Ticket:
             self._account.charge(self._key_range, more, more)
 
     def settle_indexes(self, consumed: Sequence[data_pb2.IndexUnits], locate: Locate | None) -> None:
-        """Charge the global indexes with what a write has cost them."""
+        """Charge the global indexes with the actual cost of a write."""
         reserved, self._reserved_indexes = self._reserved_indexes, ()
         by_id = {taken.index_id: taken for taken in consumed}
         for account in self._indexes:
@@ -168,7 +171,7 @@ class Ticket:
         if self._undecided:
             return
         if self.table.global_table is not None and self.table.global_table.is_strong:
-            # Another region may evaluate the write, and it knows nothing about these indexes.
+            # Another region may evaluate the write, and it does not know which indexes are exhausted here.
             self.refusals = [*self.refusals, *self._exhausted]
         if not self.is_admitted:
             self.release()

@@ -25,7 +25,7 @@ from wire import data_pb2
 
 Ended = Callable[[TransactionOutcome], None]
 Actions = Sequence[data_pb2.Operation]
-# By the place of the action; only for throttled tables.
+# Keyed by the action's position in the transaction. Only actions on throttled tables have a ticket.
 Tickets = dict[int, Ticket]
 
 _FALSE_CONDITION: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
@@ -41,7 +41,10 @@ def _access(action: data_pb2.Operation) -> Access:
 
 
 class MeteredTransactions:
-    """Wraps the coordinators of router.transactions. The `item` of a THROTTLED result is its CancellationReason."""
+    """Adds admission and metering to the transaction coordinators of router.transactions.
+
+    In a THROTTLED result, `item` holds the action's CancellationReason as JSON.
+    """
 
     def __init__(
         self,
@@ -104,7 +107,7 @@ class MeteredTransactions:
             is_new = outcome.ending is Ending.CANCELLED
             ended(self._refused("TransactWriteItems", actions, tickets) if is_new else outcome)
 
-        # The partition of the smallest key keeps the token. A check that cannot pass finds out whether it was used.
+        # The partition of the smallest key stores the token. An always-false check reveals whether it was used.
         first = min(actions, key=lambda action: action.key)
         check = data_pb2.Operation(
             partition=first.partition,

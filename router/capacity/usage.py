@@ -15,12 +15,12 @@ from dynamo.values import Item
 from topology.capacity import key_range_of
 from topology.tables import TableInfo
 
-# The sampling rate starts at every request, and halves after every so many samples.
+# At first every request is sampled. The sampling rate halves after each group of this many samples.
 SAMPLES_PER_RATE: Final = 128
 
 
 class Sample(NamedTuple):
-    """A key that stands for one or more requests. It is user data."""
+    """A sampled key that represents one or more requests. Keys are user data."""
 
     # Starts with the 16-byte hash of the partition key. Without `attributes_json`, it is the key of an item.
     key: bytes
@@ -30,7 +30,7 @@ class Sample(NamedTuple):
     weight: float
 
     def attributes(self, table: TableInfo) -> Item:
-        """The key attributes of the table or index. The sort key is missing for a Query."""
+        """Return the key attributes of the table or index. The sort key is missing for a Query."""
         if not self.attributes_json:
             return table.key_schema.key_of_item_key(self.key)
         found: Item = orjson.loads(self.attributes_json)
@@ -50,7 +50,7 @@ class Sampler:
         self.skipped = 0
 
     def add(self, key: bytes, attributes_json: bytes, weight: float) -> None:
-        """Hot path."""
+        """Offer one request for sampling. Hot path."""
         if self.skipped:
             self.skipped -= 1
             return
@@ -61,7 +61,7 @@ class Sampler:
 
 
 class Summary:
-    """The values of one request metric. There is at least one."""
+    """The count, sum, minimum and maximum of one request metric. It always has at least one value."""
 
     __slots__ = ("maximum", "minimum", "number", "total")
 
@@ -70,7 +70,6 @@ class Summary:
         self.total = self.minimum = self.maximum = value
 
     def add(self, value: float) -> None:
-        """Hot path."""
         self.number += 1
         self.total += value
         if value > self.maximum:
@@ -80,7 +79,10 @@ class Summary:
 
 
 class Usage:
-    """Either the reads or the writes. Local indexes count as part of their table."""
+    """The counters for either the reads or the writes of a table or global index.
+
+    Local indexes count as part of their table.
+    """
 
     __slots__ = (
         "events",
@@ -104,7 +106,7 @@ class Usage:
         self, table_id: int, resource_id: int, is_write: bool, slices: int, random: Callable[[], float]
     ) -> None:
         self.table_id = table_id
-        # The id of the table again, or that of a global index.
+        # The id of the table, or of one of its global indexes.
         self.resource_id = resource_id
         self.is_write = is_write
         self.slices = slices
@@ -114,7 +116,7 @@ class Usage:
         # The units of the cheapest and of the most expensive event; meaningless without events.
         self.smallest = float("inf")
         self.largest = 0.0
-        # By topology.capacity.key_range_of.
+        # Keyed by the result of topology.capacity.key_range_of.
         self.range_units: dict[int, float] = {}
         self.keys = Sampler(random)
         self.throttled_events = 0
@@ -123,11 +125,11 @@ class Usage:
         # The least that the throttled events would have consumed.
         self.throttled_units = 0.0
         self.throttled_keys = Sampler(random)
-        # Whole requests that failed, by the name of the operation. Only a table has them.
+        # Requests that failed as a whole, by operation name. Always empty for an index.
         self.throttled_requests: dict[str, int] = {}
 
     def add(self, partition: int, key: bytes, attributes_json: bytes | None, units: float) -> None:
-        """Count one event. Its key is as in `Sample`. With None for the attributes, it is not sampled. Hot path."""
+        """Count one event, with its key as in `Sample`. If `attributes_json` is None, skip key sampling. Hot path."""
         self.units += units
         self.events += 1
         if units > self.largest:
@@ -140,7 +142,6 @@ class Usage:
             self.keys.add(key, attributes_json, units)
 
     def add_throttled(self, limits: list[Limit], key: bytes, attributes_json: bytes | None, units: float) -> None:
-        """Count one throttled event."""
         self.throttled_events += 1
         self.throttled_units += units
         for limit in limits:

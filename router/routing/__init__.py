@@ -1,1 +1,1 @@
-"""router.routing: see OVERVIEW.md."""
+"""Delivers operations to the nodes of their partitions and returns the results. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""The shell around router.routing.batching: wakes the writers of all streams when a batch leaves.
+"""Drives router.routing.batching with a timer, and wakes the writers of all streams when a batch is due.
 
-Owned by router.routing.dispatcher, called by every NodeLink. Invariant: what waits leaves, by a batch, by the timer, or
-when turns of the event loop bring nothing more.
+Invariant: every queued operation is eventually sent: when its batch is due, when the hold timer expires, or after
+QUIET_TURNS turns of the event loop without a new operation.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from typing import Final
 
 from router.routing.batching import Batching, Stream
 
-# After so many turns of the event loop without an operation all is read: one turn reads a socket, the next one begins
-# its request, and the third takes in a client that has just got its answer.
+# Event loop turns without a new operation after which all input has been read. One turn reads a socket, the next starts
+# its request, and the third picks up a client that has just received its response.
 QUIET_TURNS: Final = 3
 
 
 class BatchSender:
-    """One for all streams of a router. Must be made on the running loop."""
+    """Decides when the queued operations of all streams are sent. Must be created on the running event loop."""
 
     def __init__(self, now_s: Callable[[], float], *, shares_cores: bool = False) -> None:
         self._now_s = now_s
@@ -26,42 +26,40 @@ class BatchSender:
         self._batching = Batching(shares_cores=shares_cores)
         self._wake_writers: list[Callable[[], None]] = []
         self._timer: asyncio.TimerHandle | None = None
-        # Until gathered writes leave; 0: none are gathered.
+        # Event loop turns until the gathered writes are sent, or 0 if none are being gathered.
         self._turns_left = 0
         self._counts_turns = False
         self._is_closed = False
 
     def add_stream(self, wake: Callable[[], None]) -> Stream:
-        """`wake` lets a stream send what waits for it, if anything does."""
+        """Register a stream. `wake` is called to make it send its queued operations, if it has any."""
         self._wake_writers.append(wake)
         return self._batching.new_stream()
 
     def remove_stream(self, stream: Stream, wake: Callable[[], None]) -> None:
-        """Undo `add_stream`."""
         self._wake_writers.remove(wake)
         self._batching.remove_stream(stream)
 
     def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
-        """One more operation of `size` bytes waits. Hot path."""
+        """Record that an operation of `size` bytes was queued, and send the batch if it is due. Hot path."""
         self._batching.queued(size, is_eventual_read=is_eventual_read, is_write=is_write)
         self._schedule_flush()
 
     def dequeued(self, count: int, size: int) -> None:
-        """So many operations are in a frame now, or were forgotten with their stream."""
+        """Record that `count` operations left the queue, either into a frame or because their stream was lost."""
         self._batching.dequeued(count, size)
 
     def sent(self, stream: Stream, count: int) -> None:
-        """So many of them are under way."""
         self._batching.sent(stream, count, self._now_s())
 
     def completed(self, stream: Stream, count: int) -> None:
-        """A frame brought so many results, and they are dealt with: what clients ask next may be queued already."""
+        """Record that `count` results have been handled. The clients' next requests may already be queued."""
         self._batching.completed(stream, count, self._now_s())
         if self._batching.waiting:
             self._schedule_flush()
 
     def lost(self, stream: Stream) -> None:
-        """A stream broke with what was under way on it."""
+        """Discard the in-flight count of a broken stream, and send the batch if it is now due."""
         self._batching.lost(stream)
         if self._batching.waiting:
             self._schedule_flush()
@@ -108,6 +106,6 @@ class BatchSender:
             self._timer = None
 
     def close(self) -> None:
-        """Stop the timer; it is not set again."""
+        """Stop the timer permanently."""
         self._is_closed = True
         self._stop_timer()

@@ -1,47 +1,46 @@
-"""Whether queued operations leave for the nodes now, or with those that the next answers will bring. Pure.
+"""Decides whether queued operations are sent now, or held to join the next batch. Pure.
 
-Owned by router.routing.batch_sender, one for all streams of a router. A frame costs a node as much as ten operations,
-and each one that arrives apart begins a turn, an append to both followers and a sync of its own. Clients that wait for
-an answer before they ask again therefore do best when they are served together: what arrives while more are under way
-waits until half of all are answered, and leaves to all nodes at the same moment. Where nodes share few cores, writes
-also wait until the router has read what has arrived: two batches cannot be worked on side by side there.
+A frame costs a node as much as ten operations: each separate frame causes its own turn, append to both followers and
+sync. Closed-loop clients therefore do best when they are served together. Operations are held until at least as many
+are queued as are in flight, and are then sent to all nodes at once. If the nodes share a few cores, they cannot process
+two batches concurrently, so writes also wait until the router has read all its input.
 
-Invariant: with few operations under way none waits for an answer, so a lone client never does; and none waits for one
-longer than answers lately took, nor than HOLD_S_MAX. A stream that has gone silent holds nobody up, nor do pages of
-Query and Scan, which take their own time.
+Invariants: with few operations in flight none is held, so a single client never waits for a batch. No operation is held
+longer than the recent turnaround time or HOLD_S_MAX. Operations on a silent stream do not count as in flight, nor do
+the slow pages of Query and Scan.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-# Up to so many operations under way hold nobody up.
+# With at most this many operations in flight, new ones are never held for their results.
 FEW_IN_FLIGHT: Final = 4
-# So much fills a frame: it gains nothing by waiting, and nodes would have nothing to do meanwhile.
+# A batch of this size is sent immediately. Holding it would gain nothing and leave the nodes idle.
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 256 * 1024
-# So many writes pay for a batch of their own: the router reads the next ones while nodes wait for the sync of these.
+# Enough writes for a batch of their own. The router reads the next ones while the nodes sync these.
 GATHERED_MAX: Final = 64
 HOLD_S_MAX: Final = 0.020
-# A stream that has brought nothing for so long is not waited for, until it speaks again.
+# A stream without results for this long stops counting as in flight, until its next result arrives.
 SILENCE_S_MAX: Final = 0.050
 _WEIGHT_OF_NEWEST: Final = 0.2
 
 
 class Stream:
-    """What is under way on one stream to a node; changed by Batching only."""
+    """The in-flight count of the stream to one node. Only `Batching` modifies it."""
 
     __slots__ = ("in_flight", "is_silent", "last_activity_s")
 
     def __init__(self) -> None:
         self.in_flight = 0
-        # When it last brought something, or began to owe something.
+        # When the stream last delivered results, or last went from idle to busy.
         self.last_activity_s = 0.0
         self.is_silent = False
 
 
 class Batching:
-    """Operations of one router that wait and that are under way, on all its streams."""
+    """Counts a router's queued and in-flight operations across all its streams, and decides when to send."""
 
     __slots__ = (
         "_awaited",
@@ -61,39 +60,37 @@ class Batching:
         self._shares_cores = shares_cores
         self.waiting = 0
         self.waiting_bytes = 0
-        # On streams that are not silent.
+        # Excludes the operations on silent streams.
         self.in_flight = 0
         self._reads_in_a_row = self._writes_in_a_row = 0
         self._streams: list[Stream] = []
-        # How long it takes until as many results have come as operations are under way.
+        # The moving average of the time from sending a batch until as many results have arrived as were in flight.
         self._turnaround_s = 0.0
         self._completed = 0
         self._awaited = 0
         self._began_at: float | None = None
 
     def new_stream(self) -> Stream:
-        """One more node."""
         self._streams.append(stream := Stream())
         return stream
 
     def remove_stream(self, stream: Stream) -> None:
-        """Forget a stream that has nothing in flight."""
+        """Remove a stream, which must have nothing in flight."""
         self._streams.remove(stream)
 
     def queued(self, size: int, *, is_eventual_read: bool = False, is_write: bool = False) -> None:
-        """One more operation of `size` bytes waits."""
         self._reads_in_a_row = self._reads_in_a_row + 1 if is_eventual_read else 0
         self._writes_in_a_row = self._writes_in_a_row + 1 if is_write else 0
         self.waiting += 1
         self.waiting_bytes += size
 
     def dequeued(self, count: int, size: int) -> None:
-        """So many of them, of `size` bytes together, wait no more."""
+        """Record that `count` operations, of `size` bytes in total, left the queue."""
         self.waiting -= count
         self.waiting_bytes -= size
 
     def sent(self, stream: Stream, count: int, now_s: float) -> None:
-        """So many operations left in a frame."""
+        """Record that `count` operations were sent in a frame."""
         if not stream.in_flight:
             stream.last_activity_s = now_s
         stream.in_flight += count
@@ -105,7 +102,7 @@ class Batching:
             self._awaited = self._completed + self.in_flight
 
     def completed(self, stream: Stream, count: int, now_s: float) -> None:
-        """A frame brought so many results."""
+        """Record that a frame delivered `count` results, and update the turnaround time."""
         if stream.is_silent:
             stream.is_silent = False
             self.in_flight += stream.in_flight
@@ -118,7 +115,7 @@ class Batching:
             self._began_at = None
 
     def lost(self, stream: Stream) -> None:
-        """A stream broke: nothing is under way on it any more."""
+        """Discard the in-flight count of a broken stream."""
         if not stream.is_silent:
             self.in_flight -= stream.in_flight
         stream.in_flight = 0
@@ -126,7 +123,9 @@ class Batching:
         self._began_at = None
 
     def hold_expired(self, now_s: float) -> None:
-        """What waits was held as long as may be: see whether a stream is the reason."""
+        """Handle the expiry of the hold timer: mark the streams that have had no results for SILENCE_S_MAX as
+        silent.
+        """
         for stream in self._streams:
             if stream.in_flight and not stream.is_silent and now_s - stream.last_activity_s > SILENCE_S_MAX:
                 stream.is_silent = True
@@ -135,21 +134,21 @@ class Batching:
 
     @property
     def may_send(self) -> bool:
-        """Whether what waits need not wait for answers."""
+        """Whether the queued operations may be sent without waiting for more results."""
         return (
             self.waiting >= self.in_flight
             or self.in_flight <= FEW_IN_FLIGHT
             or self.waiting >= WAITING_MAX
-            # Eventual reads among themselves share no sync and no round.
+            # Eventually consistent reads share no sync or replication round, so batching only them gains little.
             or self._reads_in_a_row >= self.waiting + self.in_flight
             or self.waiting_bytes >= WAITING_BYTES_MAX
         )
 
     @property
     def is_gathering(self) -> bool:
-        """Whether what may leave should first be joined by what the router has yet to read.
+        """Whether a batch that may be sent should first wait for the requests that the router has yet to read.
 
-        Only writes among themselves: reads share no sync, and gain more when a node begins with the first of them.
+        This applies only if all operations are writes. Reads share no sync, and gain more from an early start.
         """
         return (
             self._shares_cores
@@ -160,5 +159,5 @@ class Batching:
 
     @property
     def hold_s(self) -> float:
-        """How long what waits may be held from now on."""
+        """How much longer the queued operations may be held."""
         return min(HOLD_S_MAX, self._turnaround_s)

@@ -1,7 +1,7 @@
-"""The router's copy of the catalog: tables by name, partition map, and who waits for a change.
+"""The router's copy of the catalog: tables by name, the partition map, and the callbacks that wait for a change.
 
-Written by router.routing.dispatcher when a node sends a catalog, read by router.operations on the hot path. Pure (time
-is an argument). Invariant: the copy only ever moves to a higher version, and all of it at once.
+The dispatcher updates it when a node sends a catalog, and operations read it on the hot path. Pure (time is an
+argument). Invariant: the copy only moves to a higher version, and all its parts change together.
 """
 
 from __future__ import annotations
@@ -26,44 +26,45 @@ class _Watch:
 
 
 class CatalogCopy:
-    """`tables` and `partition_map` are replaced, never changed: read them afresh for each request."""
+    """The latest known catalog. `tables` and `partition_map` are replaced on change, so reread them for each
+    request.
+    """
 
     def __init__(self, stream_delay_ms: int = 0) -> None:
-        """`stream_delay_ms` is what the settings say."""
+        """`stream_delay_ms` is the value in cluster.yaml, which the catalog can override."""
         self._stream_delay_setting_ms = self.stream_delay_ms = stream_delay_ms
-        # Do not modify it.
+        # Read-only for callers.
         self.catalog = pb.Catalog()
-        # By ARN.
+        # Keyed by ARN.
         self.streams: dict[str, StreamInfo] = {}
-        # Streams for the archive, by `consumer`.
+        # The streams that feed the archive, keyed by `consumer`.
         self.recordings: dict[str, pb.Stream] = {}
         self.region_links: list[pb.RegionLink] = []
         self.tables: TablesByName = NO_TABLES
-        # By id, the replicas of strongly consistent global tables.
+        # The replicas of strongly consistent global tables, keyed by table id.
         self.strong_tables: dict[int, TableInfo] = {}
         self.partition_map: PartitionMap | None = None
-        # What may be said in this cluster (wire.levels).
+        # The cluster's protocol level, which determines the messages that may be sent (wire.levels).
         self.level = 0
         # Called after every change.
         self.listeners: list[Callable[[], None]] = []
         self._watches: list[_Watch] = []
-        # The children that nodes have named and the catalog lacks, in the order in which they became known.
+        # Child partitions that nodes have reported but the catalog does not list yet, in order of discovery.
         self._unrecorded_children: list[pb.Partition] = []
 
     @property
     def version(self) -> int:
-        """The version of the copy; 0 before the first one."""
+        """The catalog version, or 0 until the first catalog arrives."""
         return self.tables.version
 
     @property
     def is_watched(self) -> bool:
-        """Whether anybody waits for a change, at most until a deadline."""
         return bool(self._watches)
 
     def replace(self, catalog: pb.Catalog) -> bool:
-        """Take `catalog` if it is newer; says whether it was. Callbacks of watches that are met run after the change.
+        """Adopt `catalog` if it is newer, and return whether it was. Watches and listeners run after the change.
 
-        Raises ValueError for a catalog that no leader commits (a ring with a gap): the copy is unchanged then.
+        Raises ValueError, and leaves the copy unchanged, if the ring has a gap. No leader commits such a catalog.
         """
         if catalog.version <= self.version:
             return False
@@ -87,7 +88,7 @@ class CatalogCopy:
         return True
 
     def learn_split(self, parent: int, moved: data_pb2.Moved) -> bool:
-        """Add the children that a partition has named to the map, ahead of the catalog. True: the map has changed."""
+        """Add the children in a MOVED result to the map, ahead of the catalog. Returns whether the map changed."""
         known = self.partition_map
         if known is None or known.splits.get(parent, len(moved.children)) >= len(moved.children):
             return False
@@ -113,7 +114,7 @@ class CatalogCopy:
     def watch(
         self, is_met: Callable[[TablesByName], bool], callback: Callable[[bool], None], deadline_s: float
     ) -> None:
-        """`callback(True)` when the copy meets the condition, `callback(False)` at the deadline or without room."""
+        """Call `callback(True)` once `is_met` holds, or `callback(False)` at the deadline or at the watch limit."""
         if is_met(self.tables):
             callback(True)
         elif len(self._watches) >= limits.TABLE_WATCHES_MAX:
@@ -122,7 +123,7 @@ class CatalogCopy:
             self._watches.append(_Watch(is_met, callback, deadline_s))
 
     def tick(self, now_s: float) -> None:
-        """End watches whose deadline has passed."""
+        """Fail the watches whose deadline has passed."""
         if self._watches:
             self._settle([watch for watch in self._watches if watch.deadline_s <= now_s], met=False)
 

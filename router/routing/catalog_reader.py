@@ -1,8 +1,8 @@
-"""Strong catalog reads for names this router does not know.
+"""Strongly consistent catalog reads, which operations request before they report a table as missing.
 
-Called by router.operations before a table is denied. Invariant: a request is answered from a read that began after the
-request arrived; one read is under way at a time and serves everyone who was waiting when it began, and the larger the
-catalog is, the less often reads begin (limits.CATALOG_READ_BYTES_PER_MS).
+Invariants: a request is served by a read that started after the request arrived. At most one read is in flight, and it
+serves all requests that were waiting when it started. The larger the catalog, the longer the interval between reads
+(limits.CATALOG_READ_BYTES_PER_MS).
 """
 
 from __future__ import annotations
@@ -20,18 +20,14 @@ Confirmed = Callable[[DynamoError | None], None]
 
 
 class ReadPort(Protocol):
-    """What the reader needs of the dispatcher."""
+    """The dispatcher methods that `CatalogReader` uses."""
 
-    def submit(self, pending: Pending) -> None:
-        """Route an operation."""
-        ...
+    def submit(self, pending: Pending) -> None: ...
 
-    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run `callback` once after a delay."""
-        ...
+    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None: ...
 
     def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
-        """Put a catalog into the copy if it is newer."""
+        """Update the catalog copy if `catalog` is newer."""
         ...
 
 
@@ -50,7 +46,7 @@ class _Read(Pending):
 
 
 class CatalogReader:
-    """`confirm` calls back with None once the copy is as new as the request, or with the error to answer."""
+    """Coalesces the requests for an up-to-date catalog copy into shared strong reads."""
 
     def __init__(self, port: ReadPort) -> None:
         self._port = port
@@ -62,7 +58,7 @@ class CatalogReader:
         self.reads = 0
 
     def confirm(self, callback: Confirmed) -> None:
-        """Call back after a strong catalog read that begins now or later."""
+        """Call back with None after a catalog read that starts now or later, or with the error for the client."""
         if len(self._waiting) >= limits.CATALOG_WAITERS_MAX:
             callback(service_unavailable())
             return
@@ -85,7 +81,7 @@ class CatalogReader:
         self._begin()
 
     def read_ended(self, result: data_pb2.Result | None, error: DynamoError | None) -> None:
-        """The read under way has its answer."""
+        """Apply the result of the read in flight, call back its waiters, and start the next read if one is needed."""
         self._reading = False
         served, self._served = self._served, []
         self._interval_ms = limits.CATALOG_READ_INTERVAL_MS_MAX
@@ -94,7 +90,7 @@ class CatalogReader:
                 self._interval_ms = min(self._interval_ms, len(result.item) // limits.CATALOG_READ_BYTES_PER_MS)
                 self._port.catalog_received(catalog_pb2.Catalog.FromString(result.item))
             else:
-                # OK and empty: the cluster is so new that its leader has not written the first catalog.
+                # An empty OK means that the cluster is so new that its leader has not written the first catalog.
                 error = service_unavailable() if result.status == data_pb2.OK else internal_server_error()
         for callback in served:
             callback(error)

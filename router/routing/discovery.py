@@ -1,7 +1,7 @@
-"""Finds the cluster's nodes when the founding nodes in the settings are gone: from storage, and by asking around.
+"""Finds the cluster's nodes after the founding nodes have been replaced, from a saved list and by polling.
 
-Owned by router.routing.dispatcher. Invariant: nothing is sent while the router reaches a majority of the AZs, and
-nothing is stored while the nodes stay the same.
+Invariants: nothing is sent while the router reaches a majority of the AZs, and nothing is saved while the nodes stay
+the same.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ class NodeSources:
 
     # The last list that was saved; empty if there is none.
     saved: catalog_pb2.Catalog
-    # Stores a list for the next start. None in a worker, whose router does that.
+    # Stores the list for the next start. None in a worker process, because its router saves the list.
     save: Callable[[catalog_pb2.Catalog], Awaitable[None]] | None = None
-    # Further addresses to ask.
+    # Additional addresses to poll.
     seeds: Sequence[str] = ()
     open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel] = UnaryChannel
 
@@ -46,7 +46,7 @@ class Discovery:
         known.update(sources.saved)
 
     def nodes_changed(self) -> None:
-        """Save the list soon."""
+        """Schedule a save of the node list."""
         self._is_unsaved.set()
 
     async def keep_saving(self) -> None:
@@ -59,7 +59,7 @@ class Discovery:
     async def keep_polling(
         self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]
     ) -> None:
-        """Unless `is_connected`, pass the layouts from all known addresses to `found`, until cancelled.
+        """Until cancelled, poll all known addresses while not `is_connected`, and pass their layouts to `found`.
 
         Links cannot do this, because they accept only the node that they expect at an address.
         """

@@ -1,7 +1,7 @@
-"""The shell around router.routing.state: clock, timer, streams, catalog copy.
+"""Connects router.routing.state to the clock, the timer, the streams and the catalog copy.
 
-Owned by server.core; router.operations submit to it. Invariant: only this module, node_link and discovery
-act; what to do is decided in RoutingState, CatalogCopy and KnownNodes.
+Operations are submitted here. Routing decisions are made in RoutingState, CatalogCopy and KnownNodes, which do no I/O.
+Only this module, node_link and discovery use the network.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ log = get_logger()
 
 
 class Dispatcher:
-    """Routes operations to nodes. Must be made on the running loop."""
+    """Routes operations to nodes. Must be created on the running event loop."""
 
     def __init__(
         self,
@@ -84,9 +84,10 @@ class Dispatcher:
         self._ids = count(1)
         self._timer: asyncio.TimerHandle | None = None
         self._is_idle = False
-        # The node whose results are being handled now; "" between frames. Set once a frame, for traced answers.
+        # The node whose results are being handled, or "" between frames. Traced responses report it.
         self.answering = ""
-        # A worker has its router's id, so that faults cut both off, and must not say for it what catalog it serves.
+        # False in a worker process. A worker shares its router's id, so that injected faults isolate both, and must not
+        # acknowledge catalog versions on the router's behalf.
         self.acknowledges_catalog = True
         self.state = RoutingState(
             streams=self._queues,
@@ -98,7 +99,7 @@ class Dispatcher:
         )
         self.state.on_split = self._learn_split
 
-    # --- life ---------------------------------------------------------------------------------------------------
+    # --- lifecycle -------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Connect to every known node."""
@@ -109,7 +110,7 @@ class Dispatcher:
         self._tick()
 
     def close(self) -> None:
-        """Stop the timer; the links end with the task owner."""
+        """Stop the timers. The links are cancelled by the task owner."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -122,15 +123,16 @@ class Dispatcher:
 
     @property
     def cluster_time(self) -> int:
-        """The newest hybrid time that a live node has told; 0 when there is none.
+        """The newest hybrid time reported by a connected node, or 0 if there is none.
 
-        Clients date their writes by it. Not the oldest: nodes that lead nothing say nothing for hours.
+        Clients timestamp their writes with it. The oldest would not do: a node that leads nothing can be silent for
+        hours.
         """
         return max(self.state.node_times.values(), default=0)
 
     @property
     def reaches_majority(self) -> bool:
-        """Whether nodes of most AZs are connected: without them no partition can be written or read strongly."""
+        """Whether replicas in a majority of the AZs are connected, which writes and strong reads require."""
         partition_map = self._copy.partition_map
         return partition_map is not None and partition_map.is_majority(self.state.live_nodes)
 
@@ -191,7 +193,10 @@ class Dispatcher:
         self._link_tasks[link.node_id] = self._tasks.start(f"link:{link.node_id}", link.run())
 
     def _end_removed_links(self) -> None:
-        """Closing a stream earlier would leave the outcome of its writes unknown. Their deadlines limit the wait."""
+        """Close the links to removed nodes once they have no operations in flight.
+
+        Closing earlier would leave the outcome of writes unknown. The operations' deadlines bound the wait.
+        """
         in_flight = self.state.outstanding()
         for node_id in [node_id for node_id in self._removed if not in_flight.get(node_id)]:
             self._removed.remove(node_id)
@@ -225,7 +230,7 @@ class Dispatcher:
     # --- for operations -----------------------------------------------------------------------------------------
 
     def submit(self, pending: Pending) -> None:
-        """Route a new operation; its end is a call of `complete` or `give_up`, possibly before this returns."""
+        """Route a new operation. Its `complete` or `give_up` is called later, or before this returns."""
         if self._is_idle:
             self._end_idleness()
         now_s = self._now_s()
@@ -235,32 +240,29 @@ class Dispatcher:
         self.state.submit(pending, now_s)
 
     def new_deadline_s(self) -> float:
-        """The deadline of an operation that begins now, for several that share it."""
+        """Return the default deadline as of now, for several operations that share one."""
         return self._now_s() + self._operation_s
 
     def deadline_in_s(self, delay_ms: int) -> float:
-        """The deadline of an operation that has another time than the usual one."""
+        """Return the deadline for an operation with a custom timeout."""
         return self._now_s() + delay_ms / 1000
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run `callback` once after a delay."""
         self._loop.call_later(delay_ms / 1000, callback)
 
-    # --- the LinkOwner of NodeLink ------------------------------------------------------------------------------
+    # --- LinkOwner interface ---------------------------------------------------------------------------------------
 
     def link_up(self, node_id: str, hybrid_time: int) -> None:
-        """A stream is open; the node stamps later than `hybrid_time` from now on."""
         self.state.node_up(node_id, self._now_s(), hybrid_time)
 
     def link_down(self, node_id: str) -> None:
-        """A stream is lost."""
         self.state.node_down(node_id, self._now_s())
 
     def frame_received(self, node_id: str, frame: data_pb2.NodeFrame) -> None:
-        """Results, leaders and catalogs of one node. Hot path."""
+        """Apply the catalog, leader hints and results in a node's frame. Hot path."""
         now_s = self._now_s()
         self.state.node_responded(node_id, now_s, frame.hybrid_time)
-        # Before the results: a refusal is then followed with the newest knowledge there is.
+        # Apply the catalog and the hints first, so that rejected operations are rerouted with the latest information.
         if frame.HasField("catalog"):
             self.catalog_received(frame.catalog)
         for hint in frame.leaders[:]:
@@ -278,7 +280,7 @@ class Dispatcher:
             self.state.map_changed(self._copy.partition_map, self._now_s())
 
     def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
-        """Put a catalog into the copy if it is newer, then tell every node: tables turn ACTIVE on that word."""
+        """Adopt `catalog` if it is newer, and acknowledge it to every node. Tables need that to become ACTIVE."""
         try:
             if not self._copy.replace(catalog):
                 return

@@ -1,7 +1,7 @@
-"""The nodes that a router connects to: the founding nodes at first, then those of the newest catalog it has heard of.
+"""The nodes that a router connects to: at first the founding nodes, then those of the newest catalog. Pure.
 
-Owned by router.routing.dispatcher. Pure. Invariant: the list only moves to higher catalog versions, so a node that was
-away for a long time cannot bring back nodes that have been removed since.
+Invariant: the list only moves to higher catalog versions, so a node that was offline for a long time cannot bring back
+nodes that have been removed since.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from wire import catalog_pb2
 
 
 class KnownNodes:
-    """`addresses` maps node ids to addresses. It is replaced, never changed."""
+    """The current node list. `addresses` maps node ids to addresses, and is replaced instead of modified."""
 
     def __init__(self, founders: Mapping[str, str]) -> None:
         """`founders` holds the addresses in the settings, which take precedence over those in the catalog."""
@@ -29,6 +29,6 @@ class KnownNodes:
         return self.addresses != before
 
     def record(self) -> catalog_pb2.Catalog:
-        """What to store, and to pass to `update` after a restart."""
+        """Return the list as a catalog, to be saved and passed to `update` after a restart."""
         nodes = [catalog_pb2.Node(id=node_id, address=address) for node_id, address in self.addresses.items()]
         return catalog_pb2.Catalog(version=self._version, nodes=nodes)

@@ -1,6 +1,6 @@
-"""The operations that wait for the stream to one node, and which of them the next frame takes.
+"""The queue of operations for the stream to one node, from which the stream's frames are filled.
 
-Owned by router.routing.node_link, filled by router.routing.state. Invariant: what is in a frame is marked as sent.
+Invariant: every operation in a frame is marked as sent.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from router.routing.pending import Pending
 from wire import data_pb2 as pb
 from wire.operation_kinds import RANGE_READS
 
-# Of an encoded operation beyond its item and expressions: key, ids, tags.
+# The estimated size of an encoded operation apart from its item and expressions: the key, ids and field tags.
 _OPERATION_OVERHEAD_BYTES: Final = 128
 
 
@@ -22,7 +22,7 @@ class LinkQueue:
     """Implements router.routing.state.Stream."""
 
     def __init__(self, node_id: str, batch_sender: BatchSender, wake: Callable[[], None]) -> None:
-        """`wake` lets the stream's writer call `fill`."""
+        """`wake` schedules the stream's writer, which then calls `fill`."""
         self._node_id = node_id
         self._batch_sender = batch_sender
         self._stream = batch_sender.add_stream(self._flush)
@@ -30,11 +30,11 @@ class LinkQueue:
         self._is_woken = False
         self._queue: list[Pending] = []
         self._queued_bytes = 0
-        # Pages of Query and Scan under way: they take their own time, and nobody is to wait for them.
+        # The ids of the Query and Scan pages in flight. They are slow, so batching does not wait for them.
         self._pages: set[int] = set()
 
     def send(self, pending: Pending) -> bool:
-        """Queue for the next frame; False when the queue is at its byte limit. Hot path."""
+        """Queue an operation for the next frame. Returns False if the queue is at its byte limit. Hot path."""
         size = pending.queued_bytes = len(pending.item) + len(pending.expressions) + _OPERATION_OVERHEAD_BYTES
         if self._queued_bytes + size > limits.QUEUED_BYTES_MAX:
             return False
@@ -49,7 +49,7 @@ class LinkQueue:
             self._wake()
 
     def fill(self, frame: pb.RouterFrame) -> int:
-        """Put what leaves next into `frame`; returns the number of operations."""
+        """Move the next queued operations into `frame`, and return their number."""
         self._is_woken = False
         taken = self._take()
         add = frame.operations.add
@@ -58,9 +58,9 @@ class LinkQueue:
         return len(taken)
 
     def _take(self) -> list[Pending]:
-        """The operations of the next frame, marked as sent.
+        """Dequeue the operations for the next frame and mark them as sent.
 
-        What was given up or went to another node while it waited is left out, and so is what waits here twice.
+        Skips duplicates, and operations that failed or were rerouted to another node while they were queued.
         """
         queue = self._queue
         taken = []
@@ -86,7 +86,7 @@ class LinkQueue:
         return taken
 
     def completed(self, results: Sequence[pb.Result]) -> None:
-        """A frame brought these, and they are dealt with."""
+        """Report to the batch sender that these results have been handled."""
         self._batch_sender.completed(self._stream, len(results) - self._pages_in(results))
 
     def _pages_in(self, results: Sequence[pb.Result]) -> int:
@@ -97,18 +97,18 @@ class LinkQueue:
         return len(completed)
 
     def clear(self) -> None:
-        """Forget what waits."""
+        """Drop all queued operations."""
         self._is_woken = False
         self._batch_sender.dequeued(len(self._queue), self._queued_bytes)
         self._queue.clear()
         self._queued_bytes = 0
 
     def lost(self) -> None:
-        """The stream broke with what was under way on it."""
+        """Reset the queue and its in-flight count after the stream broke."""
         self.clear()
         self._pages.clear()
         self._batch_sender.lost(self._stream)
 
     def close(self) -> None:
-        """The node was removed, and its stream has ended."""
+        """Unregister from the batch sender, after the node was removed and its stream has ended."""
         self._batch_sender.remove_stream(self._stream, self._flush)

@@ -1,8 +1,8 @@
-"""The stream to one node: connect, greet, bundle operations into frames, hand results back, reconnect.
+"""The stream to one node: connects, handshakes, sends operations in frames, delivers results, and reconnects.
 
-Owned by router.routing.dispatcher. A thin shell: every decision is in router.routing.state and router.routing.batching.
-Invariants: operations of one batch share one frame and frames leave in order; a frame is marked sent before its write
-begins, so a failed write never passes for an operation that was not sent.
+Routing and batching decisions are made in router.routing.state and router.routing.batching. Invariants: the operations
+of one batch share a frame, and frames are sent in order. An operation is marked as sent before its frame is written, so
+a failed write is never mistaken for an operation that was not sent.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from wire.services import OpenPipeChannel, data_pipe, open_pipe_channel
 
 log = get_logger()
 
-# All the ways in which a stream ends that are the network's or the other process's doing.
+# The exceptions with which the network or the peer can end a stream.
 _BROKEN = (
     grpc.aio.AioRpcError,
     grpc.aio.UsageError,
@@ -43,27 +43,27 @@ _Call = grpc.aio.StreamStreamCall[pb.RouterFrame, pb.NodeFrame]
 
 
 class LinkOwner(Protocol):
-    """Who acts on what the stream says."""
+    """Receives the events of a `NodeLink`."""
 
     def link_up(self, node_id: str, hybrid_time: int) -> None:
-        """The node has greeted, at this time of its own; operations may be sent."""
+        """Called after the handshake, with the node's hybrid time. Operations may be sent from now on."""
         ...
 
     def link_down(self, node_id: str) -> None:
-        """The stream is lost."""
+        """Called when an established stream is lost."""
         ...
 
     def frame_received(self, node_id: str, frame: pb.NodeFrame) -> None:
-        """Anything after the greeting."""
+        """Called for every frame, including the one that carried the handshake."""
         ...
 
 
 class WrongPeer(Exception):
-    """The process at the address is not the node it should be."""
+    """The peer is not the expected node of this cluster, or its protocol level is too old."""
 
 
 class NodeLink:
-    """One node's stream, made again whenever it breaks."""
+    """The stream to one node, which is reopened whenever it breaks."""
 
     def __init__(
         self,
@@ -82,11 +82,11 @@ class NodeLink:
     ) -> None:
         self.node_id = node_id
         self.address = address
-        # With the number of the stream it is this link's own.
+        # A copy, because each link sets its own stream number in the hello.
         self._hello = pb.RouterHello()
         self._hello.CopyFrom(hello)
-        # A node ends the older streams with the same process id. If it has taken over the address of another node, the
-        # attempts to reach that node must not end its own stream.
+        # A node closes older streams with the same process id. If it has taken over another node's address, attempts to
+        # reach that other node must not close its stream, so the id is made unique for each link.
         self._hello.process_id += node_id.encode()
         self._owner = owner
         self._counts = counts
@@ -98,7 +98,7 @@ class NodeLink:
         self._catalog_version = 0
         self._acknowledge = False
         self._wake = asyncio.Event()
-        # While frames may pass the writer by (wire.http2.direct).
+        # Set while frames can be written directly, bypassing the writer task (wire.http2.direct).
         self._direct: Stream | None = None
         self._call_soon = asyncio.get_running_loop().call_soon
         self.queue = LinkQueue(node_id, batch_sender, self._wake_writer)
@@ -107,15 +107,15 @@ class NodeLink:
     # --- called by the dispatcher -------------------------------------------------------------------------------
 
     def acknowledge(self, catalog_version: int) -> None:
-        """Tell the node which catalog this router serves from."""
+        """Report to the node which catalog version this router is using."""
         self._catalog_version = catalog_version
         self._acknowledge = True
         self._wake.set()
 
     async def run(self) -> None:
-        """Keep the stream until cancelled.
+        """Keep the stream connected until cancelled.
 
-        Nothing else ends it: without its link a node would stay unknown to this router until the router is restarted.
+        No error ends this loop, because the router could then not reach the node again until it is restarted.
         """
         attempt = 0
         while True:
@@ -128,11 +128,11 @@ class NodeLink:
                 wait_ms = limits.MISMATCH_RETRY_MS
             except _BROKEN as error:
                 if attempt == 0:
-                    # Once for each outage: a node that stays down would fill the log.
+                    # Log once per outage, or a node that stays down would fill the log.
                     reason = error.details() if isinstance(error, grpc.aio.AioRpcError) else repr(error)
                     log.warning("node_unreachable", node=self.node_id, address=self.address, reason=reason)
             except asyncio.CancelledError:
-                # A call that was cancelled beneath this task raises it too: only the task's own ends the link.
+                # A cancelled gRPC call raises this too. Only the task's own cancellation ends the link.
                 if _is_cancelled():
                     raise
                 log.warning(
@@ -141,7 +141,7 @@ class NodeLink:
             except Exception as error:
                 log.error("link_failed", node=self.node_id, address=self.address, exc_info=error)
             if _is_cancelled():
-                # An error on the way out has taken the cancellation's place; without it `close` would wait for ever.
+                # An error during cleanup replaced the cancellation. Raise it again, or shutdown would hang.
                 raise asyncio.CancelledError
             if not wait_ms:
                 ceiling = min(limits.RECONNECT_MS_MAX, limits.RECONNECT_MS_MIN << min(attempt, 6))
@@ -152,8 +152,8 @@ class NodeLink:
     # --- one connection -----------------------------------------------------------------------------------------
 
     async def _connect_and_serve(self) -> None:
-        """Returns when a stream that had been up ends; raises when none came up."""
-        # One for each connection: a channel that has failed waits out a back-off of its own.
+        """Run one connection. Returns when an established stream ends, and raises if none could be established."""
+        # Use a new channel for each attempt, because a failed channel applies its own backoff.
         async with self._open_channel(self.address) as channel:
             call = data_pipe(channel)
             try:
@@ -168,7 +168,8 @@ class NodeLink:
                 call.cancel()
 
     async def _handshake(self, call: _Call) -> None:
-        # The node ends older streams: what may still lie in them must not be done after what is repeated on this one.
+        # A higher number makes the node close older streams. Operations that are still buffered in them must not run
+        # after their retries on this stream.
         self._hello.stream += 1
         first = pb.RouterFrame(hello=self._hello, catalog_version=self._catalog_version)
         await call.write(first)
@@ -187,7 +188,7 @@ class NodeLink:
     async def _read(self, call: _Call) -> pb.NodeFrame:
         received = await call.read()
         if not isinstance(received, pb.NodeFrame):  # grpc.aio.EOF
-            # Raises AioRpcError with the status unless the node closed the stream in order.
+            # Report the gRPC status with which the stream ended.
             code = await call.code()
             raise EOFError(f"the node closed the stream ({code.name})")
         return received
@@ -206,26 +207,26 @@ class NodeLink:
     def _down(self) -> None:
         self._counts.connected = 0
         self.queue.lost()
-        # First: operations on the stream must end or move whatever becomes of the log line.
+        # Notify the owner first, so that operations are rerouted or failed even if logging raises.
         self._owner.link_down(self.node_id)
         log.warning("node_disconnected", node=self.node_id, address=self.address)
 
     async def _serve(self, call: _Call) -> None:
-        """Read until the stream breaks; a failing writer ends it too."""
+        """Read frames until the stream breaks or the writer fails."""
         writer = asyncio.create_task(self._write(call), name=f"write:{self.node_id}")
-        # A reader that waits for a node learns of a failed write only from its call.
+        # Cancel the call when the writer ends, because a blocked reader would not notice a failed write otherwise.
         writer.add_done_callback(lambda _: call.cancel())
         try:
             if (inbox := direct.inbox_of(call)) is not None:
                 self._direct = inbox.stream
-                # Behind the last frame the read below says how the stream ended.
+                # After the last frame, the read below reports how the stream ended.
                 await inbox.for_each(self._received)
             while True:
                 self._received(await self._read(call))
         except _BROKEN as error:
             log.info("stream_ended", node=self.node_id, reason=repr(error))
         except asyncio.CancelledError:
-            # The call's own cancellation looks like the task's: only the latter asks this task to end.
+            # A cancelled gRPC call raises this too. Propagate only the task's own cancellation.
             if _is_cancelled():
                 raise
         finally:
@@ -278,6 +279,6 @@ class NodeLink:
 
 
 def _is_cancelled() -> bool:
-    """Is the running task itself asked to end?"""
+    """Whether cancellation of the current task has been requested."""
     current = asyncio.current_task()
     return current is not None and bool(current.cancelling())

@@ -1,7 +1,6 @@
-"""Which partition owns a key, and where its replicas are: one immutable value for each catalog version and split.
+"""Maps keys to partitions, and partitions to replicas. Each catalog version or split produces a new map. Pure.
 
-Called by router.operations (locate, hot path) and router.routing.state. Pure. Invariant: made from one catalog only, so
-that a key is never routed by half an old and half a new map.
+Invariant: a map is immutable and built from a single catalog, so a key is never routed by a mix of old and new data.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from wire import catalog_pb2 as pb
 
 
 class RangeSlice(NamedTuple):
-    """The part of a key range that one partition holds: `start` inclusive, `end` exclusive, b"" for no end."""
+    """The part of a key range that one partition holds. `start` is inclusive. `end` is exclusive, or b"" for no end."""
 
     partition: int
     start: bytes
@@ -24,7 +23,7 @@ class RangeSlice(NamedTuple):
 
 
 class PartitionMap:
-    """Ring and replicas of one catalog."""
+    """The hash ring and the replica placement of one catalog."""
 
     __slots__ = (
         "_holder_azs",
@@ -43,48 +42,49 @@ class PartitionMap:
     )
 
     def __init__(self, catalog: pb.Catalog) -> None:
-        """Raises ValueError when the partitions do not cover the ring (a catalog no leader commits)."""
+        """Raises ValueError if the partitions do not cover the ring. No leader commits such a catalog."""
         ring = ring_of(catalog)
-        # A bound method: one call on the hot path instead of two.
+        # Storing the bound method saves a call on the hot path.
         self.locate = ring.locate
         self._ranges = tuple((partition, *ring.range_of(partition)) for partition in ring.ids)
-        # Of data partitions.
+        # The number of data partitions.
         self.count = len(ring.ids)
         self.version = catalog.version
-        # For each partition that was split from another, that one.
+        # Maps each partition that a split created to its parent.
         self.parents: Mapping[int, int] = {one.id: one.parent for one in catalog.partitions if one.parent}
         self.founding_count = self.count - len(self.parents)
-        # For each data partition, how many children it has, as Operation.splits states it. Parents come first.
+        # `splits` maps each data partition to its number of children, as in Operation.splits. Parents come first.
         children = Counter(self.parents.values())
         self.splits: Mapping[int, int] = {partition: children[partition] for partition in sorted(ring.ids)}
-        # What a command said; None: nothing, and cluster.yaml holds.
+        # The delay set by `trizone replica delay`, or None if the value in cluster.yaml applies.
         self._replica_delay_ms = told(catalog, "replica_delay_ms")
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}
         self.preferred_leaders: Mapping[int, str] = {one.id: one.preferred_leader for one in catalog.partitions}
         self.azs: Mapping[str, str] = {node.id: node.az for node in catalog.nodes}
         self.addresses: Mapping[str, str] = {node.id: node.address for node in catalog.nodes}
         holders = {node_id for replicas in self.replicas.values() for node_id in replicas}
-        # Only the nodes that hold replicas: one that has just joined or is drained cannot serve anything.
+        # Only nodes that hold replicas count, because a new or drained node cannot serve anything.
         self._holder_azs: Mapping[str, str] = {node_id: az for node_id, az in self.azs.items() if node_id in holders}
 
     def is_majority(self, node_ids: Iterable[str]) -> bool:
-        """Whether these nodes hold replicas in most of the AZs that have any."""
+        """Whether these nodes hold replicas in a majority of the AZs that have any."""
         azs = self._holder_azs
         return 2 * len({azs[node_id] for node_id in node_ids if node_id in azs}) > len(set(azs.values()))
 
     @property
     def holds_followers(self) -> bool:
-        """Whether followers are held back for one stale read, so that all others are to go to the leaders."""
+        """Whether followers are held back to inject one stale read. All other reads must then go to the leaders."""
         return self._replica_delay_ms == HELD_MS
 
     def delays_replicas(self, setting_ms: int) -> bool:
-        """Whether followers are to be stale, given what cluster.yaml says."""
+        """Whether a replica delay is in effect. `setting_ms` is the value in cluster.yaml."""
         return 0 < (setting_ms if self._replica_delay_ms is None else self._replica_delay_ms) < HELD_MS
 
     def slices(self, start: bytes, end: bytes) -> list[RangeSlice]:
-        """The key range from `start` to `end` (exclusive, b"": no end) cut at partition boundaries, in ring order.
+        """Split a key range at partition boundaries, and return the slices in ring order.
 
-        Empty when the range is. A range that begins or ends within a partition gets only that part of it.
+        `end` is exclusive, or b"" for no end. The first and last slice may cover only part of a partition. An empty
+        range has no slices.
         """
         found = []
         for partition, first, limit in self._ranges:
@@ -96,9 +96,9 @@ class PartitionMap:
 
 
 def read_order(partition: int, replicas: tuple[str, ...], azs: Mapping[str, str], own_az: str) -> tuple[str, ...]:
-    """Replicas in the order an eventual read prefers them: own AZ first, the others turned by partition.
+    """Order replicas for eventually consistent reads: the router's AZ first, then the others rotated by partition.
 
-    Turned, so that a router in an AZ without replicas spreads its reads instead of sending all to the first node.
+    The rotation spreads the reads of a router whose AZ has no replicas, instead of sending all to the first node.
     """
     near = [node for node in replicas if azs.get(node) == own_az]
     far = [node for node in replicas if azs.get(node) != own_az]

@@ -1,7 +1,7 @@
-"""One operation on its way to a node and back.
+"""The state of one operation from its submission until its result.
 
-Made by router.operations, carried by router.routing. Invariant: exactly one of `complete` and `give_up` is called,
-once; what happened to a write is never guessed (`Failure.UNKNOWN` is its own outcome).
+Invariants: exactly one of `complete` and `give_up` is called, once. The outcome of a write is never guessed: if it is
+not known, the write fails with `Failure.UNKNOWN`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from wire import data_pb2 as pb
 from wire.operation_kinds import DEDUPLICATED, EVENTUAL_READS, GETS, IDEMPOTENT, KEYED, READS
 
 _NONE_TRIED: Final[frozenset[str]] = frozenset()
-# The results with which an operation completes.
+# The statuses that complete an operation, as opposed to those that lead to a retry or a `Failure`.
 FINAL_STATUSES: Final = frozenset(
     {
         pb.OK,
@@ -33,19 +33,19 @@ FINAL_STATUSES: Final = frozenset(
 
 
 class Failure(Enum):
-    """Why an operation ended without a node's verdict."""
+    """Why an operation ended without a final result from a node."""
 
-    UNKNOWN = auto()  # a write that may have happened or may still happen
-    NOT_DONE = auto()  # nothing happened: no leader, no replica or no quorum until the deadline
-    OVERLOADED = auto()  # nothing happened: a named queue limit was reached
-    MOVED = auto()  # nothing happened: the partition has split, and the router's map now shows that
+    UNKNOWN = auto()  # the write may have been applied, or may still be
+    NOT_DONE = auto()  # no effect: there was no leader, replica or quorum before the deadline
+    OVERLOADED = auto()  # no effect: a queue was full
+    MOVED = auto()  # no effect: the partition has split, and the router's map now has the children
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Pending:
-    """An operation and what becomes of it. Subclasses say what the result means to the client. Not reused.
+    """An operation in flight. Subclasses turn its result into the client's response. Instances are not reused.
 
-    A class of its own and no message: messages are slow to make and to read, and this is read a dozen times on its way.
+    It is a plain class because protobuf messages are slow to create and to read, and routing reads it a dozen times.
     """
 
     __slots__ = (
@@ -84,7 +84,7 @@ class Pending:
     )
 
     def __init__(self, kind: int, partition: int, table_id: int = 0, key: bytes = b"") -> None:
-        # The operation, as wire.data_pb2.Operation has it.
+        # These fields mirror wire.data_pb2.Operation.
         self.id = 0
         self.kind = kind
         self.partition = partition
@@ -93,72 +93,73 @@ class Pending:
         self.item = b""
         self.expressions = b""
         self.flags = 0
-        # Only together with flags.
+        # Sent only if `flags` is not 0.
         self.exhausted_indexes: Sequence[pb.ExhaustedIndex] = ()
         self.request_id = b""
-        # Of the request id: ROUTER, CLIENT or CLIENT_AGAIN. A client's write comes with its `issued_at`.
+        # The request id's owner: ROUTER, CLIENT or CLIENT_AGAIN. With a client's id, the client sets `issued_at`.
         self.owner = 0
         self.range: pb.RangeRead | None = None
         self.term = 0
         self.is_repeat = False
         self.issued_at = 0
-        # For a whole partition: PartitionMap.splits of the map that the caller goes by.
+        # For an operation on a whole partition: its entry in `PartitionMap.splits` of the map that the caller used.
         self.splits = 0
         self.moved_from = 0
-        # On the router's monotonic clock; 0.0 until it is submitted: then it has the usual time.
+        # On the router's monotonic clock. If it is 0.0, `submit` sets the default deadline.
         self.deadline_s = 0.0
-        # Another read of the same request and table has been answered: a journal need not be asked again.
+        # An earlier read of this request and table has completed, so a strong global table needs no new read barrier.
         self.follows_read = False
-        # The rest belongs to router.routing.state.
+        # The remaining fields belong to router.routing.state.
         self.is_eventual = kind in EVENTUAL_READS
-        # An eventual read that is to go to the leader while there is one, and not to the nearest replica.
+        # Send this eventually consistent read to the leader, if there is one, instead of the nearest replica.
         self.prefers_leader = False
-        # Or to the follower that commits need least: it is large, and no client waits for it.
+        # Send this large background read to the follower that commits depend on least.
         self.avoids_leader = False
         self.done = False
-        # A write that was sent, and what became of that is not known: it may only be repeated or end as UNKNOWN.
+        # The write was sent and its outcome is unknown. It must be retried to get a result, or fail as UNKNOWN.
         self.in_doubt = False
-        # A hybrid time: every log entry in which it may be is later.
+        # A hybrid time that precedes every log entry that may contain this write.
         self.entries_after = 0
-        # The node whose stream has it now ("" while it waits here), and whether writing it there has begun.
+        # The node whose stream has the operation ("" while it waits in the router), and whether it is in a frame yet.
         self.node = ""
         self.sent = False
         self.attempts = 0
-        # When it was given to that stream.
+        # When the operation was handed to that node's stream.
         self.placed_at_s = 0.0
-        # Replicas that could not serve this eventual read, or did not answer in time.
+        # The replicas that rejected this eventually consistent read or did not respond in time.
         self.tried: frozenset[str] = _NONE_TRIED
-        # The last refusal was a full queue: at the deadline the client is told to slow down.
+        # The last rejection was due to a full queue, so the operation fails as OVERLOADED at its deadline.
         self.overloaded = False
         self.queued_bytes = 0
 
     @property
     def is_read(self) -> bool:
-        """Whether it may be done again whatever became of it."""
+        """Whether the operation changes nothing, and is therefore always safe to retry."""
         return self.kind in READS
 
     @property
     def is_remembered(self) -> bool:
-        """Whether its partition remembers having applied it."""
+        """Whether the partition records this write's request id, and can therefore detect a retry."""
         return self.kind in DEDUPLICATED and bool(self.request_id)
 
     @property
     def is_retryable(self) -> bool:
-        """Whether it may be sent again although it was sent, and what became of that is not known."""
+        """Whether the operation is safe to resend after an attempt with an unknown outcome."""
         return self.kind in IDEMPOTENT or (self.is_remembered and bool(self.term))
 
     def prepare_retry(self, new_id: int, node_time: int) -> None:
-        """It is to be sent again, to a node that stamps later than `node_time`."""
+        """Mark an in-doubt write as a retry, for a node whose future timestamps are all later than `node_time`."""
         self.id = new_id
         self.is_repeat = True
-        if not self.owner:  # what a client said of its write holds for all sendings, by all routers
+        if not self.owner:  # a client's `issued_at` applies to all attempts, through all routers
             self.issued_at = self.entries_after
             self.entries_after = min(self.entries_after, node_time)
 
     def follow(self, moved: pb.Moved, new_id: int) -> bool:
-        """Its partition has not applied it, and never will. Readdress it; False: only its maker can do that.
+        """Readdress the operation after MOVED or ASK_PARENT. Returns False if its creator must regroup it.
 
-        It goes one generation at a time, because each may have applied a client's write that another router sent.
+        The current partition has not applied the operation and never will. It moves one generation at a time, because
+        each generation may have applied the same client's write through another router.
         """
         self.in_doubt = self.is_repeat = self.sent = False
         self.id, self.term, self.tried = new_id, 0, _NONE_TRIED
@@ -173,7 +174,7 @@ class Pending:
         return False
 
     def write_to(self, add: Callable[..., pb.Operation]) -> None:
-        """Put the operation into a frame; `add` is that of its operations."""
+        """Append the operation to a frame. `add` is the frame's `operations.add`."""
         if self.kind in GETS and not self.flags:
             add(id=self.id, partition=self.partition, kind=self.kind, table_id=self.table_id, key=self.key)
             return
@@ -184,7 +185,7 @@ class Pending:
             key=self.key,
             item=self.item,
         )
-        # Each member costs to be named, also an empty one.
+        # Setting a protobuf field takes time even if the value is empty, so skip the empty ones.
         if self.table_id:
             written.table_id = self.table_id
         if self.request_id:
@@ -211,9 +212,9 @@ class Pending:
             written.issued_at = self.issued_at
 
     def complete(self, result: pb.Result) -> None:
-        """The node's verdict: OK, a refusal of the write, TABLE_GONE, TABLE_INDEXED (UNKNOWN comes through give_up)."""
+        """Handle the node's result, whose status is in FINAL_STATUSES."""
         raise NotImplementedError
 
     def give_up(self, failure: Failure) -> None:
-        """No verdict until the deadline, or none will come."""
+        """Handle the failure to get a final result, at the deadline or earlier."""
         raise NotImplementedError

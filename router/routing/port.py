@@ -1,4 +1,4 @@
-"""The dispatcher, as those see it who have operations for it."""
+"""The interface through which operations use the dispatcher."""
 
 from __future__ import annotations
 
@@ -9,16 +9,12 @@ from router.routing.pending import Pending
 
 
 class SubmitPort(Protocol):
-    """The dispatcher, as operations see it."""
-
     def submit(self, pending: Pending) -> None:
-        """Route an operation; it ends with a call of `complete` or `give_up`."""
+        """Route an operation. Exactly one of its `complete` and `give_up` methods is called when it ends."""
         ...
 
     def new_deadline_s(self) -> float:
-        """The deadline of an operation that begins now."""
+        """Return the default deadline for an operation that starts now."""
         ...
 
-    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run `callback` once after a delay."""
-        ...
+    def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None: ...

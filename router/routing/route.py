@@ -1,7 +1,4 @@
-"""What a router knows of one partition: who leads it, in which term, which replicas it has, and what waits for it.
-
-Kept and changed by router.routing.state.
-"""
+"""The routing state of one partition: its leader, term, replicas and parked operations."""
 
 from __future__ import annotations
 
@@ -11,33 +8,30 @@ from router.routing.pending import Pending
 
 
 class Route:
-    """What is known of one partition."""
-
     __slots__ = ("leader", "leader_term", "parked", "probe_count", "probed_at_s", "reads", "replicas", "term")
 
     def __init__(self) -> None:
         self.leader = ""
-        # The newest heard of, and the one in which `leader` leads; the latter is 0 when it is believed without a term.
+        # `term` is the highest term seen. `leader_term` is the term of `leader`, or 0 if it was learned without one.
         self.term = 0
         self.leader_term = 0
         self.replicas: tuple[str, ...] = ()
-        # Replicas in the order eventual reads prefer them.
+        # The replicas in order of preference for eventually consistent reads.
         self.reads: tuple[str, ...] = ()
         self.parked: deque[Pending] = deque()
         self.probed_at_s = 0.0
         self.probe_count = 0
 
     def has_deposed(self, node_id: str, pending: Pending) -> bool:
-        """Whether another node leads, in a later term than the one that the write given to `node_id` is meant for."""
+        """Whether a node other than `node_id` leads, in a later term than the write was addressed to (if any)."""
         if self.leader in ("", node_id):
             return False
         return self.leader_term > pending.term or not pending.term
 
     def reads_of(self, pending: Pending, *, avoids_leader: bool) -> tuple[str, ...]:
-        """Replicas in the order in which an eventual read is to ask them. Hot path."""
+        """Return the replicas in the order in which an eventually consistent read should try them. Hot path."""
         if pending.avoids_leader and self.leader in self.reads:
-            # Commits wait for the leader's successor in the ring of node ids (replication.raft.leader): it is asked
-            # late.
+            # Commits wait for the leader's successor in the ring of node ids, so try that follower and the leader last.
             ring = sorted(self.reads)
             place = ring.index(self.leader)
             return tuple(reversed(ring[place:] + ring[:place]))

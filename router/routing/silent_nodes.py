@@ -1,7 +1,7 @@
-"""Nodes that are connected and say nothing: which operations wait for them in vain, and whom new reads avoid.
+"""Detects connected nodes that have stopped responding, and the operations that are stuck on them.
 
-Kept by router.routing.state, which moves what is found here. Pure: time is an argument. Invariant: a node counts as
-silent only by what it owes; one that still answers others is slow, and is given its time.
+RoutingState reroutes those operations. Pure (time is an argument). Invariant: a node counts as silent only if it has
+operations outstanding and sends nothing. A node that still responds to other operations is merely slow.
 """
 
 from __future__ import annotations
@@ -13,19 +13,18 @@ from router.routing.pending import Pending
 from router.routing.route import Route
 from wire import data_pb2 as pb
 
-# By node the operations given to its stream, by their id, in the order they were given.
+# For each node, the operations handed to its stream, keyed by id and in the order they were handed over.
 Outstanding = Mapping[str, dict[int, Pending]]
 
 
 class SilentNodes:
-    """When live nodes were heard last. The hot path of RoutingState reads and writes both members itself."""
+    """Tracks when each connected node last sent a frame. RoutingState's hot path uses both attributes directly."""
 
     __slots__ = ("avoided", "last_received_s")
 
     def __init__(self) -> None:
-        # When anything last came from them.
         self.last_received_s: dict[str, float] = {}
-        # Connected, but silent while eventual reads waited: asked again when something comes from them.
+        # Nodes that stayed silent while reads waited. Eventually consistent reads avoid them until they respond.
         self.avoided: set[str] = set()
 
     def forget(self, node_id: str) -> None:
@@ -33,11 +32,11 @@ class SilentNodes:
         self.avoided.discard(node_id)
 
     def late_reads(self, outstanding: Outstanding, now_s: float) -> list[Pending]:
-        """Eventual reads that their replica has not answered for long.
+        """Return the eventually consistent reads whose replica has not responded in time.
 
-        A node that said nothing at all meanwhile gets no further ones while there are others: each would wait as long.
-        A page is late only when its node has become silent: one that still answers others is at work on it, and would
-        not stop, so that every replica would end up with the same work.
+        A node that sent nothing in that time is added to `avoided`, since further reads would wait just as long. A page
+        is late only if its node is silent. A responsive node is still working on the page and would not stop, so moving
+        the page would only duplicate the work on every replica.
         """
         latest_s = now_s - limits.EVENTUAL_READ_MS_MAX / 1000
         latest_page_s = now_s - limits.EVENTUAL_PAGE_MS_MAX / 1000
@@ -46,13 +45,13 @@ class SilentNodes:
             last_received_s = self.last_received_s.get(node_id, 0.0)
             for pending in operations.values():
                 if pending.placed_at_s > latest_s and node_id not in self.avoided:
-                    break  # in the order in which they were given to the stream
+                    break  # the remaining operations were sent even later
                 if not pending.is_eventual:
                     continue
                 if pending.kind == pb.GET_EVENTUAL:
                     late.append(pending)
                     if last_received_s <= pending.placed_at_s <= latest_s:
-                        # Silent, and not only slow: the reads after this one leave too, and new ones go elsewhere.
+                        # The node is silent, not merely slow. Move its later reads too, and send new ones elsewhere.
                         self.avoided.add(node_id)
                 elif max(last_received_s, pending.placed_at_s) <= latest_page_s:
                     late.append(pending)
@@ -61,9 +60,9 @@ class SilentNodes:
     def deposed_writes(
         self, outstanding: Outstanding, route_of: Callable[[int], Route], now_s: float
     ) -> list[tuple[str, Pending]]:
-        """Writes given to a node that has been silent since another leads their partition: no answer will come.
+        """Return (node id, write) for the writes that are stuck on a silent node that is no longer their leader.
 
-        A deposed node that still says anything is given its time.
+        A deposed node that still sends frames is given time to respond.
         """
         latest_s = now_s - limits.DEPOSED_SILENCE_MS_MAX / 1000
         return [

@@ -1,15 +1,12 @@
-"""Routing decisions: where each operation goes now, what waits, what is tried again, what is given up.
+"""Routing decisions: where each operation is sent, and when it is parked, retried or failed.
 
-Called by router.routing.dispatcher on the event loop; acts through the `Stream` port. Pure: no clock (time is an
-argument), no random, no socket. Invariants:
-
-- A write that was handed to a stream is sent again only if a node said that it was not proposed, or, in doubt, as a
-  repeat: with its request id, which the partition remembers, and only if each time that it was sent it was meant for
-  the leader of one term. So what was sent earlier is judged before the repeat or never, and the repeat's answer holds.
-  What belongs to a transaction may be sent again at any time: its partition keeps what it said.
-- A write in doubt ends with a verdict or as UNKNOWN, never as if nothing had happened.
-- Every operation ends at its deadline at the latest; what waits is bounded.
-
+Pure: time is an argument, and operations are sent through the `Stream` interface. Invariants:
+- A write that was sent is resent only if a node reported that it was not proposed, or if it is in doubt and safe to
+  retry. It is safe if the partition records its request id and every attempt was addressed to the leader of one
+  specific term. An earlier attempt is then evaluated before the retry or never, so the retry's result is valid.
+  Transaction operations may be resent at any time, because the partition stores its responses.
+- A write in doubt ends with a result or as UNKNOWN, never with an error that implies it had no effect.
+- Every operation ends by its deadline, and the number of waiting operations is bounded.
 docs/decisions/0018_request_ids.md has the proof.
 """
 
@@ -30,15 +27,15 @@ from wire import data_pb2 as pb
 
 
 class Stream(Protocol):
-    """The stream to a node, as seen from the decisions."""
+    """The sending side of the stream to one node."""
 
     def send(self, pending: Pending) -> bool:
-        """Queue for the next frame; False when the queue is at its byte limit."""
+        """Queue an operation for the next frame. Returns False if the queue is at its byte limit."""
         ...
 
 
 class RoutingState:
-    """Every operation between `submit` and its end."""
+    """Tracks every operation from `submit` until it completes or fails."""
 
     def __init__(
         self,
@@ -50,26 +47,28 @@ class RoutingState:
         next_id: Callable[[], int],
         replica_delay_ms: int = 0,
     ) -> None:
-        """`streams` has one for every node that is ever up; its owner adds to it. `node_ids` are the nodes known at
-        the start: asked for the catalog before one is known. `next_id` gives a repeat an operation id of its own: an
-        answer to what was sent before must not pass for its answer."""
+        """The caller keeps a stream in `streams` for every node that comes up.
+
+        `node_ids` are the nodes that serve catalog reads until the first catalog arrives. `next_id` gives each retry a
+        new operation id, so that a late response to an earlier attempt is not mistaken for the retry's.
+        """
         self._streams = streams
         self._own_az = own_az
         self._in_flight_max = in_flight_max
-        # Who delays replicas wants to read from them: a leader is never stale.
+        # A replica delay is meant to produce stale reads, so avoid the leader, which is never stale.
         self._replica_delay_ms, self._avoids_leaders = replica_delay_ms, replica_delay_ms > 0
         self._prefers_leaders = False
         self._next_id = next_id
         self._routes: dict[int, Route] = {}
-        # Live nodes: id -> operations given to its stream, in the order they were given.
+        # For each connected node, the operations handed to its stream, keyed by id and in the order they were sent.
         self._outstanding: dict[str, dict[int, Pending]] = {}
         self._silent = SilentNodes()
-        # What live nodes said of their hybrid time: whatever they stamp from then on is later.
+        # The last hybrid time reported by each connected node. All its future timestamps are later.
         self.node_times: dict[str, int] = {}
         self._delayed: list[tuple[float, Pending]] = []
         self._waiting = 0
         self._scanned_at_s = 0.0
-        # Told of a partition's children before any operation follows them.
+        # Called with a partition's children before any operation is rerouted to them.
         self.on_split: Callable[[int, pb.Moved], None] = lambda _partition, _moved: None
         self.retries = 0
         self.repeats = 0
@@ -77,10 +76,10 @@ class RoutingState:
         catalog = self._route(CATALOG_PARTITION)
         catalog.replicas = catalog.reads = tuple(node_ids)
 
-    # --- what the world says ------------------------------------------------------------------------------------
+    # --- events ----------------------------------------------------------------------------------------------------
 
     def map_changed(self, partition_map: PartitionMap, now_s: float) -> None:
-        """A newer catalog: replicas may have moved."""
+        """Update the replicas of all routes from a new partition map, and resubmit the parked operations."""
         self._avoids_leaders = partition_map.delays_replicas(self._replica_delay_ms)
         self._prefers_leaders = partition_map.holds_followers
         for partition, replicas in partition_map.replicas.items():
@@ -90,9 +89,10 @@ class RoutingState:
             self._wake(route, now_s)
 
     def node_up(self, node_id: str, now_s: float, hybrid_time: int) -> None:
-        """The node's stream is open, and the node stamps later than `hybrid_time` from now on.
+        """Register a node's newly opened stream. All the node's future timestamps are later than `hybrid_time`.
 
-        Writes that waited leave at once; one of an unknown time could not be repeated where anything was forgotten.
+        The time is needed now because parked writes are sent immediately. A write sent without it could not be retried
+        on a partition that has evicted any request id.
         """
         self._outstanding.setdefault(node_id, {})
         self.node_responded(node_id, now_s, hybrid_time)
@@ -101,22 +101,22 @@ class RoutingState:
                 self._wake(route, now_s)
 
     def node_down(self, node_id: str, now_s: float) -> None:
-        """The node's stream is lost, with whatever was on it."""
+        """Unregister a node whose stream was lost, and reroute or fail the operations that were on it."""
         lost = self._outstanding.pop(node_id, {})
         self._silent.forget(node_id)
-        # Its next process may begin with an earlier time.
+        # After a restart, the node may report an earlier time.
         self.node_times.pop(node_id, None)
         for pending in lost.values():
             self._reroute_lost(pending, now_s)
 
     def node_removed(self, node_id: str) -> None:
-        """The node has left the cluster, so it leads nothing. What is in flight on its stream can still be answered."""
+        """Stop treating a removed node as a leader. The operations in flight on its stream can still complete."""
         for route in self._routes.values():
             if route.leader == node_id:
                 route.leader, route.leader_term = "", 0
 
     def node_responded(self, node_id: str, now_s: float, hybrid_time: int = 0) -> None:
-        """Something came from the node: its process runs. It stamps later than `hybrid_time` from now on. Hot path."""
+        """Record that a frame arrived from the node, and the node's hybrid time if the frame has one. Hot path."""
         silent = self._silent
         silent.last_received_s[node_id] = now_s
         if silent.avoided:
@@ -125,12 +125,12 @@ class RoutingState:
             self.node_times[node_id] = hybrid_time
 
     def leader_hint(self, node_id: str, partition: int, leader: str, term: int, now_s: float) -> None:
-        """`node_id` says who leads `partition`. Older terms are ignored; "" means that it knows of none."""
+        """Apply `node_id`'s report of who leads `partition` ("" if it knows no leader). Older terms are ignored."""
         route = self._route(partition)
         if term < route.term:
             return
         if not leader and term == route.term and route.leader != node_id:
-            # Another node of the same term has lost sight of the leader; the leader itself has not resigned.
+            # Another node has lost contact with the leader of this term, but the leader has not stepped down.
             return
         before = route.leader
         route.term = term
@@ -139,12 +139,12 @@ class RoutingState:
         if leader:
             self._wake(route, now_s)
             if before != leader:
-                # Before may be nobody: a candidate's hint comes ahead of the winner's.
+                # Check all other nodes: `before` may be empty, as a candidate's hint precedes the winner's.
                 for other in [node_id for node_id in self._outstanding if node_id != leader]:
                     self._move_reads(other, partition, now_s)
 
     def result(self, node_id: str, result: pb.Result, now_s: float) -> None:
-        """One result of the node's stream. Hot path."""
+        """Complete, retry or fail the operation that a node's result belongs to. Hot path."""
         outstanding = self._outstanding.get(node_id)
         pending = outstanding.pop(result.id, None) if outstanding is not None else None
         if pending is None:
@@ -170,10 +170,10 @@ class RoutingState:
                 self._give_up(pending, Failure.MOVED)
             return
         if status == pb.FORGOTTEN:
-            # Of a client's write this may be the first sending, too late: then it has not happened.
+            # CLIENT marks a client's first attempt, which then merely arrived too late and was not applied.
             self._give_up(pending, Failure.NOT_DONE if pending.owner == pb.CLIENT else Failure.UNKNOWN)
             return
-        # Everything below was never proposed, or is a read: it may be tried again.
+        # From here on, the operation is a read or was never proposed, so it is safe to retry.
         pending.sent = False
         pending.overloaded = status == pb.OVERLOADED
         if pending.is_eventual:
@@ -184,7 +184,7 @@ class RoutingState:
             self._delay(pending, now_s)
 
     def tick(self, now_s: float) -> None:
-        """Time has passed: back-offs that are over, probes, deadlines. Called every limits.TICK_MS."""
+        """Resubmit operations whose backoff has ended, enforce deadlines and send probes. Called every TICK_MS."""
         if self._delayed:
             due = [pending for at_s, pending in self._delayed if at_s <= now_s]
             if due:
@@ -201,38 +201,38 @@ class RoutingState:
             if self._waiting:
                 self._probe(now_s)
 
-    # --- reading ------------------------------------------------------------------------------------------------
+    # --- queries ---------------------------------------------------------------------------------------------------
 
     @property
     def waiting(self) -> int:
-        """Operations that wait here for a leader, a replica or a back-off."""
+        """The number of operations that wait in the router for a leader, a replica or the end of a backoff."""
         return self._waiting
 
     @property
     def live_nodes(self) -> tuple[str, ...]:
-        """Nodes with an open stream."""
+        """The nodes with an open stream."""
         return tuple(self._outstanding)
 
     def outstanding(self) -> dict[str, int]:
-        """Operations given to each live node's stream. Only reads: called from the scrape's thread."""
+        """Return the number of operations on each connected node's stream. Safe to call from the scrape's thread."""
         return {node_id: len(operations) for node_id, operations in list(self._outstanding.items())}
 
     def leader_of(self, partition: int) -> tuple[str, int]:
-        """The leader believed in and its term; ("", term) when none is known."""
+        """Return the partition's presumed leader ("" if unknown) and the highest term seen."""
         route = self._routes.get(partition)
         return (route.leader, route.term) if route is not None else ("", 0)
 
     def have_one_leader(self, partitions: list[int]) -> bool:
-        """Whether one node is believed to lead all of them."""
+        """Whether a single node is the presumed leader of all these partitions."""
         leader = self.leader_of(partitions[0])[0]
         return bool(leader) and all(self.leader_of(partition)[0] == leader for partition in partitions)
 
     @property
     def idle(self) -> bool:
-        """Nothing is under way and nothing waits."""
+        """Whether no operation is in flight or waiting."""
         return not self._waiting and not any(self._outstanding.values())
 
-    # --- placing ------------------------------------------------------------------------------------------------
+    # --- sending ---------------------------------------------------------------------------------------------------
 
     def _route(self, partition: int) -> Route:
         route = self._routes.get(partition)
@@ -241,7 +241,7 @@ class RoutingState:
         return route
 
     def submit(self, pending: Pending, now_s: float, *, first: bool = True) -> None:
-        """Give an operation to a stream, or let it wait for one: a new one, or one that comes again. Hot path."""
+        """Hand an operation to a stream, or park it until one is available. `first` is False for a retry. Hot path."""
         route = self._routes.get(pending.partition)
         if route is None:
             route = self._route(pending.partition)
@@ -258,7 +258,7 @@ class RoutingState:
         self._park(route, pending)
 
     def _replica_for(self, route: Route, pending: Pending) -> str:
-        """The nearest live replica that was not asked yet, a silent one only when there is no other; "" for none."""
+        """Return the preferred connected replica not yet tried, or "" if none. Silent nodes come last."""
         fallback = ""
         if self._prefers_leaders:
             pending.prefers_leader = True
@@ -270,7 +270,7 @@ class RoutingState:
         return fallback
 
     def _stamp_write(self, node_id: str, pending: Pending, term: int) -> None:
-        """Say for the leader of which term a write is meant, 0 for any, and of a repeat that it is one. Hot path."""
+        """Address a write to the leader of `term` (0 for any leader), and mark it as a retry if in doubt. Hot path."""
         pending.term = term
         node_time = self.node_times.get(node_id, 0)
         if pending.in_doubt:
@@ -281,7 +281,7 @@ class RoutingState:
     def _send(self, node_id: str, pending: Pending, now_s: float, *, first: bool) -> None:
         outstanding = self._outstanding[node_id]
         if len(outstanding) < self._in_flight_max:
-            # Registered before it is queued: a stream that breaks at once must find it.
+            # Register before queueing, so that `node_down` finds the operation if the stream breaks immediately.
             outstanding[pending.id] = pending
             pending.node = node_id
             pending.placed_at_s = now_s
@@ -293,14 +293,14 @@ class RoutingState:
             del outstanding[pending.id]
             pending.node = ""
         if first:
-            # Back-pressure where it starts: a new operation is refused at once instead of joining a full queue.
+            # Apply backpressure at the source: reject a new operation immediately instead of letting it wait.
             self._give_up(pending, Failure.OVERLOADED)
         else:
             pending.overloaded = True
             self._delay(pending, now_s)
 
     def _reroute_lost(self, pending: Pending, now_s: float) -> None:
-        """No answer will come from the stream that this was given to."""
+        """Reroute an operation whose stream will not deliver a result. A write that was sent is now in doubt."""
         pending.node = ""
         if pending.sent and not pending.is_read:
             self._retry_in_doubt(pending, now_s)
@@ -309,7 +309,7 @@ class RoutingState:
             self._resubmit(pending, now_s)
 
     def _retry_in_doubt(self, pending: Pending, now_s: float) -> None:
-        """A write that was sent may have been proposed: it is repeated, if that cannot make it happen twice."""
+        """Retry a write that may have been proposed, or fail it as UNKNOWN if a retry could apply it twice."""
         if not pending.is_retryable:
             self._give_up(pending, Failure.UNKNOWN)
             return
@@ -346,7 +346,7 @@ class RoutingState:
     def _delay(self, pending: Pending, now_s: float) -> None:
         wait_ms = min(limits.RETRY_MS_MAX, limits.RETRY_MS_MIN << min(max(pending.attempts - 2, 0), 8))
         remaining_ms = (pending.deadline_s - now_s) * 1000 - wait_ms
-        # Taken late, where queues are full, a write could end without a verdict: a 500 instead of a true 503.
+        # An overloaded node might not finish a late write in time, which would turn an accurate 503 into a 500.
         is_large = pending.queued_bytes >= LARGE_BYTES_MIN
         needed_ms = limits.FULL_QUEUE_LARGE_WRITE_MS if is_large else limits.FULL_QUEUE_WRITE_MS
         is_late = pending.overloaded and not pending.is_read and remaining_ms < needed_ms
@@ -359,9 +359,9 @@ class RoutingState:
     def _not_leader(self, node_id: str, pending: Pending, hint: str, now_s: float) -> None:
         route = self._route(pending.partition)
         if 0 < pending.term < route.term:
-            pass  # the denial is of a leadership that is over, and nothing is said of the one that is known
+            pass  # the rejection concerns an earlier term, and says nothing about the current leader
         elif route.leader == node_id:
-            # Without a term the hint is believed only in place of the node that has just denied.
+            # This hint has no term, so it may only replace the node that has just rejected the operation.
             route.leader = hint if hint != node_id else ""
             route.leader_term = 0
             if route.leader:
@@ -371,13 +371,13 @@ class RoutingState:
             route.leader_term = 0
             self._wake(route, now_s)
         if pending.attempts >= 3:
-            # Nodes that point at each other during an election would be asked in a tight circle.
+            # Back off, or the operation would bounce between nodes that name each other during an election.
             self._delay(pending, now_s)
         else:
             self._resubmit(pending, now_s)
 
     def _move_reads(self, old_leader: str, partition: int, now_s: float) -> None:
-        """Strong reads that a deposed leader (perhaps paused, with its stream still open) has not answered."""
+        """Reroute the strong reads that wait on a deposed leader, which may be paused with its stream still open."""
         outstanding = self._outstanding.get(old_leader, {})
         moved = [
             pending
@@ -391,9 +391,9 @@ class RoutingState:
             self._resubmit(pending, now_s)
 
     def _move_late_reads(self, now_s: float) -> None:
-        """Eventual reads that wait for long go to the next replica; a late answer is ignored.
+        """Move overdue eventually consistent reads to the next replica. A late result is then ignored.
 
-        With no other replica left they stay: the answer may still come before the deadline.
+        A read with no other replica left stays where it is, because its result may still arrive before the deadline.
         """
         for pending in self._silent.late_reads(self._outstanding, now_s):
             node_id = pending.node
@@ -405,7 +405,6 @@ class RoutingState:
                 self._resubmit(pending, now_s)
 
     def _has_other_replica(self, node_id: str, pending: Pending) -> bool:
-        """Is there a live replica besides `node_id` that has not been asked?"""
         return any(
             other != node_id and other in self._outstanding and other not in pending.tried
             for other in self._route(pending.partition).reads
@@ -420,7 +419,7 @@ class RoutingState:
             self._delay(pending, now_s)
 
     def _learn_leader(self, node_id: str, pending: Pending, now_s: float) -> None:
-        """A node that was only probed has served a leader's operation."""
+        """If the partition has no known leader, adopt the node that has just served a leader-only operation."""
         if pending.is_eventual:
             return
         route = self._route(pending.partition)
@@ -430,7 +429,7 @@ class RoutingState:
             self._wake(route, now_s)
 
     def _probe(self, now_s: float) -> None:
-        """For each partition with waiting operations ask one live replica with the first of them."""
+        """For each partition with parked operations, send the first one to a connected replica to find the leader."""
         for route in list(self._routes.values()):
             if not route.parked or (now_s - route.probed_at_s) * 1000 < limits.PROBE_MS:
                 continue
@@ -442,14 +441,14 @@ class RoutingState:
             pending = route.parked.popleft()
             self._waiting -= 1
             if not pending.done:
-                # Counted as tried before, so that success teaches who leads and refusal backs off.
+                # Count it as a retry, so that a success identifies the leader and a rejection backs off.
                 pending.attempts = max(pending.attempts, 2)
                 node_id = live[route.probe_count % len(live)]
                 if pending.is_remembered:
                     self._stamp_write(node_id, pending, route.term if pending.in_doubt else 0)
                 self._send(node_id, pending, now_s, first=False)
 
-    # --- ending -------------------------------------------------------------------------------------------------
+    # --- deadlines -------------------------------------------------------------------------------------------------
 
     def _expire(self, now_s: float) -> None:
         for outstanding in self._outstanding.values():
@@ -460,9 +459,9 @@ class RoutingState:
         self._expire_waiting(now_s)
 
     def _reroute_deposed_writes(self, now_s: float) -> None:
-        """Writes that a silent node was given as the leader it no longer is go to the new one as repeats.
+        """Retry the writes that are stuck on a silent, deposed leader, without waiting for their deadlines.
 
-        They do not wait for the deadline; those that cannot be repeated end as UNKNOWN, so that the client may go on.
+        Writes that are not safe to retry fail as UNKNOWN, so that the client can continue.
         """
         for node_id, pending in self._silent.deposed_writes(self._outstanding, self._route, now_s):
             if not pending.done:

@@ -1,9 +1,9 @@
-"""Could every partition be written through this router now?
+"""Checks whether every partition accepts writes through this router, for `GET /writes`.
 
-Asked by router.http for `trizone status`, health checks and consoles. Connections alone do not tell: a paused or cut
-off node keeps its own for seconds, and a leader may have lost its followers. So each partition is read strongly, which
-takes what a write takes but for the disk: a leader that this router reaches and a majority that follows it. Invariant:
-one round of reads is under way at a time, whoever asks meanwhile shares it, and each ends within limits.WRITE_CHECK_MS.
+Open connections do not prove that: a paused or isolated node keeps its connection for seconds, and a leader may have
+lost its followers. So the check sends a strong read to each partition. Apart from the disk, that needs the same as a
+write: a reachable leader with a majority. Invariants: at most one round of reads is in flight, concurrent callers share
+it, and it ends within limits.WRITE_CHECK_MS.
 """
 
 from __future__ import annotations
@@ -21,14 +21,12 @@ ReasonCallback = Callable[[str], None]
 
 
 class CheckPort(Protocol):
-    """What the check needs of the dispatcher."""
+    """The dispatcher methods that `WriteCheck` uses."""
 
-    def submit(self, pending: Pending) -> None:
-        """Route an operation."""
-        ...
+    def submit(self, pending: Pending) -> None: ...
 
     def deadline_in_s(self, delay_ms: int) -> float:
-        """The moment that is so far away, as deadlines are told."""
+        """Return the deadline that is `delay_ms` from now."""
         ...
 
 
@@ -47,15 +45,13 @@ class _ProbeRead(Pending):
         self._ended(self.partition, True)
 
     def give_up(self, failure: Failure) -> None:
-        # A full queue is load: were it called ill, its check would have a busy router killed.
+        # A full queue only indicates load. Reporting it as a failure would let health checks kill a busy router.
         self._ended(self.partition, failure is Failure.OVERLOADED)
 
 
 class WriteCheck:
-    """`run` calls back with why writes fail; with an empty text when every partition takes them."""
-
     def __init__(self, port: CheckPort, partitions: Callable[[], Collection[int]]) -> None:
-        """`partitions`: those of the catalog that the router serves from; none: it has no catalog yet."""
+        """`partitions` returns the partitions in the router's catalog, and is empty until the first catalog."""
         self._port = port
         self._partitions = partitions
         self._waiting: list[ReasonCallback] = []
@@ -64,7 +60,7 @@ class WriteCheck:
         self._unreachable: list[int] = []
 
     def run(self, callback: ReasonCallback) -> None:
-        """Find out now."""
+        """Call back with the reason why writes would fail, or with "" if every partition accepts them."""
         partitions = self._partitions()
         if not partitions:
             callback("has no catalog yet")
@@ -75,7 +71,7 @@ class WriteCheck:
 
     def _begin(self, partitions: Sequence[int]) -> None:
         self._probed, self._unreachable = partitions, []
-        # All at once: an answer may come before the next question is asked.
+        # Set the count up front, because a probe may end before the next one is submitted.
         self._remaining = len(partitions)
         deadline_s = self._port.deadline_in_s(limits.WRITE_CHECK_MS)
         for partition in partitions:
@@ -93,7 +89,7 @@ class WriteCheck:
 
 
 def reason_of(unreachable: Collection[int], probed: Collection[int]) -> str:
-    """In words, for people, which partitions have no majority within reach; empty for none."""
+    """Describe for an operator which partitions have no reachable majority. Returns "" if there are none."""
     if not unreachable:
         return ""
     if len(unreachable) == len(probed):
