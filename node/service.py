@@ -210,7 +210,7 @@ class NodeService:
         self._load.countdown -= len(operations)
         if self._load.countdown < 0:
             self._load.sample(operations)
-        is_full = session.queued_bytes >= QUEUED_BYTES_MAX or not self._host.memory.has_room(0)
+        is_full = session.queued_bytes >= QUEUED_BYTES_MAX or not self._host.memory.has_capacity(0)
         capacity = 0 if is_full else self._in_flight_max - session.in_flight
         if len(operations) <= capacity:
             self._host.operations_arrived(session, operations)

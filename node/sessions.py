@@ -165,7 +165,7 @@ class RouterSession:
     def _has_room(self) -> bool:
         """Whether a large item may be answered: one always may, whatever others hold."""
         return not self.queued_bytes or (
-            self.queued_bytes < WAITING_BYTES_MAX and self._memory.has_room(LARGE_BYTES_MIN)
+            self.queued_bytes < WAITING_BYTES_MAX and self._memory.has_capacity(LARGE_BYTES_MIN)
         )
 
     def read_held(self, now: float) -> None:

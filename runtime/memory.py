@@ -28,7 +28,7 @@ class MemoryBudget:
         if used > self.peak_bytes:
             self.peak_bytes = used
 
-    def has_room(self, size: int) -> bool:
+    def has_capacity(self, size: int) -> bool:
         """Whether a request of `size` may begin. One of any size may when nothing is under way."""
         return self.used_bytes < (self.large_bytes_max if size >= LARGE_BYTES_MIN else self.bytes_max)
 

@@ -62,7 +62,7 @@ class Offload:
         return True
 
     @property
-    def is_here(self) -> bool:
+    def is_current_thread(self) -> bool:
         """Whether the caller runs in the thread."""
         return threading.current_thread() is self._thread
 

@@ -165,7 +165,7 @@ class WriteQueue:
         if size < LARGE_BYTES_MIN:
             self._take(self._small.new, session, operation, size)
             return True
-        if not self._node.has_room(size):
+        if not self._node.has_capacity(size):
             self._node.pushed_back += 1
             return False
         self._take(self._large.new, session, operation, size)

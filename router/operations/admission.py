@@ -117,7 +117,7 @@ class Admission:
             return
         memory, size = self._memory, len(call.body)
         if name not in LARGE_READS:
-            if memory.has_room(size):
+            if memory.has_capacity(size):
                 self._begin(call, (name, ""), size, begin)
             else:
                 memory.pushed_back += 1
@@ -125,7 +125,7 @@ class Admission:
             return
         kind = (name, _table_of(request))
         size += self._expected.get(kind) or _max_response_bytes(name, request)
-        if (size < LARGE_BYTES_MIN and memory.has_room(size)) or (not self._waiting and self._fits(size)):
+        if (size < LARGE_BYTES_MIN and memory.has_capacity(size)) or (not self._waiting and self._fits(size)):
             self._begin(call, kind, size, begin)
         elif len(self._waiting) < limits.LARGE_READS_WAITING_MAX:
             memory.pushed_back += 1

@@ -252,7 +252,7 @@ class LargeCalls:
     @property
     def is_here(self) -> bool:
         """Whether the caller runs in the thread that reads."""
-        return self._reading.is_here
+        return self._reading.is_current_thread
 
     def port(self, port: SubmitPort) -> SubmitPort:
         """The dispatcher for operations that run in the thread."""

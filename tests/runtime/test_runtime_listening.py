@@ -96,8 +96,8 @@ def test_long_work_ends_in_order_and_an_error_is_a_result() -> None:
     loop, ended = Loop(), []
     offload = Offload(loop, "work", waiting_max=3)
     is_free = threading.Event()
-    assert not offload.is_here
-    assert offload.run(lambda: is_free.wait(30) and offload.is_here, ended.append)
+    assert not offload.is_current_thread
+    assert offload.run(lambda: is_free.wait(30) and offload.is_current_thread, ended.append)
     assert offload.run(lambda: 1 // 0, ended.append)
     assert offload.run(lambda: "last", ended.append)
     assert not offload.run(lambda: "too many", ended.append)

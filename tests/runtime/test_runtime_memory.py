@@ -88,10 +88,10 @@ def test_other_systems_need_neither_proc_nor_control_groups(tmp_path: Path) -> N
 
 def test_large_requests_leave_a_part_to_small_ones() -> None:
     budget = MemoryBudget(1000)
-    assert budget.has_room(1 << 40), "one of any size may begin when nothing is under way"
+    assert budget.has_capacity(1 << 40), "one of any size may begin when nothing is under way"
     budget.take(750)
-    assert (budget.has_room(LARGE_BYTES_MIN), budget.has_room(1)) == (False, True)
+    assert (budget.has_capacity(LARGE_BYTES_MIN), budget.has_capacity(1)) == (False, True)
     budget.take(250)
-    assert not budget.has_room(1)
+    assert not budget.has_capacity(1)
     budget.take(-1000)
     assert (budget.used_bytes, budget.peak_bytes) == (0, 1000)

@@ -139,7 +139,7 @@ def test_a_peer_that_takes_nothing_holds_the_writer_back() -> None:
             ends.pass_bytes()
             sent += 1
         assert sent < 20
-        call.taken(call.unread_bytes)
+        call.mark_read(call.unread_bytes)
         ends.pass_bytes()
         assert not stream.is_blocked
         ends.close()

@@ -54,7 +54,7 @@ class Connection(asyncio.Protocol):
         self._is_client = is_client
         self._ping_timeout_s = ping_timeout_s
         self._loop = asyncio.get_running_loop()
-        self.rules = H2State(H2Configuration(client_side=is_client, header_encoding=None))
+        self.h2 = H2State(H2Configuration(client_side=is_client, header_encoding=None))
         wanted = {
             SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES,
             SettingCodes.MAX_FRAME_SIZE: FRAME_BYTES_MAX,
@@ -62,8 +62,8 @@ class Connection(asyncio.Protocol):
             SettingCodes.MAX_HEADER_LIST_SIZE: frames.DEFAULT_FRAME_BYTES,
             SettingCodes.ENABLE_PUSH: 0,
         }
-        self.rules.local_settings = Settings(client=is_client, initial_values=wanted)
-        self.rules.max_inbound_frame_size = FRAME_BYTES_MAX
+        self.h2.local_settings = Settings(client=is_client, initial_values=wanted)
+        self.h2.max_inbound_frame_size = FRAME_BYTES_MAX
         # The server has sent GOAWAY: running calls may finish, new ones need another connection.
         self.is_draining = False
         self.window = frames.DEFAULT_WINDOW_BYTES
@@ -95,8 +95,8 @@ class Connection(asyncio.Protocol):
         """Say hello."""
         self.transport = transport
         self._write = self.transport.write
-        self.rules.initiate_connection()
-        self.rules.increment_flow_control_window(CONNECTION_WINDOW_BYTES - frames.DEFAULT_WINDOW_BYTES)
+        self.h2.initiate_connection()
+        self.h2.increment_flow_control_window(CONNECTION_WINDOW_BYTES - frames.DEFAULT_WINDOW_BYTES)
         self.flush()
         self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
@@ -142,10 +142,10 @@ class Connection(asyncio.Protocol):
 
     def _fail(self, error: ProtocolError) -> None:
         # h2 has a GOAWAY ready if it found the error itself.
-        goaway = self.rules.data_to_send()
+        goaway = self.h2.data_to_send()
         if not goaway:
-            self.rules.close_connection(error.error_code, str(error).encode())
-            goaway = self.rules.data_to_send()
+            self.h2.close_connection(error.error_code, str(error).encode())
+            goaway = self.h2.data_to_send()
         self._write(goaway)
         self.transport.close()
         self._end_all(0)
@@ -158,7 +158,7 @@ class Connection(asyncio.Protocol):
             if end < frames.PREFACE_BYTES:
                 self._needed_bytes = frames.PREFACE_BYTES
                 return 0
-            self.rules.receive_data(data[: frames.PREFACE_BYTES])
+            self.h2.receive_data(data[: frames.PREFACE_BYTES])
             position, self._preface_left = frames.PREFACE_BYTES, 0
         while end - position >= frames.HEAD_BYTES:
             length = data[position] << 16 | data[position + 1] << 8 | data[position + 2]
@@ -266,7 +266,7 @@ class Connection(asyncio.Protocol):
             if self._header_bytes + len(frame) > HEADER_BLOCK_BYTES_MAX:
                 raise ProtocolError(f"the headers of a call exceed the limit of {HEADER_BLOCK_BYTES_MAX} bytes")
             self._header_bytes = 0 if flags & frames.END_HEADERS else self._header_bytes + len(frame)
-        h2_events = self.rules.receive_data(frame)
+        h2_events = self.h2.receive_data(frame)
         # First, because a peer may enforce its old settings until it has our acknowledgement of the new ones.
         self.flush()
         for event in h2_events:
@@ -306,7 +306,7 @@ class Connection(asyncio.Protocol):
         if len(self.streams) > STREAMS_MAX:
             self._refuse(stream.id, ErrorCodes.REFUSED_STREAM)
             return
-        stream.body_bytes_left = self.rules.take_content_length(stream.id)
+        stream.body_bytes_left = self.h2.take_content_length(stream.id)
         self._opened(stream, _decode_headers(event.headers))
 
     def _handle_end_stream(self, stream: Stream) -> None:
@@ -320,7 +320,7 @@ class Connection(asyncio.Protocol):
 
     def _refuse(self, stream_id: int, code: ErrorCodes) -> None:
         """A stream error (RFC 9113, 5.4.2): the other calls continue."""
-        self.rules.reset_stream(stream_id, code)
+        self.h2.reset_stream(stream_id, code)
         self.flush()
         self._end(stream_id, None)
 
@@ -352,14 +352,14 @@ class Connection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write what h2 has to say."""
-        outgoing = self.rules.data_to_send()
+        outgoing = self.h2.data_to_send()
         if outgoing:
             self._write(outgoing)
 
     # ------------------------------------------------------------------ calls
     def open_stream(self, headers: Headers) -> Stream:
         """Begin a call of this client."""
-        stream = self.add_stream(self.rules.get_next_available_stream_id())
+        stream = self.add_stream(self.h2.get_next_available_stream_id())
         self.send_headers(stream, headers)
         return stream
 
@@ -373,25 +373,25 @@ class Connection(asyncio.Protocol):
         """Send headers or trailers."""
         if is_last:
             self._budget.sent += 1
-        self.rules.send_headers(stream.id, headers, end_stream=is_last)
+        self.h2.send_headers(stream.id, headers, end_stream=is_last)
         self.flush()
 
     def half_close(self, stream: Stream) -> None:
         """A client has sent all its messages."""
-        self.rules.end_stream(stream.id)
+        self.h2.end_stream(stream.id)
         self.flush()
 
     def reset(self, stream: Stream, code: ErrorCodes = ErrorCodes.CANCEL) -> None:
         """End a call from this side at once."""
         if self._remove_stream(stream.id) is not None and not self.transport.is_closing():
-            self.rules.reset_stream(stream.id, code)
+            self.h2.reset_stream(stream.id, code)
             self.flush()
             self._close_if_drained()
 
     def close(self) -> None:
         """Say goodbye; all calls are over."""
         if self.transport is not None and not self.transport.is_closing():
-            self.rules.close_connection()
+            self.h2.close_connection()
             self.flush()
             self.transport.close()
 
@@ -430,7 +430,7 @@ class Connection(asyncio.Protocol):
             return
         # A connection that has failed may still be waiting for its peer to read.
         if self._silent_checks == 1 and not self.transport.is_closing():
-            self.rules.ping(b"trizone.")
+            self.h2.ping(b"trizone.")
             self.flush()
         self._silent_checks += 1
         self._budget.reset()
