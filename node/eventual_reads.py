@@ -76,7 +76,7 @@ class EventualReads:
             and group.leader_node is not None
             and not group.late_commits.delay_s
         ):
-            index = group.unapplied_with(_key_part(operation))
+            index = group.last_unapplied_containing(_key_part(operation))
         if (index or feed) and len(self._waiting) < READS_WAITING_MAX:
             self._waiting.append(_Waiting(session, operation, index, feed))
             return True

@@ -166,7 +166,7 @@ class NodeHost:
             self._partition_message_arrived(sender, group_id, message)
             return
         kind = message.kind
-        if kind is Kind.HEARTBEATS or kind is Kind.HEARTBEATS_HEARD:
+        if kind is Kind.HEARTBEATS or kind is Kind.HEARTBEATS_OK:
             self.quiescence.heartbeats.arrived(sender, message)
             return
         if self.quiescence.is_on:
@@ -331,14 +331,14 @@ class NodeHost:
         for replica in self.replicas.values():
             if replica.leadership is not None:
                 replica.leadership.indexing.trim_soon()
-        self._notify_groups(RaftReplica.hurry_commits)
+        self._notify_groups(RaftReplica.expedite_commits)
 
     def hurry_first_elections(self, founding: catalog_pb2.Catalog) -> None:
         """Elect a new cluster's preferred leaders at once. Call it only when a founder starts without any data."""
         for partition in founding.partitions:
             if partition.id in self._groups:
                 is_preferred = partition.preferred_leader == self.settings.node_id
-                self._groups[partition.id].hurry_first_election(is_preferred=is_preferred)
+                self._groups[partition.id].skip_first_election_timeout(is_preferred=is_preferred)
 
     def refuse_leadership(self) -> None:
         """Reject leadership transfers to this node, because it is about to stop."""

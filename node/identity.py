@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from replication.log.group_records import retired_groups, stored_groups
-from replication.log.marks import mark_cut, mark_rebuilding, read_mark
+from replication.log.marks import mark_lost_tail, mark_rebuilding, read_mark
 from replication.ports import Family, Store, StoreReader
 from topology.account import account_in
 from topology.ring import PARTITIONS_MAX
@@ -68,7 +68,7 @@ def claim(
             mark_rebuilding(store, _ALL_GROUPS, rebuild_nonce)
         elif cut_nonce is not None:
             # Nothing of it ever reached the disk, not even whose it is.
-            mark_cut(store, _ALL_GROUPS, {int(group_id) for group_id in hosted}, cut_nonce)
+            mark_lost_tail(store, _ALL_GROUPS, {int(group_id) for group_id in hosted}, cut_nonce)
         store.put(Family.META, _KEY, orjson.dumps(wanted))
         store.write_batch()
         store.sync()
@@ -93,7 +93,7 @@ def claim(
     held = (placed - retired_groups(store)) | stored_groups(store)
     if cut_nonce is not None:
         # A group that is not here counts too: its replica may have arrived during the time that is missing.
-        mark_cut(store, _ALL_GROUPS, _ALL_GROUPS, cut_nonce)
+        mark_lost_tail(store, _ALL_GROUPS, _ALL_GROUPS, cut_nonce)
         store.write_batch()
         store.sync()
     elif rebuild_nonce is not None and all(read_mark(store, group_id) is None for group_id in held):

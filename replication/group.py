@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 
 from replication.log.journal import GroupJournal
 from replication.membership import Membership
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.ports import Host, StateMachine
 
 # (outcome, what StateMachine.apply returned, or None)
-ProposalCallback = Callable[[Outcome, object], None]
+ProposalCallback = Callable[[ProposalOutcome, object], None]
 # The index a strong read must see applied; None: not confirmed, nothing was read.
 ReadCallback = Callable[[int | None], None]
 # (follower, a head of replication.messages.SHARED_APPEND, payload): an entry that leaves with those of other groups.

@@ -40,11 +40,11 @@ class Refusal(enum.StrEnum):
     """Why a change was not begun; nothing happened."""
 
     NOT_LEADER = "this replica is not the leader, or has not yet committed an entry in its term"
-    UNDER_WAY = "the previous membership change is not committed"
+    CHANGE_PENDING = "the previous membership change is not committed"
     IS_MEMBER = "the node is already a member"
     NOT_LEARNER = "the node is not a learner"
     NOT_MEMBER = "the node is not a member"
-    LEADS = "the node is the leader; transfer the leadership first"
+    IS_LEADER = "the node is the leader; transfer the leadership first"
     BEHIND = "the node has not caught up, is being rebuilt or is unreachable"
     TOO_FEW = f"a group needs at least {VOTERS_MIN} voters"
     NO_MAJORITY = "too few of the remaining voters are reachable and intact"

@@ -35,7 +35,7 @@ class Kind(enum.IntEnum):
     STALE_TERM = 5  # the sender's term is newer
     VOTE_REQUEST = 6  # `flag`: forced by a leadership transfer; `sequence`: a number of this candidacy
     VOTE_GRANTED = 7  # `sequence`: of the candidacy that asked; `index`: the nonce of one that is being rebuilt
-    PRE_VOTE_REQUEST = 8  # `flag`: asks one that cannot vote, too, for a CENSUS_ANSWER
+    PRE_VOTE_REQUEST = 8  # `flag`: asks one that cannot vote, too, for a LOG_SURVEY_RESPONSE
     PRE_VOTE_GRANTED = 9
     TIMEOUT_NOW = 10
     # 11 and 12 were the read rounds of one group.
@@ -54,7 +54,7 @@ class Kind(enum.IntEnum):
     REBUILD_GRANTED = 21  # `sequence`: the nonce; whole when the log reaches `index` and `commit_index` is applied
     # Of many groups at once, beside their own messages (replication.batching.heartbeats).
     HEARTBEATS = 24  # `chunk`: the groups, each with what an APPEND without entries would say
-    HEARTBEATS_HEARD = 25  # `chunk`: those of them that follow the sender, in the same form
+    HEARTBEATS_OK = 25  # `chunk`: those of them that follow the sender, in the same form
     # The same for strong reads (replication.batching.read_rounds).
     READ_ROUNDS = 26  # `chunk`: the groups, each with its term and the number of its round
     READ_ROUNDS_CONFIRMED = 27  # `chunk`: those of them that follow the sender, in the same form
@@ -62,8 +62,10 @@ class Kind(enum.IntEnum):
     APPENDS = 28  # `chunk`: the groups, each with what its APPEND would say; `payloads`: the entries
     APPENDS_OK = 29  # `chunk`: those that have them durable, each with what its APPEND_OK would say
     # Where no majority remembers what it acknowledged (replication.raft.recovery).
-    CENSUS_ANSWER = 32  # newest entry (`index`, `log_term`); `sequence`: a census.LogCondition; `flag`: it is a voter
-    VOTE_OF_ALL_REQUEST = 33  # as VOTE_REQUEST, and counts only if every voter grants it
+    LOG_SURVEY_RESPONSE = (
+        32  # newest entry (`index`, `log_term`); `sequence`: a census.LogCondition; `flag`: it is a voter
+    )
+    RECOVERY_VOTE_REQUEST = 33  # as VOTE_REQUEST, and counts only if every voter grants it
 
 
 # Of APPENDS: group, term (of the entry, too), index and term of the entry before it, commit index.
@@ -178,7 +180,7 @@ _WITH_CHUNK: Final = frozenset(
     (
         Kind.SNAPSHOT_CHUNK,
         Kind.HEARTBEATS,
-        Kind.HEARTBEATS_HEARD,
+        Kind.HEARTBEATS_OK,
         Kind.READ_ROUNDS,
         Kind.READ_ROUNDS_CONFIRMED,
         Kind.APPENDS,

@@ -10,7 +10,7 @@ from __future__ import annotations
 import enum
 
 
-class Outcome(enum.Enum):
+class ProposalOutcome(enum.Enum):
     """The end of a proposal."""
 
     COMMITTED = 1  # durable on a majority and applied here

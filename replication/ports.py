@@ -109,7 +109,7 @@ class StateMachine(Protocol):
         """Collect the effect of a committed entry, total and deterministic, and remember `index`."""
         ...
 
-    def revive(self) -> int:
+    def recover_from_quorum_loss(self) -> int:
         """Go on from a state whose successors were forgotten; no id or version that they gave out is given out again.
 
         Returns when the last write that is left was made, in milliseconds since the Unix epoch.

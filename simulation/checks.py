@@ -51,7 +51,7 @@ _REOPENING_EVENTS = frozenset(("writes_may_be_missing", "replica_rebuilt", "repl
 # Sending one of these counts as an event with its name.
 _RARE_MESSAGES = frozenset(
     (
-        *(Kind.SNAPSHOT_CHUNK, Kind.VOTE_GRANTED, Kind.VOTE_OF_ALL_REQUEST),
+        *(Kind.SNAPSHOT_CHUNK, Kind.VOTE_GRANTED, Kind.RECOVERY_VOTE_REQUEST),
         *(Kind.REBUILD_REQUEST, Kind.TIMEOUT_NOW_REFUSED, Kind.NOT_A_MEMBER),
     )
 )
@@ -205,7 +205,7 @@ class Checks:
         node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
         # After a recovery, a cut follower applies its old log, committed or not, to make a last-resort copy of a child
         # (decision 0042). It discards its own state in the same turn, and a copy that has the split is preferred.
-        if group.journal.is_cut and group.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
+        if group.journal.has_lost_tail and group.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
             return
         agreed = self._applied.get((group_id, index))
         # A recovery may apply a stale entry in the place of one that its voters have forgotten.

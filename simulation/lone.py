@@ -38,7 +38,7 @@ class ListMachine:
         """An entry without payload."""
         self.applied_index = index
 
-    def revive(self) -> int:
+    def recover_from_quorum_loss(self) -> int:
         """Nothing was given out but numbers of entries."""
         return 0
 

@@ -24,7 +24,7 @@ from node.sessions import RouterSession, Rows
 from node.storage.memory import MemoryStore
 from node.storage.shared_prefixes import SharedPrefixes
 from node.transaction_statistics import TransactionStatistics
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica
 from router.routing.pending import Failure, Pending
 from router.transactions.reading import TransactionReader
@@ -130,7 +130,7 @@ class Partition:
         self._store: MemoryStore = parent._store if parent else MemoryStore()
         self._shared: SharedPrefixes = parent._shared if parent else SharedPrefixes(self._store)
         # What is appended and not committed; and who wants to know whether this leader still leads.
-        self.entries: deque[tuple[int, bytes, Callable[[Outcome, object], None]]] = deque()
+        self.entries: deque[tuple[int, bytes, Callable[[ProposalOutcome, object], None]]] = deque()
         self.barriers: list[Callable[[int | None], None]] = []
         self._lead()
 
@@ -184,7 +184,7 @@ class Partition:
         """So many entries are on a majority."""
         for _ in range(min(count, len(self.entries))):
             index, payload, ended = self.entries.popleft()
-            ended(Outcome.COMMITTED, self._apply(index, payload))
+            ended(ProposalOutcome.COMMITTED, self._apply(index, payload))
         self._written(self._seconds())
 
     def _apply(self, index: int, payload: bytes) -> object:
@@ -203,7 +203,7 @@ class Partition:
         barriers, self.barriers = self.barriers, []
         self.is_leader = self.is_ready_leader = False
         for _, _, ended in entries:
-            ended(Outcome.UNKNOWN, None)
+            ended(ProposalOutcome.UNKNOWN, None)
         for confirmed in barriers:
             confirmed(None)
         self.on_leadership_lost()
@@ -236,7 +236,7 @@ class Partition:
         """The last entry that is applied."""
         return self.state.applied_index
 
-    def propose(self, payload: bytes, callback: Callable[[Outcome, object], None]) -> int:
+    def propose(self, payload: bytes, callback: Callable[[ProposalOutcome, object], None]) -> int:
         """Append an entry."""
         index: int = self.journal.last_index + 1
         self.journal.last_index = index

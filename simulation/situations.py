@@ -57,7 +57,7 @@ class _Event:
 _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "partition_split": {
         "a child born marked": lambda event: event.child.rebuild,
-        "a child born cut": lambda event: event.child.journal.is_cut,
+        "a child born cut": lambda event: event.child.journal.has_lost_tail,
         "a child that inherits its leader": lambda event: event.group.is_leader,
         "a split of a child": lambda event: event.is_child,
         "a split by size": lambda event: event.is_automatic_split,
@@ -98,9 +98,11 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
         "a vote from an empty child": lambda event: (
             event.is_child and event.group.journal.last_index == FIRST_POSITION[0]
         ),
-        "a vote from a lost disk": lambda event: event.group.rebuild and not event.group.journal.is_cut,
+        "a vote from a lost disk": lambda event: event.group.rebuild and not event.group.journal.has_lost_tail,
     },
-    "rebuild_request": {"a replica that returns to a node": lambda event: event.group.journal.had_before(1)},
+    "rebuild_request": {
+        "a replica that returns to a node": lambda event: event.group.journal.previous_replica_reached(1)
+    },
     "timeout_now_refused": {"a refused leadership transfer": None},
     "not_a_member": {"a dismissed replica": None},
 }

@@ -23,16 +23,16 @@ from node.storage import keyspace
 from node.storage.shared_prefixes import stored_prefixes
 from replication.log.group_records import read_membership, retired_groups, stored_groups
 from replication.log.journal import MEMBERSHIP
-from replication.log.marks import MarkUnreadable, read_mark
+from replication.log.marks import UnreadableMark, read_mark
 from replication.log.records import (
     FIRST_POSITION,
     LOG_KEY,
     JournalCorrupt,
-    base_in,
     base_key,
-    hard_state_in,
+    decode_base,
+    decode_hard_state,
+    decode_log_entry,
     hard_state_key,
-    log_entry_in,
     log_range,
 )
 from replication.membership import Membership, from_entry
@@ -138,7 +138,7 @@ def read_replica(store: Salvage, partition: int) -> Replica:
     found.is_gone = partition in retired_in(store)
     nothing: tuple[int, str | None] = (0, None)
     found.term, found.vote = _told(
-        found, nothing, lambda: hard_state_in(store.get(Family.META, hard_state_key(partition)), partition)
+        found, nothing, lambda: decode_hard_state(store.get(Family.META, hard_state_key(partition)), partition)
     )
     found.members = _told(found, None, lambda: read_membership(store, partition))
     found.is_rebuilding = _told(found, False, lambda: read_mark(store, partition) is not None)
@@ -161,14 +161,14 @@ def _told(found: Replica, otherwise: _Read, read: Callable[[], _Read]) -> _Read:
     """What `read` gives; when a record is damaged, that is noted instead."""
     try:
         return read()
-    except (JournalCorrupt, MarkUnreadable, DecodeError, ValueError) as error:
+    except (JournalCorrupt, UnreadableMark, DecodeError, ValueError) as error:
         found.damage.append(str(error))
         return otherwise
 
 
 def read_base(store: Salvage, partition: int) -> tuple[int, int]:
     """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
-    return base_in(store.get(Family.META, base_key(partition)), partition)
+    return decode_base(store.get(Family.META, base_key(partition)), partition)
 
 
 def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
@@ -226,7 +226,7 @@ def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = 
             yield Missing(expected, index - 1, reason)
         expected = index + 1
         try:
-            command, _, term = log_entry_in(key, record)
+            command, _, term = decode_log_entry(key, record)
             yield Entry(index, term, command)
         except JournalCorrupt as error:
             yield Missing(index, index, str(error))

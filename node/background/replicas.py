@@ -20,7 +20,7 @@ from node.leader.leadership import MoveProgress
 from node.replica import Replica
 from node.splitting.duties import unconfirmed_child
 from replication.membership import MembershipChange
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.logs import get_logger
@@ -82,7 +82,7 @@ class ReplicaDaemon:
         for group_id in self._host.replicas.unplaced:
             partition = partition_of(catalog, group_id)
             if partition is not None:
-                self._host.group(group_id).ask_whether_member(partition.replicas)
+                self._host.group(group_id).query_membership(partition.replicas)
 
     def _advance(self, replica: Replica, partition: catalog_pb2.Partition, now: float) -> bool:
         """Take the next step, if that can be done now; whether there is none."""
@@ -127,8 +127,8 @@ class ReplicaDaemon:
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:
         """Propose a change; why it was refused."""
 
-        def ended(outcome: Outcome, _: object) -> None:
-            if outcome is Outcome.COMMITTED:
+        def ended(outcome: ProposalOutcome, _: object) -> None:
+            if outcome is ProposalOutcome.COMMITTED:
                 members = group.membership
                 log.info(
                     "membership_changed",

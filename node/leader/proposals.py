@@ -15,7 +15,7 @@ from node.leader.admission import WriteQueue
 from node.machine.entries import LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, SkippedMutations
 from node.sessions import RouterSession
 from node.storage import keyspace
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica
 from wire import data_pb2, log_pb2
 
@@ -226,7 +226,7 @@ class Proposals:
         self._writes.proposed(proposal.size, more, is_large=proposal.is_large)
         self.in_flight.append(proposal)
 
-    def _ended(self, proposal: Proposal, outcome: Outcome, result: object) -> None:
+    def _ended(self, proposal: Proposal, outcome: ProposalOutcome, result: object) -> None:
         in_flight, writes = self.in_flight, self._writes
         if in_flight and in_flight[0] is proposal:
             in_flight.popleft()
@@ -237,8 +237,8 @@ class Proposals:
         writes.proposed(-proposal.size, -proposal.held_bytes, is_large=proposal.is_large)
         writes.is_slow = False
         for ended in proposal.ended:
-            ended(outcome is Outcome.COMMITTED)
-        if outcome is Outcome.COMMITTED:
+            ended(outcome is ProposalOutcome.COMMITTED)
+        if outcome is ProposalOutcome.COMMITTED:
             self._respond_when_indexed(proposal.index, lambda: proposal.respond_committed(result))
         else:
             proposal.respond_not_committed(self._group.leader_id)

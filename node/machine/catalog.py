@@ -43,11 +43,11 @@ class CatalogPartitionState(PartitionState):
         self._save()
         return results
 
-    def revive(self) -> int:
+    def recover_from_quorum_loss(self) -> int:
         """Skip the ids and versions that lost entries may have used: partitions may hold rows of a lost table."""
         self.catalog.skip_forgotten()
         self._save()
-        return super().revive()
+        return super().recover_from_quorum_loss()
 
     def _save(self) -> None:
         self._store.put(Family.DATA, self._prefix + keyspace.CATALOG, self.catalog.snapshot())

@@ -217,7 +217,7 @@ class PartitionState:
         """The last entry that wrote items, or 0 if none has since this state was loaded."""
         return self._applier.written_index
 
-    def revive(self) -> int:
+    def recover_from_quorum_loss(self) -> int:
         """Continue from this state although later entries were lost. Returns the time of the last write, in ms."""
         return self._hybrid_time >> 16
 

@@ -11,7 +11,7 @@ from functools import partial
 
 from node.machine.entries import SPLIT_ENTRY_START
 from node.replicas import NodeParts, Replicas
-from replication.log.child_groups import begin_group, can_begin, inherit_mark
+from replication.log.child_groups import can_create_group, create_group, inherit_mark
 from replication.log.records import FIRST_POSITION, REGULAR
 from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
@@ -35,9 +35,11 @@ class ChildBirths:
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
         store, journal = self._parts.store, self._replicas.groups[parent_id].journal
         # A replica that joined later may still get the entry, if the log has not been truncated.
-        if self._parts.settings.node_id not in split.voters or not can_begin(store, split.child, journal, split.index):
+        if self._parts.settings.node_id not in split.voters or not can_create_group(
+            store, split.child, journal, split.index
+        ):
             return False
-        begin_group(store, split.child, journal, split.index, split.term, split.voters)
+        create_group(store, split.child, journal, split.index, split.term, split.voters)
         return True
 
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:
@@ -65,14 +67,14 @@ class ChildBirths:
         store, parent = self._parts.store, self._replicas.groups[parent_id]
         journal = parent.journal
         parent.apply_through(split.index, split.term)
-        if parent.applied_index >= split.index or not can_begin(store, split.child, journal, split.index):
+        if parent.applied_index >= split.index or not can_create_group(store, split.child, journal, split.index):
             return False
         # A mark from a disk that was lost long ago would keep the child's replica out of every majority at first.
         inherit_mark(store, split.child, journal)
         follows_recovery = (
             snapshot_index - journal.last_index >= INDEXES_SKIPPED and parent.term - journal.last_term >= TERMS_SKIPPED
         )
-        if not (follows_recovery and journal.is_cut and FIRST_POSITION[0] < journal.last_index < split.index):
+        if not (follows_recovery and journal.has_lost_tail and FIRST_POSITION[0] < journal.last_index < split.index):
             return False
         # All voters of the child may have forgotten the split, so the child starts from the rows in this log. Its
         # own log then ends before the real split, and any replica that remembers the split is preferred.

@@ -156,9 +156,9 @@ class Heartbeats:
 
     # ------------------------------------------------------------------ messages
     def arrived(self, sender: str, message: Message) -> None:
-        """Take HEARTBEATS of leaders on another node, or the HEARTBEATS_HEARD of its followers."""
+        """Take HEARTBEATS of leaders on another node, or the HEARTBEATS_OK of its followers."""
         peer, now = self._peer(sender), self._monotonic()
-        is_answer = message.kind is Kind.HEARTBEATS_HEARD
+        is_answer = message.kind is Kind.HEARTBEATS_OK
         is_repeated = self._repeats and message.chunk == (peer.said if is_answer else peer.heard)
         if not is_repeated:
             self._tell_groups()
@@ -172,7 +172,7 @@ class Heartbeats:
         # What was news to nobody may be repeated, as long as nothing else happens here.
         peer.heard = heard if self._is_quiescent and heard == message.chunk else b""
         peer.heard_at = now
-        peer.answer = Message(Kind.HEARTBEATS_HEARD, 0, sent_at=message.sent_at, chunk=heard)
+        peer.answer = Message(Kind.HEARTBEATS_OK, 0, sent_at=message.sent_at, chunk=heard)
 
     def _hear(self, sender: str, message: Message, now: float) -> bytes:
         """Those of the heartbeats that were no news."""

@@ -11,17 +11,17 @@ from collections.abc import Iterable
 from replication.log.group_records import put_membership
 from replication.log.journal import GroupJournal, put_base, put_hard_state
 from replication.log.marks import clear_mark, mark_rebuilding
-from replication.log.records import cut_key, membership_key
+from replication.log.records import lost_tail_key, membership_key
 from replication.membership import first_membership
 from replication.ports import Family, Store
 
 
-def can_begin(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
+def can_create_group(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
     """Whether this node has never had the group, nor had an earlier replica of its parent that was past `index`."""
-    return store.get(Family.META, membership_key(group_id)) is None and not parent.had_before(index)
+    return store.get(Family.META, membership_key(group_id)) is None and not parent.previous_replica_reached(index)
 
 
-def begin_group(
+def create_group(
     store: Store, group_id: int, parent: GroupJournal, index: int, term: int, voters: Iterable[str]
 ) -> None:
     """Add to the batch an empty log that follows the parent's entry at (`index`, `term`)."""
@@ -40,5 +40,5 @@ def inherit_mark(store: Store, group_id: int, parent: GroupJournal) -> None:
     clear_mark(store, group_id)
     if parent.rebuild_nonce is not None:
         mark_rebuilding(store, [group_id], parent.rebuild_nonce)
-    if parent.is_cut:
-        store.put(Family.META, cut_key(group_id), b"")
+    if parent.has_lost_tail:
+        store.put(Family.META, lost_tail_key(group_id), b"")

@@ -24,19 +24,19 @@ from google.protobuf.message import DecodeError
 from pysyncobj.journal import Journal
 
 from replication.log.group_records import put_membership, read_floor, read_membership
-from replication.log.marks import clear_mark, is_marked_cut, read_mark
+from replication.log.marks import clear_mark, has_lost_tail_mark, read_mark
 from replication.log.records import (
     LOG_KEY,
     RECORD_VERSION,
     SEALED_TERM,
     JournalCorrupt,
-    base_in,
     base_key,
-    hard_state_in,
+    decode_base,
+    decode_hard_state,
+    decode_log_entry,
+    decode_loss,
     hard_state_key,
-    log_entry_in,
     log_range,
-    loss_in,
     loss_key,
     seal,
 )
@@ -94,7 +94,7 @@ class GroupJournal(Journal):
         self.first_index = self.last_index = self.last_term = 0
         # Set while this replica is being rebuilt after a lost disk (replication.log.marks).
         self.rebuild_nonce = read_mark(store, group_id)
-        self.is_cut = is_marked_cut(store, group_id)
+        self.has_lost_tail = has_lost_tail_mark(store, group_id)
         self._floor = read_floor(store, group_id)
         stored = read_membership(store, group_id)
         # As of the base, then those of entries in the log: the last one counts, and goes with its entry.
@@ -103,17 +103,17 @@ class GroupJournal(Journal):
             put_membership(store, group_id, self._memberships[0])
             host.journal_changed(group_id)
         # Since when writes may be missing, for good (replication.raft.recovery); 0: none ever were.
-        self.missing_since_ms = loss_in(store.get(Family.META, loss_key(group_id)), group_id)
+        self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
         self._note_ends()
         self.durable_index = self.last_index
 
     def _load(self) -> None:
         store, group_id = self._store, self._group_id
-        self._term, self._vote = hard_state_in(store.get(Family.META, hard_state_key(group_id)), group_id)
-        self.entries.append((b"\x01", *base_in(store.get(Family.META, base_key(group_id)), group_id)))
+        self._term, self._vote = decode_hard_state(store.get(Family.META, hard_state_key(group_id)), group_id)
+        self.entries.append((b"\x01", *decode_base(store.get(Family.META, base_key(group_id)), group_id)))
         for key, record in store.scan(Family.LOG, *log_range(group_id)):
-            command, index, term = log_entry_in(key, record)
+            command, index, term = decode_log_entry(key, record)
             last = self.entries[-1][1]
             if index <= last:
                 continue  # below the base: a truncation whose range deletion was not written yet
@@ -134,11 +134,11 @@ class GroupJournal(Journal):
         return max(self._floor, (self.last_term, self.last_index))
 
     @property
-    def has_all_it_had(self) -> bool:
+    def covers_previous_replica(self) -> bool:
         """Whether the log is as new as that of a replica that left this node before this one came."""
         return (self.last_term, self.last_index) >= self._floor
 
-    def had_before(self, index: int) -> bool:
+    def previous_replica_reached(self, index: int) -> bool:
         """Whether a replica that left this node before this one came had a log that reached `index`."""
         return self._floor[1] >= index
 
@@ -189,11 +189,11 @@ class GroupJournal(Journal):
     def clear_rebuild_mark(self) -> None:
         """The rebuild is over: with the batch being collected this replica is one like any other."""
         self.rebuild_nonce = None
-        self.is_cut = False
+        self.has_lost_tail = False
         clear_mark(self._store, self._group_id)
         self._host.journal_changed(self._group_id)
 
-    def note_loss(self, since_ms: int) -> None:
+    def record_loss(self, since_ms: int) -> None:
         """Writes since then (wall clock) may be missing in this group, on all nodes."""
         key = loss_key(self._group_id)
         self.missing_since_ms = since_ms

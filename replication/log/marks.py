@@ -17,18 +17,18 @@ import struct
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
-from replication.log.records import cut_key, rebuild_key
+from replication.log.records import lost_tail_key, rebuild_key
 from replication.ports import Family, Store, StoreReader
 
 _MARK = struct.Struct("<BQ")
 MARK_VERSION = 1
 # A request without an answer is repeated: the answer, a question on its way to a member, or the leader may be lost.
-ASK_AGAIN_S = 0.3
+REQUEST_RETRY_S = 0.3
 # A rebuild that gets no further is reported this often.
 REPORT_EVERY_S = 10.0
 
 
-class MarkUnreadable(Exception):
+class UnreadableMark(Exception):
     """A mark of another version: nobody here knows what the replica may do."""
 
 
@@ -41,37 +41,37 @@ def mark_rebuilding(store: Store, groups: Iterable[int], nonce: int) -> None:
         store.put(Family.META, rebuild_key(group_id), _MARK.pack(MARK_VERSION, nonce))
 
 
-def mark_cut(store: Store, groups: Iterable[int], cut: Container[int], nonce: int) -> None:
+def mark_lost_tail(store: Store, groups: Iterable[int], cut: Container[int], nonce: int) -> None:
     """Mark `groups` in a store that lost its latest writes. It has those in `cut` as they were at an earlier moment.
 
     A group that had lost everything before, and has not been rebuilt since, stays marked as lost.
     """
     for group_id in groups:
-        if group_id in cut and (read_mark(store, group_id) is None or is_marked_cut(store, group_id)):
-            store.put(Family.META, cut_key(group_id), b"")
+        if group_id in cut and (read_mark(store, group_id) is None or has_lost_tail_mark(store, group_id)):
+            store.put(Family.META, lost_tail_key(group_id), b"")
         store.put(Family.META, rebuild_key(group_id), _MARK.pack(MARK_VERSION, nonce))
 
 
-def is_marked_cut(store: StoreReader, group_id: int) -> bool:
+def has_lost_tail_mark(store: StoreReader, group_id: int) -> bool:
     """Whether a replica that is being rebuilt has all that it had up to some moment."""
-    return store.get(Family.META, cut_key(group_id)) is not None
+    return store.get(Family.META, lost_tail_key(group_id)) is not None
 
 
 def read_mark(store: StoreReader, group_id: int) -> int | None:
-    """The nonce of a group that is being rebuilt, None for one that is whole. Raises MarkUnreadable."""
+    """The nonce of a group that is being rebuilt, None for one that is whole. Raises UnreadableMark."""
     record = store.get(Family.META, rebuild_key(group_id))
     if record is None:
         return None
     version, nonce = _MARK.unpack(record)
     if version != MARK_VERSION:
-        raise MarkUnreadable(f"group {group_id}: unsupported rebuild mark version {version}; expected {MARK_VERSION}")
+        raise UnreadableMark(f"group {group_id}: unsupported rebuild mark version {version}; expected {MARK_VERSION}")
     return int(nonce)
 
 
 def clear_mark(store: Store, group_id: int) -> None:
     """Collect the end of a rebuild."""
     store.delete(Family.META, rebuild_key(group_id))
-    store.delete(Family.META, cut_key(group_id))
+    store.delete(Family.META, lost_tail_key(group_id))
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ class Rebuild:
         """Whether the leader of `term` is to be asked now; counts as asked."""
         if self._grant is not None and self._grant.term == term:
             return False
-        if self._asked_term == term and now - self._asked_at < ASK_AGAIN_S:
+        if self._asked_term == term and now - self._asked_at < REQUEST_RETRY_S:
             return False
         self._asked_term, self._asked_at = term, now
         return True

@@ -74,7 +74,7 @@ def rebuild_key(group_id: int) -> bytes:
     return b"r" + _GROUP.pack(group_id)
 
 
-def cut_key(group_id: int) -> bytes:
+def lost_tail_key(group_id: int) -> bytes:
     """META: beside that mark, where the replica forgot only the end of what it had."""
     return b"c" + _GROUP.pack(group_id)
 
@@ -107,7 +107,7 @@ def unseal(key: bytes, record: bytes) -> bytes:
     return content
 
 
-def log_entry_in(key: bytes, record: bytes) -> tuple[bytes, int, int]:
+def decode_log_entry(key: bytes, record: bytes) -> tuple[bytes, int, int]:
     """The entry under a key of LOG: type byte and payload, index, term. Raises JournalCorrupt."""
     content = unseal(key, record)
     return content[_TERM.size :], LOG_KEY.unpack(key)[1], _TERM.unpack_from(content)[0]
@@ -123,14 +123,14 @@ def stored_payloads(store: Store, group_id: int, first: int, last: int) -> Itera
     """Index and payload of the regular entries from `first` to `last` that are not cut. Raises JournalCorrupt."""
     if first > last:
         return
-    first = max(first, base_in(store.get(Family.META, base_key(group_id)), group_id)[0] + 1)
+    first = max(first, decode_base(store.get(Family.META, base_key(group_id)), group_id)[0] + 1)
     for key, record in store.scan(Family.LOG, LOG_KEY.pack(group_id, first), LOG_KEY.pack(group_id, last + 1)):
-        command, index, _ = log_entry_in(key, record)
+        command, index, _ = decode_log_entry(key, record)
         if command[:1] == REGULAR:
             yield index, command[1:]
 
 
-def hard_state_in(record: bytes | None, group_id: int) -> tuple[int, str | None]:
+def decode_hard_state(record: bytes | None, group_id: int) -> tuple[int, str | None]:
     """Term and vote. Raises JournalCorrupt."""
     if record is None:
         return 0, None
@@ -138,7 +138,7 @@ def hard_state_in(record: bytes | None, group_id: int) -> tuple[int, str | None]
     return _TERM.unpack_from(content)[0], content[_TERM.size :].decode() or None
 
 
-def base_in(record: bytes | None, group_id: int) -> tuple[int, int]:
+def decode_base(record: bytes | None, group_id: int) -> tuple[int, int]:
     """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
     if record is None:
         return FIRST_POSITION
@@ -146,6 +146,6 @@ def base_in(record: bytes | None, group_id: int) -> tuple[int, int]:
     return index, term
 
 
-def loss_in(record: bytes | None, group_id: int) -> int:
+def decode_loss(record: bytes | None, group_id: int) -> int:
     """Since when writes may be missing, in milliseconds since the Unix epoch; 0: none are. Raises JournalCorrupt."""
     return 0 if record is None else int(_TERM.unpack(unseal(loss_key(group_id), record))[0])

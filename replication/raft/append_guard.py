@@ -15,7 +15,7 @@ from typing import NamedTuple
 from replication.messages import LogEntry
 
 
-class Action(enum.Enum):
+class AppendAction(enum.Enum):
     """What to do with an append."""
 
     REJECT = 1  # no such previous entry: `index` is the one refused, `hint` where to go on
@@ -24,19 +24,19 @@ class Action(enum.Enum):
     CONFLICT = 4  # the leader contradicts a committed entry: the process must stop
 
 
-class Verdict(NamedTuple):
+class AppendDecision(NamedTuple):
     """An action with its arguments."""
 
-    action: Action
+    action: AppendAction
     at_index: int
     log_term: int = 0
     hint: int = 0
     entries: Sequence[LogEntry] = ()
 
 
-def judge_append(
+def check_append(
     log: Sequence[LogEntry], commit_index: int, index: int, log_term: int, entries: Sequence[LogEntry]
-) -> Verdict:
+) -> AppendDecision:
     """Judge an append of `entries` after (`index`, `log_term`) against `log` (first element: the base)."""
     base = log[0][1]
     last = log[-1][1]
@@ -48,11 +48,11 @@ def judge_append(
             entries = ()
         index, log_term = base, log[0][2]
     if index > last:
-        return Verdict(Action.REJECT, index, hint=last + 1)
+        return AppendDecision(AppendAction.REJECT, index, hint=last + 1)
     if log[index - base][2] != log_term:
         if index <= commit_index:
-            return Verdict(Action.CONFLICT, index)
-        return Verdict(Action.REJECT, index, hint=_start_of_term(log, index - base, commit_index))
+            return AppendDecision(AppendAction.CONFLICT, index)
+        return AppendDecision(AppendAction.REJECT, index, hint=_start_of_term(log, index - base, commit_index))
     matching = 0
     position = index + 1 - base
     while (
@@ -63,11 +63,11 @@ def judge_append(
         matching += 1
     matched_index = index + matching
     if matching == len(entries) and last > matched_index:
-        return Verdict(Action.MATCHED, matched_index)
+        return AppendDecision(AppendAction.MATCHED, matched_index)
     if last > matched_index and matched_index + 1 <= commit_index:
-        return Verdict(Action.CONFLICT, matched_index + 1)
-    return Verdict(
-        Action.APPEND,
+        return AppendDecision(AppendAction.CONFLICT, matched_index + 1)
+    return AppendDecision(
+        AppendAction.APPEND,
         matched_index,
         log_term=log[matched_index - base][2],
         entries=entries[matching:] if matching else entries,

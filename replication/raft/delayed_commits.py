@@ -14,7 +14,7 @@ from typing import Final
 _STEPS: Final = 64
 
 
-class LateCommits:
+class DelayedCommits:
     def __init__(self) -> None:
         self.delay_s = 0.0
         # (when the first of them was heard of, the last index), in order.

@@ -69,7 +69,7 @@ class ElectingReplica(MemberReplica):
         self._leader_contact = monotonic()
         self._promised_until = self._leader_contact + SHORT_LEASE_S
 
-    def hurry_first_election(self, *, is_preferred: bool) -> None:
+    def skip_first_election_timeout(self, *, is_preferred: bool) -> None:
         """Skip the wait before the first election. The preferred leader stands as soon as it reaches another voter.
 
         Only for a replica whose store was created by this process: it cannot have promised anything to a leader.
@@ -146,7 +146,7 @@ class ElectingReplica(MemberReplica):
     @property
     def may_lead(self) -> bool:
         """Whether this replica votes and remembers, or has again, all that it ever acknowledged."""
-        return self.is_voter and self.rebuild is None and self.journal.has_all_it_had
+        return self.is_voter and self.rebuild is None and self.journal.covers_previous_replica
 
     def _is_loyal(self) -> bool:
         if self.is_leader:
@@ -229,7 +229,10 @@ class ElectingReplica(MemberReplica):
 
     def vote(self, node: ReplicaNode, message: Message) -> None:
         """Vote for the candidate `node`, unless its log lacks something or the vote of that term is given."""
-        if not self.journal.has_all_it_had and (message.log_term, message.index) < self.journal.newest_position:
+        if (
+            not self.journal.covers_previous_replica
+            and (message.log_term, message.index) < self.journal.newest_position
+        ):
             return  # the engine compares with the present log only, and more was acknowledged here once
         was_leader = self.is_leader
         self._candidacy_voted_for = message.sequence
@@ -301,7 +304,7 @@ class ElectingReplica(MemberReplica):
         if message.term == self.term:
             self._refused_by.add(node.id)
 
-    def refused_by_all(self) -> bool:
+    def is_transfer_refused_by_all(self) -> bool:
         """Whether every voter that is connected refused to lead: a transfer is pointless."""
         connected = {node.id for node in self._voters if node in self.connected_nodes}
         return connected <= self._refused_by

@@ -16,12 +16,12 @@ from replication.group import ReplicaParts
 from replication.log.journal import MEMBERSHIP
 from replication.log.marks import Grant
 from replication.messages import Kind, Message
-from replication.raft.append_guard import Action, judge_append
-from replication.raft.delayed_commits import LateCommits
+from replication.raft.append_guard import AppendAction, check_append
+from replication.raft.delayed_commits import DelayedCommits
 from replication.raft.engine import FOLLOWER, RaftInvariantBroken, ReplicaNode
 from replication.raft.recovery import RevivingReplica
 from replication.raft.snapshot import SnapshotReceiver
-from replication.raft.truncation import OVER_FOR_ABSENT_MAX, times_over
+from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, length_ratio
 from runtime.logs import get_logger
 
 log = get_logger()
@@ -34,7 +34,7 @@ class FollowingReplica(RevivingReplica):
         self._sent_at_echo = 0.0
         # Routers read from this replica: its leader is asked to tell it of commits at once.
         self.is_read = False
-        self.late_commits = LateCommits()
+        self.late_commits = DelayedCommits()
         self._receiver = SnapshotReceiver(parts.machine)
         super().__init__(parts)
         self._started_at = parts.monotonic()
@@ -51,8 +51,8 @@ class FollowingReplica(RevivingReplica):
 
     def _show_late(self, shown_index: int) -> None:
         """Go on as if a commit were not known yet, unless the log would grow without end for it."""
-        over = times_over(len(self.journal), self.journal.payload_bytes, self._settings)
-        if self.rebuild is None and over <= OVER_FOR_ABSENT_MAX:
+        over = length_ratio(len(self.journal), self.journal.payload_bytes, self._settings)
+        if self.rebuild is None and over <= RATIO_FOR_ABSENT_MAX:
             self.late_commits.hold(self.commit_index, self._monotonic())
             self.commit_index = shown_index
 
@@ -116,10 +116,10 @@ class FollowingReplica(RevivingReplica):
             self.adopt_membership()
             self._acknowledge(node, term, message.entries[-1][1], message.sent_at)
             return
-        verdict = judge_append(
+        verdict = check_append(
             self.journal.entries, self.commit_index, message.index, message.log_term, message.entries
         )
-        if verdict.action is Action.APPEND:
+        if verdict.action is AppendAction.APPEND:
             if self._receiver.is_active:
                 # The log reaches again: what was staged is of no use any more.
                 self._receiver.abort()
@@ -135,10 +135,10 @@ class FollowingReplica(RevivingReplica):
                 },
             )
             self.adopt_membership()
-        elif verdict.action is Action.MATCHED:
+        elif verdict.action is AppendAction.MATCHED:
             self._refresh_leader(node, term, min(message.commit_index, verdict.at_index))
             self._acknowledge(node, term, verdict.at_index, message.sent_at)
-        elif verdict.action is Action.REJECT:
+        elif verdict.action is AppendAction.REJECT:
             self._refresh_leader(node, term, commit_index=0)
             self._reject(node, message, index=verdict.at_index, hint=verdict.hint, durable=True)
         else:

@@ -22,7 +22,7 @@ from replication.raft.follower import FollowingReplica
 from replication.raft.progress import Progress, appends_flow, next_append
 from replication.raft.read_barrier import ReadBarriers
 from replication.raft.snapshot import SnapshotSenders
-from replication.raft.truncation import OVER_FOR_ABSENT_MAX, entries_to_drop, times_over
+from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
 from runtime.logs import get_logger
 
 log = get_logger()
@@ -390,7 +390,7 @@ class LeadingReplica(FollowingReplica):
         """The bytes per second of a snapshot to `peer`, or 0 for no limit."""
         journal, settings = self.journal, self._settings
         # The log grows during a snapshot. If it had to be cut before the snapshot ends, all would start again.
-        is_urgent = times_over(len(journal), journal.payload_bytes, settings) > OVER_FOR_ABSENT_MAX
+        is_urgent = length_ratio(len(journal), journal.payload_bytes, settings) > RATIO_FOR_ABSENT_MAX
         if is_urgent or peer in self.membership.voters:
             return 0
         has_spare_voter = sum([node in self.connected_nodes for node in self._voters]) >= 2
@@ -401,7 +401,7 @@ class LeadingReplica(FollowingReplica):
         journal, settings = self.journal, self._settings
         if len(journal.entries) <= settings.log_entries_kept and journal.payload_bytes <= settings.log_bytes_kept:
             return
-        over = times_over(len(journal), journal.payload_bytes, settings)
+        over = length_ratio(len(journal), journal.payload_bytes, settings)
         present: list[int] = []
         absent: list[int] = []
         if self.is_leader:

@@ -30,7 +30,7 @@ ANSWERS: Final = frozenset(
         Kind.SNAPSHOT_ACK,
         Kind.REBUILD_REQUEST,
         Kind.REBUILD_CHECK_OK,
-        Kind.CENSUS_ANSWER,
+        Kind.LOG_SURVEY_RESPONSE,
     )
 )
 
@@ -106,7 +106,7 @@ class MemberReplica(EngineReplica):
             if peer in self._connected_ids:
                 self.node_connected(node)
 
-    def ask_whether_member(self, nodes: Iterable[str]) -> None:
+    def query_membership(self, nodes: Iterable[str]) -> None:
         """Ask whoever leads among `nodes` whether this replica still belongs to the group: see `is_dismissed`.
 
         Nobody tells it otherwise: a leader talks to members only, and the entry that removed this one may never come.

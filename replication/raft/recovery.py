@@ -41,7 +41,7 @@ class RevivingReplica(ElectingReplica):
 
     def __init__(self, parts: ReplicaParts) -> None:
         # Whether some replica of the group forgot the end of its log.
-        self._knows_of_cut = parts.journal.is_cut
+        self._knows_of_cut = parts.journal.has_lost_tail
         self._said: dict[str, VoterReport] = {}
         self._complete_censuses = 0
         self._asks_all = False
@@ -111,7 +111,11 @@ class RevivingReplica(ElectingReplica):
     def _standing(self) -> VoterReport:
         memory = LogCondition.WHOLE
         if self.rebuild is not None:
-            memory = LogCondition.CUT if self.journal.is_cut and self.journal.has_all_it_had else LogCondition.LOST
+            memory = (
+                LogCondition.CUT
+                if self.journal.has_lost_tail and self.journal.covers_previous_replica
+                else LogCondition.LOST
+            )
         return VoterReport(self.term, self.journal.newest_position, memory)
 
     def _on_pre_vote_request(self, node: ReplicaNode, message: Message) -> None:
@@ -120,13 +124,13 @@ class RevivingReplica(ElectingReplica):
         # The candidate does not know that this node has been replaced, and must not recover without its successor.
         is_replaced = message.index < known.index and self.self_id not in known.voters
         # A cut replica responds to ordinary pre-votes too, so that the candidate learns that a census is needed.
-        if not (message.flag or self.journal.is_cut):
+        if not (message.flag or self.journal.has_lost_tail):
             super()._on_pre_vote_request(node, message)
         elif not (is_replaced or self._is_loyal()):
             self._knows_of_cut = True
             own = self._standing()
             answer = Message(
-                Kind.CENSUS_ANSWER,
+                Kind.LOG_SURVEY_RESPONSE,
                 own.term,
                 index=own.position[1],
                 log_term=own.position[0],
@@ -148,7 +152,7 @@ class RevivingReplica(ElectingReplica):
         if not self._is_census_complete():
             return
         is_successor = successor(self._said, self.membership.voters, self._voters_since()) == self.self_id
-        if is_successor and self.journal.has_all_it_had and not self._is_outdone(self.journal.newest_position):
+        if is_successor and self.journal.covers_previous_replica and not self._is_outdone(self.journal.newest_position):
             self.adopt_term(max(standing.term for standing in self._said.values()) + TERMS_SKIPPED)
             self._campaign(forced=False, asks_all=True)
 
@@ -171,7 +175,7 @@ class RevivingReplica(ElectingReplica):
             super().engine_says(node, message)
             return
         request = Message(
-            Kind.VOTE_OF_ALL_REQUEST,
+            Kind.RECOVERY_VOTE_REQUEST,
             message["term"],
             index=message["last_log_index"],
             log_term=message["last_log_term"],
@@ -218,5 +222,5 @@ class RevivingReplica(ElectingReplica):
         if self.rebuild is not None:
             journal.clear_rebuild_mark()
             self.rebuild = None
-        journal.note_loss(since_ms)
+        journal.record_loss(since_ms)
         log.error("writes_may_be_missing", partition=self.group_id, since_ms=since_ms, term=self.term)

@@ -20,7 +20,7 @@ from replication.group import GroupStatus, ProposalCallback, ReadCallback
 from replication.log.records import REGULAR
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind, Message
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
 from replication.raft.leader import LeadingReplica
 from replication.raft.progress import may_hold, period_start
@@ -69,7 +69,7 @@ class RaftReplica(LeadingReplica):
             return min(at, self._read_round_due) if self._barriers else at
         return min(self.election_deadline, self.late_commits.next_at)
 
-    def unapplied_with(self, part: bytes) -> int:
+    def last_unapplied_containing(self, part: bytes) -> int:
         """The index of the last entry that is not applied here and holds `part`; 0: none of the newest ones does."""
         if not part:
             return 0
@@ -151,14 +151,14 @@ class RaftReplica(LeadingReplica):
         if not self.is_ready_leader:
             return Refusal.NOT_LEADER
         if not self.is_membership_committed:
-            return Refusal.UNDER_WAY
+            return Refusal.CHANGE_PENDING
         changed = self.membership.after(change)
         if isinstance(changed, Refusal):
             return changed
         if change.kind is ChangeKind.ADD_LEARNER:
             return changed
         if change.node_id == self.self_id:
-            return Refusal.LEADS
+            return Refusal.IS_LEADER
         heard = {node.id for node in self._nodes.values() if self._is_heard(node)}
         if change.kind is ChangeKind.PROMOTE and not (change.node_id in heard and self._may_vote(change.node_id)):
             return Refusal.BEHIND
@@ -250,7 +250,7 @@ class RaftReplica(LeadingReplica):
             self._ship_to(behind, now, is_busy=is_busy)
         self._tell_readers()
 
-    def hurry_commits(self) -> None:
+    def expedite_commits(self) -> None:
         """Treat every follower as if routers read from it, until it responds again."""
         for progress in self._progress.values():
             progress.is_read = True
@@ -360,7 +360,7 @@ class RaftReplica(LeadingReplica):
 
 def _finished(callback: ProposalCallback) -> FinishedCallback:
     def finished(result: object, error: int) -> None:
-        callback(Outcome.COMMITTED if error == SUCCESS else Outcome.UNKNOWN, result)
+        callback(ProposalOutcome.COMMITTED if error == SUCCESS else ProposalOutcome.UNKNOWN, result)
 
     return finished
 
@@ -378,8 +378,8 @@ _HANDLERS: dict[Kind, Callable[[RaftReplica, ReplicaNode, Message], None]] = {
     Kind.VOTE_GRANTED: RaftReplica._on_vote_granted,
     Kind.PRE_VOTE_REQUEST: RaftReplica._on_pre_vote_request,
     Kind.PRE_VOTE_GRANTED: RaftReplica._on_pre_vote_granted,
-    Kind.CENSUS_ANSWER: RaftReplica._on_census_answer,
-    Kind.VOTE_OF_ALL_REQUEST: RaftReplica._on_vote_of_all_request,
+    Kind.LOG_SURVEY_RESPONSE: RaftReplica._on_census_answer,
+    Kind.RECOVERY_VOTE_REQUEST: RaftReplica._on_vote_of_all_request,
     Kind.TIMEOUT_NOW: RaftReplica._on_timeout_now,
     Kind.TIMEOUT_NOW_REFUSED: RaftReplica._on_timeout_now_refused,
     Kind.SNAPSHOT_CHUNK: RaftReplica._on_snapshot_chunk,

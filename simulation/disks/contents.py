@@ -9,7 +9,7 @@ from node.encryption.store import EncryptedStore
 from node.storage.memory import MemoryStore
 from replication.log.group_records import stored_groups
 from replication.log.journal import GroupJournal
-from replication.log.marks import is_marked_cut, read_mark
+from replication.log.marks import has_lost_tail_mark, read_mark
 from replication.raft.log_survey import LogCondition
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
@@ -37,4 +37,4 @@ class DiskContents:
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
             return LogCondition.WHOLE
-        return LogCondition.CUT if is_marked_cut(self.store, group_id) else LogCondition.LOST
+        return LogCondition.CUT if has_lost_tail_mark(self.store, group_id) else LogCondition.LOST

@@ -9,7 +9,7 @@ from node.storage.memory import MemoryStore
 from replication.group import ReplicaParts
 from replication.log.group_records import put_known_membership, put_membership, retire
 from replication.log.journal import GroupJournal, put_base, put_hard_state
-from replication.log.marks import is_marked_cut, mark_cut, read_mark
+from replication.log.marks import has_lost_tail_mark, mark_lost_tail, read_mark
 from replication.membership import Membership
 from replication.messages import Message
 from replication.raft.log_survey import LogCondition
@@ -34,7 +34,7 @@ class Disk:
             group_id = GROUP_IDS[group]
             put_hard_state(store, group_id, replica.term, None)
             if replica.mark is not WHOLE:
-                mark_cut(store, [group_id], [group_id] if replica.mark is CUT else [], nonce=1)
+                mark_lost_tail(store, [group_id], [group_id] if replica.mark is CUT else [], nonce=1)
             if replica.former is not None:
                 retire(store, group_id, replica.former.position)
             if replica.log is not None:
@@ -47,7 +47,7 @@ class Disk:
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
             return WHOLE
-        return CUT if is_marked_cut(self.store, group_id) else LOST
+        return CUT if has_lost_tail_mark(self.store, group_id) else LOST
 
     def start(self, node: str, known: Membership) -> RaftReplica:
         """Start the disk's only replica, and let so much time pass that it is loyal to nobody and due to campaign."""

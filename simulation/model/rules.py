@@ -79,7 +79,7 @@ def candidacy(node: str, replica: Replica, known: Membership, knows_of_cut: bool
         real.receive("candidate", _request(Kind.PRE_VOTE_REQUEST, replica, replica.log, flag=True))
     real.tick()
     asked = [(peer, message.flag) for peer, message in disk.sent if message.kind is Kind.PRE_VOTE_REQUEST]
-    census = tuple(peer for peer, flag in asked if flag) if real.journal.has_all_it_had else ()
+    census = tuple(peer for peer, flag in asked if flag) if real.journal.covers_previous_replica else ()
     return Candidacy(real.membership, tuple(peer for peer, flag in asked if not flag), census)
 
 

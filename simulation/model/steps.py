@@ -119,7 +119,7 @@ class GroupSteps:
         since = next((one.position for one in log.prefixes()[:-1] if one.index == candidacy.membership.index), (0, 0))
         if self.rules.successor(reports, candidacy.membership.voters, since) != node:
             return
-        voters = self._voters_for(log, others, Kind.VOTE_OF_ALL_REQUEST)
+        voters = self._voters_for(log, others, Kind.RECOVERY_VOTE_REQUEST)
         if len(voters) < len(others):
             return
         term = max(report.term for report in reports.values()) + TERMS_SKIPPED + 1

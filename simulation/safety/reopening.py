@@ -19,7 +19,7 @@ def _summary(journal: GroupJournal, state: PartitionState) -> dict[str, object]:
         "membership": journal.membership,
         "term": journal.getCurrentTerm(),
         "vote": journal.getVotedForNodeId(),
-        "rebuild mark": (journal.rebuild_nonce, journal.is_cut),
+        "rebuild mark": (journal.rebuild_nonce, journal.has_lost_tail),
         "applied index": max(state.applied_index, 1),
         "range": state.lineage.record,
         "index outbox": state.outbox_count,

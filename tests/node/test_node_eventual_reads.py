@@ -14,7 +14,7 @@ from dynamo.queries.ranges import prefix_end
 from node.eventual_reads import WAIT_S_MAX
 from replication.log.records import REGULAR
 from replication.messages import Kind
-from replication.raft.delayed_commits import LateCommits
+from replication.raft.delayed_commits import DelayedCommits
 from simulation.lone import SETTINGS, Lone
 from simulation.process import Process
 from simulation.quiet import Asker, QuietCluster
@@ -264,7 +264,7 @@ def test_a_delay_lets_no_log_grow_without_end() -> None:
 
 
 def test_commits_are_shown_when_they_are_as_old_as_wanted() -> None:
-    late = LateCommits()
+    late = DelayedCommits()
     late.delay_s = 1.0
     for step in range(1000):
         late.hold(step + 1, step / 1000)

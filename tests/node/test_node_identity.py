@@ -8,7 +8,7 @@ import pytest
 from node.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
 from node.storage.memory import MemoryStore
 from replication.log.group_records import put_membership
-from replication.log.marks import clear_mark, is_marked_cut, read_mark
+from replication.log.marks import clear_mark, has_lost_tail_mark, read_mark
 from replication.membership import Membership
 from replication.ports import Family
 from wire.levels import LEVEL, STORAGE_FORMATS
@@ -132,10 +132,10 @@ def test_a_store_that_forgot_its_end_keeps_the_rest_and_is_marked_anew(store: Me
     store.write_batch()
     claim(store, **OWN, cut_nonce=7)  # type: ignore[arg-type]
     durable = store.crash()
-    assert (read_mark(durable, 0), is_marked_cut(durable, 0)) == (7, True)
-    assert (read_mark(durable, 1), is_marked_cut(durable, 1)) == (7, True), "it may have come and been forgotten"
+    assert (read_mark(durable, 0), has_lost_tail_mark(durable, 0)) == (7, True)
+    assert (read_mark(durable, 1), has_lost_tail_mark(durable, 1)) == (7, True), "it may have come and been forgotten"
     claim(store, **OWN, cut_nonce=8)  # type: ignore[arg-type]
-    assert (read_mark(store, 0), is_marked_cut(store, 0)) == (8, True), "votes of that life are forgotten, too"
+    assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (8, True), "votes of that life are forgotten, too"
 
 
 def test_one_that_had_lost_everything_before_is_not_taken_for_one_that_forgot_its_end() -> None:
@@ -144,10 +144,10 @@ def test_one_that_had_lost_everything_before_is_not_taken_for_one_that_forgot_it
     put_membership(store, 0, Membership(("n1", "n2", "n3")))
     store.write_batch()
     claim(store, **OWN, cut_nonce=7)  # type: ignore[arg-type]
-    assert (read_mark(store, 0), is_marked_cut(store, 0)) == (7, False)
+    assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (7, False)
 
 
 def test_a_store_of_which_nothing_reached_the_disk_does_not_begin_as_a_new_one() -> None:
     store = MemoryStore()
     claim(store, **OWN, cut_nonce=7)  # type: ignore[arg-type]
-    assert (read_mark(store, 0), is_marked_cut(store, 0)) == (7, True)
+    assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (7, True)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from replication.messages import LogEntry
-from replication.raft.append_guard import Action, judge_append
+from replication.raft.append_guard import AppendAction, check_append
 
 pytestmark = pytest.mark.unit
 
@@ -28,28 +28,30 @@ LOG = log_of(1, [0, 1, 1, 2, 2])
 @pytest.mark.parametrize(
     ("commit", "index", "log_term", "terms", "action", "at", "appended"),
     [
-        pytest.param(3, 5, 2, [3], Action.APPEND, 5, [6], id="entries after the tail are appended"),
-        pytest.param(3, 5, 2, [], Action.APPEND, 5, [], id="an empty append at the tail is passed on"),
-        pytest.param(3, 3, 1, [2, 2], Action.APPEND, 5, [], id="a repeated append ending at the tail cuts nothing"),
-        pytest.param(3, 2, 1, [1], Action.MATCHED, 3, [], id="a delayed append below the tail cuts nothing"),
-        pytest.param(3, 3, 1, [], Action.MATCHED, 3, [], id="a heartbeat below the tail cuts nothing"),
-        pytest.param(3, 3, 1, [2, 2, 2], Action.APPEND, 5, [6], id="only what is new of an overlap is appended"),
-        pytest.param(3, 3, 1, [3], Action.APPEND, 3, [4], id="an uncommitted entry of another term is replaced"),
-        pytest.param(3, 3, 1, [2, 3], Action.APPEND, 4, [5], id="replacement begins at the first difference"),
-        pytest.param(4, 3, 1, [3], Action.CONFLICT, 4, [], id="a committed entry is never replaced"),
+        pytest.param(3, 5, 2, [3], AppendAction.APPEND, 5, [6], id="entries after the tail are appended"),
+        pytest.param(3, 5, 2, [], AppendAction.APPEND, 5, [], id="an empty append at the tail is passed on"),
         pytest.param(
-            4, 4, 3, [], Action.CONFLICT, 4, [], id="a committed previous entry of another term is a conflict"
+            3, 3, 1, [2, 2], AppendAction.APPEND, 5, [], id="a repeated append ending at the tail cuts nothing"
         ),
-        pytest.param(1, 1, 0, [1, 1, 2, 2], Action.APPEND, 5, [], id="the whole log again changes nothing"),
+        pytest.param(3, 2, 1, [1], AppendAction.MATCHED, 3, [], id="a delayed append below the tail cuts nothing"),
+        pytest.param(3, 3, 1, [], AppendAction.MATCHED, 3, [], id="a heartbeat below the tail cuts nothing"),
+        pytest.param(3, 3, 1, [2, 2, 2], AppendAction.APPEND, 5, [6], id="only what is new of an overlap is appended"),
+        pytest.param(3, 3, 1, [3], AppendAction.APPEND, 3, [4], id="an uncommitted entry of another term is replaced"),
+        pytest.param(3, 3, 1, [2, 3], AppendAction.APPEND, 4, [5], id="replacement begins at the first difference"),
+        pytest.param(4, 3, 1, [3], AppendAction.CONFLICT, 4, [], id="a committed entry is never replaced"),
+        pytest.param(
+            4, 4, 3, [], AppendAction.CONFLICT, 4, [], id="a committed previous entry of another term is a conflict"
+        ),
+        pytest.param(1, 1, 0, [1, 1, 2, 2], AppendAction.APPEND, 5, [], id="the whole log again changes nothing"),
     ],
 )
 def test_accepted_appends(
-    commit: int, index: int, log_term: int, terms: list[int], action: Action, at: int, appended: list[int]
+    commit: int, index: int, log_term: int, terms: list[int], action: AppendAction, at: int, appended: list[int]
 ) -> None:
-    verdict = judge_append(LOG, commit, index, log_term, entries_of(index, terms))
+    verdict = check_append(LOG, commit, index, log_term, entries_of(index, terms))
     assert (verdict.action, verdict.at_index) == (action, at)
     assert [entry[1] for entry in verdict.entries] == appended
-    if action is Action.APPEND:
+    if action is AppendAction.APPEND:
         assert verdict.log_term == LOG[at - 1][2]
 
 
@@ -66,8 +68,8 @@ def test_accepted_appends(
     ],
 )
 def test_rejected_appends(commit: int, index: int, log_term: int, hint: int) -> None:
-    verdict = judge_append(LOG, commit, index, log_term, entries_of(index, [9]))
-    assert (verdict.action, verdict.at_index, verdict.hint) == (Action.REJECT, index, hint)
+    verdict = check_append(LOG, commit, index, log_term, entries_of(index, [9]))
+    assert (verdict.action, verdict.at_index, verdict.hint) == (AppendAction.REJECT, index, hint)
 
 
 TRUNCATED = log_of(10, [2, 2, 3])
@@ -76,15 +78,23 @@ TRUNCATED = log_of(10, [2, 2, 3])
 @pytest.mark.parametrize(
     ("index", "terms", "action", "at", "appended"),
     [
-        pytest.param(8, [1, 2, 2, 3, 3], Action.APPEND, 12, [13], id="what lies below the base is taken for equal"),
-        pytest.param(8, [1], Action.MATCHED, 10, [], id="an append that ends below the base matches up to the base"),
-        pytest.param(3, [], Action.MATCHED, 10, [], id="a heartbeat below the base matches up to the base"),
-        pytest.param(9, [2], Action.MATCHED, 10, [], id="an append that ends at the base matches"),
-        pytest.param(9, [2, 2, 3], Action.APPEND, 12, [], id="an append over the base up to the tail cuts nothing"),
+        pytest.param(
+            8, [1, 2, 2, 3, 3], AppendAction.APPEND, 12, [13], id="what lies below the base is taken for equal"
+        ),
+        pytest.param(
+            8, [1], AppendAction.MATCHED, 10, [], id="an append that ends below the base matches up to the base"
+        ),
+        pytest.param(3, [], AppendAction.MATCHED, 10, [], id="a heartbeat below the base matches up to the base"),
+        pytest.param(9, [2], AppendAction.MATCHED, 10, [], id="an append that ends at the base matches"),
+        pytest.param(
+            9, [2, 2, 3], AppendAction.APPEND, 12, [], id="an append over the base up to the tail cuts nothing"
+        ),
     ],
 )
-def test_appends_below_the_base(index: int, terms: list[int], action: Action, at: int, appended: list[int]) -> None:
-    verdict = judge_append(TRUNCATED, 11, index, 1, entries_of(index, terms))
+def test_appends_below_the_base(
+    index: int, terms: list[int], action: AppendAction, at: int, appended: list[int]
+) -> None:
+    verdict = check_append(TRUNCATED, 11, index, 1, entries_of(index, terms))
     assert (verdict.action, verdict.at_index) == (action, at)
     assert [entry[1] for entry in verdict.entries] == appended
 
@@ -107,15 +117,15 @@ def leader_and_follower(draw: st.DrawFn) -> tuple[list[LogEntry], list[LogEntry]
 def test_following_verdicts_never_harms_the_log(case: tuple[list[LogEntry], list[LogEntry], int, int, int]) -> None:
     leader, follower, commit, start, stop = case
     previous, entries = leader[start - 1], leader[start:stop]
-    verdict = judge_append(follower, commit, previous[1], previous[2], entries)
-    assert verdict.action is not Action.CONFLICT, "the leader agrees on everything committed"
+    verdict = check_append(follower, commit, previous[1], previous[2], entries)
+    assert verdict.action is not AppendAction.CONFLICT, "the leader agrees on everything committed"
     after = list(follower)
-    if verdict.action is Action.APPEND:
+    if verdict.action is AppendAction.APPEND:
         keep = verdict.at_index - follower[0][1] + 1
         assert keep > 0
         after = after[:keep] + list(verdict.entries)
-    if verdict.action in (Action.APPEND, Action.MATCHED):
-        matched = after[-1][1] if verdict.action is Action.APPEND else verdict.at_index
+    if verdict.action in (AppendAction.APPEND, AppendAction.MATCHED):
+        matched = after[-1][1] if verdict.action is AppendAction.APPEND else verdict.at_index
         assert matched >= max(previous[1] + len(entries), follower[0][1]) or matched == follower[0][1]
         for entry in after:
             if entry[1] <= matched:
@@ -134,9 +144,9 @@ def test_rejections_lead_to_a_match(case: tuple[list[LogEntry], list[LogEntry], 
     leader, follower, commit, start, _ = case
     index = leader[start - 1][1]
     for _round in range(len(leader) + 1):
-        verdict = judge_append(follower, commit, index, leader[index - 1][2], [])
-        if verdict.action is not Action.REJECT:
+        verdict = check_append(follower, commit, index, leader[index - 1][2], [])
+        if verdict.action is not AppendAction.REJECT:
             break
         assert 1 <= verdict.hint - 1 < index or verdict.hint <= index
         index = min(index, verdict.hint) - 1
-    assert verdict.action in (Action.APPEND, Action.MATCHED)
+    assert verdict.action in (AppendAction.APPEND, AppendAction.MATCHED)

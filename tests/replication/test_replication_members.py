@@ -20,7 +20,7 @@ from replication.membership import (
     to_wire,
 )
 from replication.messages import Kind, LogEntry
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.ports import Family
 from replication.raft.snapshot import encode_pairs
 from simulation.lone import SETTINGS, Lone
@@ -224,16 +224,16 @@ def test_what_was_had_is_not_forgotten_by_leaving_twice() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- a leader's changes
-def change(lone: Lone, what: MembershipChange) -> list[Outcome]:
+def change(lone: Lone, what: MembershipChange) -> list[ProposalOutcome]:
     """Begin a change; the list fills with its outcome."""
-    outcomes: list[Outcome] = []
+    outcomes: list[ProposalOutcome] = []
     assert lone.replica.change_membership(what, lambda outcome, _: outcomes.append(outcome)) is None
     lone.tick()
     return outcomes
 
 
 def refused(lone: Lone, what: MembershipChange) -> Refusal | None:
-    def never(_outcome: Outcome, _result: object) -> None:
+    def never(_outcome: ProposalOutcome, _result: object) -> None:
         raise AssertionError("a change that was refused has no outcome")
 
     return lone.replica.change_membership(what, never)
@@ -276,7 +276,7 @@ def test_a_learner_gets_the_log_and_counts_for_nothing(lone: Lone) -> None:
     assert lone.replica.read_round_confirmed("n4", lone.replica.term, 1, lone.clock.monotonic())
     assert reads == [], "nor its word one of a majority's"
     has_all(lone, "n2")
-    assert outcomes == [Outcome.COMMITTED]
+    assert outcomes == [ProposalOutcome.COMMITTED]
     assert lone.replica.status().membership == WITH_LEARNER.at(3)
 
 
@@ -295,7 +295,7 @@ def test_a_new_voter_counts_before_it_is_committed(lone: Lone) -> None:
     has_all(lone, "n2")
     assert outcomes == [], "two of four are no majority"
     has_all(lone, "n4")
-    assert outcomes == [Outcome.COMMITTED]
+    assert outcomes == [ProposalOutcome.COMMITTED]
     assert lone.replica.membership.voters == OF_FOUR.voters
 
 
@@ -311,7 +311,7 @@ def test_a_voter_that_goes_counts_no_more_and_what_it_says_is_not_heard(lone: Lo
     lone.receive(Kind.STALE_TERM, lone.replica.term + 1, "n3")
     assert (outcomes, lone.replica.is_leader) == ([], True)
     has_all(lone, "n4")
-    assert outcomes == [Outcome.COMMITTED]
+    assert outcomes == [ProposalOutcome.COMMITTED]
     lone.tick(SETTINGS.heartbeat_s * 2)
     assert "n3" not in {target for target, _, _ in lone.sent}
 
@@ -319,7 +319,7 @@ def test_a_voter_that_goes_counts_no_more_and_what_it_says_is_not_heard(lone: Lo
 def test_one_change_at_a_time(lone: Lone) -> None:
     lone.elect()
     change(lone, add("n4"))
-    assert refused(lone, add("n5")) is Refusal.UNDER_WAY
+    assert refused(lone, add("n5")) is Refusal.CHANGE_PENDING
     lone.sync()
     has_all(lone, "n2")
     assert refused(lone, add("n5")) is None
@@ -340,7 +340,7 @@ def test_a_follower_changes_nothing(lone: Lone) -> None:
 
 def test_a_leader_does_not_remove_itself(lone: Lone) -> None:
     lone.elect()
-    assert refused(lone, remove("n1")) is Refusal.LEADS
+    assert refused(lone, remove("n1")) is Refusal.IS_LEADER
 
 
 def test_a_learner_that_is_behind_is_not_made_a_voter(lone: Lone) -> None:
@@ -381,7 +381,7 @@ def test_a_leadership_that_ends_leaves_a_change_unknown(lone: Lone) -> None:
     lone.elect()
     outcomes = change(lone, add("n4"))
     lone.append(9, 2, lone.replica.journal.term_at(2), [9], sender="n2")
-    assert outcomes == [Outcome.UNKNOWN]
+    assert outcomes == [ProposalOutcome.UNKNOWN]
     assert lone.replica.membership == FIRST, "the entry was cut, and the membership with it"
 
 
@@ -514,7 +514,7 @@ def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
 ) -> None:
     """Seed 401360 of 3d5e0b0: a learner whose promotion was lost went, and its group waited for its vote for ever."""
     say_members(lone, 3, 1, 0, Membership(("n2", "n3"), ("n1",)), "n2")
-    lone.replica.ask_whether_member(["n2", "n3"])
+    lone.replica.query_membership(["n2", "n3"])
     assert len(lone.take_sent(Kind.MEMBER_QUERY)) == 2
     lone.receive(Kind.NOT_A_MEMBER, term, "n3", index=index)
     assert lone.replica.is_dismissed is is_believed

@@ -10,7 +10,7 @@ import pytest
 from replication.log.records import JournalCorrupt
 from replication.membership import first_membership
 from replication.messages import Kind
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.raft.engine import RaftInvariantBroken, check_engine
 from replication.raft.progress import SLOW_S
 from replication.raft.snapshot import encode_pairs
@@ -56,9 +56,9 @@ def test_a_state_ahead_of_its_log_is_damage(lone: Lone) -> None:
 
 
 # ---------------------------------------------------------------------------------------------- commit
-def outcomes_of(lone: Lone, payload: bytes = b"write") -> list[tuple[Outcome, object]]:
+def outcomes_of(lone: Lone, payload: bytes = b"write") -> list[tuple[ProposalOutcome, object]]:
     """Propose once; the list fills with what its callback gets."""
-    given: list[tuple[Outcome, object]] = []
+    given: list[tuple[ProposalOutcome, object]] = []
     assert lone.replica.propose(payload, lambda outcome, result: given.append((outcome, result))) is not None
     lone.tick()
     return given
@@ -70,7 +70,7 @@ def test_a_proposal_commits_when_a_majority_has_it_durable(lone: Lone) -> None:
     lone.sync()
     assert given == []
     lone.acknowledge()
-    assert given == [(Outcome.COMMITTED, 1)]
+    assert given == [(ProposalOutcome.COMMITTED, 1)]
     assert lone.machine.applied == [b"write"]
 
 
@@ -81,7 +81,7 @@ def test_a_leader_counts_its_own_copy_only_when_it_is_synced(lone: Lone) -> None
     assert given == []
     lone.sync()
     lone.tick()
-    assert given == [(Outcome.COMMITTED, 1)]
+    assert given == [(ProposalOutcome.COMMITTED, 1)]
 
 
 @pytest.mark.parametrize("back", [1, 2])
@@ -135,7 +135,7 @@ def test_whoever_waits_on_a_lost_leadership_is_told_at_once(lone: Lone, kind: Ki
     lone.receive(kind, 9, **fields)
     lone.tick()
     assert not lone.replica.is_leader
-    assert given == [(Outcome.UNKNOWN, None)]
+    assert given == [(ProposalOutcome.UNKNOWN, None)]
     assert reads == [None]
 
 
@@ -144,7 +144,7 @@ def test_a_leader_that_hears_no_quorum_steps_down(lone: Lone) -> None:
     given = outcomes_of(lone)
     lone.tick(SETTINGS.election_timeout_max_s * 1.01)
     assert not lone.replica.is_leader
-    assert given == [(Outcome.UNKNOWN, None)]
+    assert given == [(ProposalOutcome.UNKNOWN, None)]
 
 
 def test_two_leaders_of_one_term_stop_the_process(lone: Lone) -> None:

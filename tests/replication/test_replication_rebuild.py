@@ -7,9 +7,9 @@ import pytest
 from node.storage.memory import MemoryStore
 from replication.log import marks as rebuild
 from replication.log.journal import GroupJournal
-from replication.log.marks import ASK_AGAIN_S, MarkUnreadable, mark_rebuilding, read_mark
+from replication.log.marks import REQUEST_RETRY_S, UnreadableMark, mark_rebuilding, read_mark
 from replication.messages import Kind
-from replication.outcomes import Outcome
+from replication.outcomes import ProposalOutcome
 from replication.ports import Family
 from simulation.lone import SETTINGS, Lone
 
@@ -44,7 +44,7 @@ def test_a_mark_of_another_version_is_refused() -> None:
     store = MemoryStore()
     store.put(Family.META, b"r\0\0\0\1", b"\x09" + bytes(8))
     store.write_batch()
-    with pytest.raises(MarkUnreadable, match="version 9"):
+    with pytest.raises(UnreadableMark, match="version 9"):
         GroupJournal(store, Lone(), 1, (), lambda _: None)
 
 
@@ -132,7 +132,7 @@ def test_it_asks_the_leader_that_speaks_and_asks_again(lost: Lone) -> None:
     assert asked(lost) == [(3, NONCE)]
     lost.append(3, 2, 3, [3])
     assert asked(lost) == []
-    lost.clock.advance(ASK_AGAIN_S * 1.01)
+    lost.clock.advance(REQUEST_RETRY_S * 1.01)
     lost.append(3, 3, 3, [3])
     assert asked(lost) == [(3, NONCE)]
     lost.append(4, 4, 3, [4], sender="n3")
@@ -342,7 +342,7 @@ def test_whoever_does_not_lead_or_is_not_ready_grants_nothing() -> None:
 def test_what_a_marked_follower_acknowledges_commits_nothing() -> None:
     leader = Lone()
     term = leader.elect()
-    given: list[Outcome] = []
+    given: list[ProposalOutcome] = []
     leader.replica.propose(b"write", lambda outcome, result: given.append(outcome))
     leader.tick()
     leader.sync()
@@ -353,7 +353,7 @@ def test_what_a_marked_follower_acknowledges_commits_nothing() -> None:
     assert given == []
     leader.receive(Kind.APPEND_OK, term, "n2", index=index)
     leader.tick()
-    assert given == [Outcome.COMMITTED]
+    assert given == [ProposalOutcome.COMMITTED]
 
 
 @pytest.mark.parametrize("kind", [Kind.REBUILD_REQUEST, Kind.APPEND_REJECTED])

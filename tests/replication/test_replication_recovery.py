@@ -11,7 +11,7 @@ from property_tests import examples
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.log.group_records import stored_groups
-from replication.log.marks import mark_cut
+from replication.log.marks import mark_lost_tail
 from replication.membership import first_membership
 from replication.raft.engine import CANDIDATE, LEADER
 from replication.raft.log_survey import LogCondition, VoterReport, successor
@@ -94,7 +94,7 @@ def empty() -> MemoryStore:
 
 def forget(store: MemoryStore, held: Set[int] = frozenset(), nonce: int = 77) -> MemoryStore:
     """As a node marks a store whose log ends before what was synced."""
-    mark_cut(store, GROUPS, held or stored_groups(store), nonce)
+    mark_lost_tail(store, GROUPS, held or stored_groups(store), nonce)
     store.write_batch()
     store.sync()
     return store

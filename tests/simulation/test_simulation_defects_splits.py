@@ -48,7 +48,7 @@ def drop_the_rows_of_relatives(patch: Patch) -> None:
 
 def forget_the_rebuild_mark(patch: Patch) -> None:
     """A node that replays the Split entry after losing its disk starts the child as if it had never had it."""
-    original = births.begin_group
+    original = births.create_group
 
     def begin_group(store: Any, group_id: int, *more: Any) -> None:
         original(store, group_id, *more)
