@@ -38,7 +38,7 @@ def _script_safe(document: object) -> str:
 
 @cache
 def _template(package: str, page: str) -> Template:
-    sources = {name: _text(where, name) for where, name in (("reports", FRAME), (package, page))}
+    sources = {name: _text(where, name) for where, name in (("testbed.reports", FRAME), (package, page))}
     environment = Environment(
         loader=DictLoader(sources), autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )
@@ -53,4 +53,4 @@ def _text(package: str, name: str) -> str:
 @cache
 def _plotly() -> str:
     """The library that draws the charts; a text that ends a script would end ours."""
-    return _text("reports", LIBRARY).replace("</script", "<\\/script")
+    return _text("testbed.reports", LIBRARY).replace("</script", "<\\/script")

@@ -328,7 +328,7 @@ def test_buckets_are_folders_of_the_data_folder_by_default(tmp_path: Path) -> No
     assert list(tmp_path.iterdir()) == []
     stores.bucket("exports", create=True).put("a", b"")
     stores.archive.put("b", b"")
-    assert names(FolderStore(tmp_path)) == ["services/archive/b", "buckets/exports/a"]
+    assert names(FolderStore(tmp_path)) == ["archive/b", "buckets/exports/a"]
 
 
 def test_buckets_of_a_server_are_never_made(tmp_path: Path, s3: LocalS3) -> None:

@@ -275,7 +275,7 @@ def test_a_logarithmic_axis_says_whole_numbers(values: list[float | None], ticks
 def test_the_library_is_the_one_whose_schema_the_tests_know() -> None:
     ours, theirs = (
         re.search(r"plotly\.js .*?v([0-9.]+)", importlib.resources.files(package).joinpath(name).read_text()[:200])
-        for package, name in (("reports", LIBRARY), ("plotly", "package_data/plotly.min.js"))
+        for package, name in (("testbed.reports", LIBRARY), ("plotly", "package_data/plotly.min.js"))
     )
     assert ours is not None
     assert theirs is not None

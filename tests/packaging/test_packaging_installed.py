@@ -33,7 +33,7 @@ THEIRS = (
     "node.py",
     "router.py",
     "runtime/__init__.py",
-    "testbed/load/__main__.py",
+    "load/__main__.py",
     "wire.py",
     "local.py",
 )

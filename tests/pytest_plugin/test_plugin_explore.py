@@ -85,7 +85,7 @@ def test_the_javascript_example_is_explored_as_a_command(npm_packages, tmp_path)
 
 def test_awkward_tests_are_explored_or_named_and_pytest_reports_only_the_first_run(tmp_path):
     project = copy_of(ROOT / "tests" / "pytest_plugin" / "explored_project", tmp_path)
-    options = "-W error -n 2 --junitxml=own.xml --trizone-json=found.json --trizone-junit testbed/reports/found.xml"
+    options = "-W error -n 2 --junitxml=own.xml --trizone-json=found.json --trizone-junit reports/found.xml"
     ended = run(project, f"pytest --trizone-explore {options}")
     assert ended.returncode == 1
     assert "1 failed, 9 passed" in ended.stdout

@@ -276,7 +276,7 @@ def test_imports_wait_for_their_turn_and_are_cancelled_in_any_phase(s3_user: Use
 def test_a_restore_ends_at_once_when_it_is_cancelled_or_denied(s3_user: User, s3: LocalS3) -> None:
     user = s3_user
     arn = user.db.list_backups()["BackupSummaries"][0]["BackupArn"]
-    with s3.hanging("services/archive/backups") as has_request:
+    with s3.hanging("archive/backups") as has_request:
         user.db.restore_table_from_backup(BackupArn=arn, TargetTableName="hanging")
         until(has_request.is_set, what="the restore hangs in S3")
         user.db.delete_table(TableName="hanging")
@@ -291,7 +291,7 @@ def test_a_restore_ends_at_once_when_it_is_cancelled_or_denied(s3_user: User, s3
 
 def test_backups_wait_for_their_turn(s3_user: User, s3: LocalS3) -> None:
     user = s3_user
-    with s3.hanging("services/archive/backups"):
+    with s3.hanging("archive/backups"):
         begun = [user.db.create_backup(TableName="source", BackupName=f"queued{n}") for n in range(RUNNING_MAX + 2)]
 
         def states() -> list[bool]:

@@ -330,7 +330,7 @@ def test_every_feature_of_encrypted_tables(make_cluster: Callable[..., LocalClus
     leaks = {label: {path for path in paths if path.parts[0] != "buckets"} for label, paths in found.items()}
     assert not {label: paths for label, paths in leaks.items() if paths and not label.startswith("plain")}
     for label in (plain[0].secrets() | plain[0].public_hashes()).values():
-        assert kinds_of_files(found, label) >= {"nodes/*.sst", "nodes/*.log", "services/archive/*.run"}, label
+        assert kinds_of_files(found, label) >= {"nodes/*.sst", "nodes/*.log", "archive/*.run"}, label
     assert {label for table in plain for label in table.secrets().values()} <= found.keys()
 
 
@@ -342,7 +342,7 @@ def test_encrypting_a_whole_existing_cluster(make_cluster: Callable[..., LocalCl
     fill(old)
     backup = old.back_up()
     before = kill_and_search(cluster, [old], hashes_of=[])
-    assert kinds_of_files(before, "old: value") >= {"nodes/*.sst", "nodes/*.log", "services/archive/*.run"}
+    assert kinds_of_files(before, "old: value") >= {"nodes/*.sst", "nodes/*.log", "archive/*.run"}
 
     cluster.override({"security": {"encryption": "all"}})
     cluster.start()

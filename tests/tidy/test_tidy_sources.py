@@ -22,9 +22,9 @@ pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
 # Top-level packages: those that may use no banned call, and the others.
-PRODUCT = ("archive", "cli", "client", "dynamo", "histories", "local", "node", "replication", "router", "runtime")
+PRODUCT = ("cli", "client", "dynamo", "local", "node", "replication", "router", "runtime")
 PRODUCT += ("access", "dax", "server", "services", "topology", "wire")
-PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "reports", "scripts", "simulation", "trizone_server")
+PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "scripts", "testbed", "simulation", "trizone_server")
 MODULE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70
 # A class or a short function needs no docstring if its name and its module's docstring say everything.

@@ -1,0 +1,1 @@
+"""Keeps `python -m load` working. The load generator is in testbed/load."""
