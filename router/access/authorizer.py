@@ -1,8 +1,8 @@
-"""Decides whether a caller may do what a request needs, and records those needs.
+"""Decides whether a caller has the permissions that a request needs, and adds those needs to a policy recording.
 
 Called on the event loop, and from the threads of large requests and of the console. Invariants: a strong catalog read
-comes before every refusal, and before any decision on a table or stream that the copy of the catalog lacks; a decision
-is cached under everything in a request that can change it, and for one version of the catalog.
+precedes every denial, and every decision on a table or stream that is missing from the catalog copy. A decision's cache
+key includes everything in the request that can affect it, and the entry is valid for one catalog version.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ from runtime.clock import Clock
 from topology.tables import TableInfo
 
 DECISIONS_PER_CALLER_MAX: Final = 1024
-# No table, index or stream has a longer ARN, but a statement may name one.
+# No table, index or stream has a longer ARN, but a PartiQL statement may name one.
 _CACHED_ARN_CHARACTERS_MAX: Final = 1024
 _REQUEST_KEYS: Final = ("dynamodb:", "s3:", "aws:requesttag/", "aws:tagkeys")
 _PARTITION_KEYS: Final = frozenset(("dynamodb:leadingkeys", "dynamodb:firstpartitionkeyvalues"))
-# The member of a request that has the partition key, for the operations on one item.
+# For each single-item operation, the request member that contains the partition key.
 _KEYED_MEMBERS: Final = {"GetItem": "Key", "PutItem": "Item", "UpdateItem": "Key", "DeleteItem": "Key"}
 _CACHED_KEY_CHARACTERS_MAX: Final = 256
 _CLOCK_KEYS: Final = frozenset(("aws:currenttime", "aws:epochtime"))
 _LOCKED_OUT: Final = "The new resource policy will not allow you to update the resource policy in the future."
 # A deleted table's stream has lost its resource policy, so reading it needs an action outside `dynamodb:*`.
 _READ_ORPHAN: Final = "trizone:ReadStreamOfDeletedTable"
-# The entry of `Caller.decisions` that has the `_KeyUsage` of the caller's own policies.
+# The key under which `Caller.decisions` caches the `_KeyUsage` of the caller's own policies.
 _KEY_USAGE: Final = "key usage"
 
 
 class _KeyUsage(NamedTuple):
-    """Whether some policies use condition keys that can differ from one request to the next."""
+    """Whether a set of policies uses condition keys that depend on the request or on the clock."""
 
     request: bool
     clock: bool
-    # Any of these but the partition key.
+    # The policies use the clock, or a request-dependent key other than the partition key.
     more_than_partition_key: bool
 
     @classmethod
@@ -81,7 +81,7 @@ def _cache_decision(caller: Caller, key: object, version: int) -> None:
 
 
 def _partition_key_in(table: TableInfo | None, name: str, request: Json) -> str:
-    """The partition key of a request for one item, as it was sent. Empty if it is malformed or too long to cache."""
+    """Return the partition key of a single-item request as sent, or "" if it is malformed or too long to cache."""
     if table is None or name not in _KEYED_MEMBERS:
         return ""
     attribute = table.key_schema.partition
@@ -100,7 +100,7 @@ def _region_of(arn: str) -> str:
 
 class _CheckResult(NamedTuple):
     refusal: DynamoError | None = None
-    # Every request with this action and resource gets the same verdict, until the catalog changes.
+    # Every request with this action and resource gets the same result, until the catalog changes.
     is_cacheable: bool = False
 
 
@@ -108,7 +108,7 @@ class Authorizer:
     """The one place in a router that enforces identity, resource and endpoint policies."""
 
     def __init__(self, copy: CatalogCopy, clock: Clock, is_managed_key: Callable[[str], bool]) -> None:
-        """`is_managed_key` says whether a KMS key's ARN is that of an AWS managed key, which every caller may use."""
+        """`is_managed_key` returns whether a KMS key ARN names an AWS managed key, which every caller may use."""
         self._copy = copy
         self._clock = clock
         self._is_managed_key = is_managed_key
@@ -116,7 +116,10 @@ class Authorizer:
         self.warnings = PolicyWarnings()
 
     def authorize(self, name: str, call: Call, request: Json) -> None:
-        """Raises DynamoError unless the caller may send this validated request, or NeedsCatalog. Hot path."""
+        """Raise DynamoError unless the caller may send this validated request. Hot path.
+
+        Raises NeedsCatalog if the decision first requires a strong catalog read.
+        """
         caller, version = call.caller, self._copy.tables.version
         if name in SINGLE_TABLE_OPERATIONS and caller.recording is None:
             key = (name, call.region, request["TableName"], request.get("IndexName"))
@@ -130,7 +133,10 @@ class Authorizer:
             _parse_new_policy(request["ResourcePolicy"])
 
     def _authorize_single(self, name: str, call: Call, request: Json, key: object, version: int) -> None:
-        """Cache the decision under `key`, or for one partition key if the policies look at nothing else."""
+        """Authorize a single-table request, and cache the decision under `key` if it holds for all such requests.
+
+        If the policies depend only on the partition key, cache the decision for that partition key instead.
+        """
         caller, table = call.caller, self._copy.tables.active.get((call.region, request["TableName"]))
         partition_key = _partition_key_in(table, name, request)
         if partition_key and caller.decisions.get((key, partition_key)) == version:
@@ -143,7 +149,10 @@ class Authorizer:
                 _cache_decision(caller, (key, partition_key), version)
 
     def _authorize(self, name: str, call: Call, request: Json) -> bool:
-        """Returns whether the decision holds for all requests of this operation on these resources."""
+        """Raise if the request is denied. Returns whether the decision holds for all requests like it.
+
+        That means all requests of this operation on the same resources.
+        """
         caller, tables = call.caller, self._copy.tables
         if caller.is_checked and name in CHANGING_OPERATIONS and not call.catalog_confirmed:
             raise NeedsCatalog
@@ -155,7 +164,7 @@ class Authorizer:
             if caller.is_checked:
                 raise
             return False
-        # All of them, so that a recording also has the needs that follow a denied one.
+        # Check every requirement, so that a recording also has the needs that follow a denied one.
         results = [self._check(call, one, tables.version) for one in required]
         refusals = [(one, error) for one, (error, _) in zip(required, results, strict=True) if error is not None]
         if refusals:
@@ -186,7 +195,7 @@ class Authorizer:
         if refusal is not None:
             return _CheckResult(refusal)
         if malformed is not None and is_conditional and usage.request:
-            # A condition on a missing key can be true, so the operation must not get the chance to accept the request.
+            # A condition on a missing key can be true, so fail now in case the operation would accept the request.
             return _CheckResult(malformed)
         is_cacheable = facts.table is not None and not (is_conditional and (usage.request or usage.clock))
         if is_cacheable and len(required.resource) <= _CACHED_ARN_CHARACTERS_MAX:
@@ -200,10 +209,10 @@ class Authorizer:
         return _CheckResult(_refusal(call.caller, need, decision) if is_denied else None)
 
     def require(self, caller: Caller, needs: Iterable[Need], region: str = "") -> None:
-        """Raises AccessDeniedException unless the caller has all of these permissions.
+        """Raise AccessDeniedException unless the caller has all of these permissions.
 
-        `region` is the value of aws:RequestedRegion; by default, that of each resource. For needs on tables and
-        streams, read the catalog strongly first.
+        `region` is the value of aws:RequestedRegion, and defaults to each resource's region. For needs on tables and
+        streams, do a strong catalog read first.
         """
         if caller is UNRESTRICTED:
             return
@@ -222,7 +231,7 @@ class Authorizer:
                 raise refusal
 
     def require_cached(self, caller: Caller, need: Need) -> None:
-        """Like `require`, for a frequent need on a resource that is not in the catalog."""
+        """Like `require`, but cached. For a frequent need on a resource that is not in the catalog."""
         key = (need.action, need.resource, tuple(need.context.items()))
         if key not in caller.decisions:
             self.require(caller, (need,))
@@ -234,7 +243,7 @@ class Authorizer:
         return _key_usage(caller, None).clock
 
     def allows(self, caller: Caller, need: Need, region: str) -> bool:
-        """Whether the caller has a permission that its request can do without. The need is not recorded."""
+        """Whether the caller has an optional permission. The need is not recorded."""
         return (
             not caller.is_checked
             or self._evaluate(caller, need, facts_of(self._copy, need.resource), region).is_allowed
@@ -245,7 +254,7 @@ class Authorizer:
         return self._evaluate(caller, need, ResourceFacts(), region).is_explicit
 
     def require_key(self, caller: Caller, actions: Iterable[str], key_arn: str, table_name: str) -> None:
-        """Raises DynamoDB's error unless it may use a table's KMS key in these ways on behalf of the caller."""
+        """Raise DynamoDB's KMS error unless the service may do these actions with a table's key for the caller."""
         if caller is UNRESTRICTED:
             return
         for refusal, _ in [self._decide_key(caller, action, key_arn, table_name) for action in actions]:
@@ -255,7 +264,7 @@ class Authorizer:
     def _decide(
         self, caller: Caller, need: Need, facts: ResourceFacts, region: str, *, uses_items: bool
     ) -> tuple[DynamoError | None, bool]:
-        """Record and evaluate a need. Returns its refusal, if any, and whether a condition took part."""
+        """Record and evaluate a need. Returns the denial, if any, and whether the decision depended on a condition."""
         if caller.recording is not None:
             caller.recording.add((need,))
         other_refusal, is_conditional = None, False
@@ -278,7 +287,7 @@ class Authorizer:
         )
 
     def _decide_key(self, caller: Caller, action: str, arn: str, table_name: str) -> tuple[DynamoError | None, bool]:
-        """The service makes this call for the caller, so it does not pass the caller's endpoint and its policy."""
+        """Like `_decide`, for a KMS key. The service calls KMS itself, so the endpoint policy does not apply."""
         if self._is_managed_key(arn):
             return None, False
         region = _region_of(arn)
@@ -317,7 +326,7 @@ class Authorizer:
         return context
 
     def _check_new_policy(self, scope: Scope, request: Json) -> None:
-        """Refuse an invalid policy, and one that would lock its author out by accident."""
+        """Reject a resource policy that is invalid, or that would lock its author out without confirmation."""
         policy = _parse_new_policy(request["Policy"])
         need = Need(scope.action, table_or_stream_arn(scope, request["ResourceArn"]))
         facts = facts_of(self._copy, need.resource)

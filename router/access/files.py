@@ -40,7 +40,7 @@ class WatchedFile(Generic[T]):
         self.value = self._parsed(self._handled)
 
     def _read(self) -> bytes | str:
-        """The content, or why there is none."""
+        """Return the file's content as bytes, or an error message as a string."""
         try:
             with self.path.open("rb") as file:
                 content = file.read(FILE_BYTES_MAX + 1)
@@ -56,7 +56,7 @@ class WatchedFile(Generic[T]):
         except InvalidFile as error:
             raise UnusableFile(str(error)) from None
         except Exception as error:
-            # A defect of the parser must not stop the router. Its message could quote a secret.
+            # A parser bug must not stop the router. Omit the exception's message, which could quote a secret.
             raise UnusableFile(f"cannot parse {self.path}: {type(error).__name__}") from None
 
     def poll(self) -> bool:
@@ -90,7 +90,7 @@ def _endpoint_policy(content: bytes, source: str) -> Policy:
 
 
 class AccessFiles:
-    """All of them. The constructor raises UnusableFile."""
+    """The access file and the endpoint policy files of the private links. The constructor raises UnusableFile."""
 
     def __init__(self, access_file: str, links: Iterable[PrivateLink] = ()) -> None:
         self._accounts = WatchedFile(Path(access_file).expanduser(), _accounts)
@@ -114,7 +114,7 @@ class AccessFiles:
 
     @property
     def warnings(self) -> list[str]:
-        """About the policies in force."""
+        """The warnings about the policies in force."""
         return warnings_of((*self.accounts.policies, *(file.value for file in self._policies.values())))
 
     def endpoint_policy(self, link_name: str) -> Policy | None:
@@ -122,7 +122,7 @@ class AccessFiles:
         return None if file is None else file.value
 
     def changed(self) -> None:
-        """Make every listener drop what it has derived from the files."""
+        """Notify the listeners, so that they drop what they have derived from the files."""
         for listener in self.listeners:
             listener()
 

@@ -1,7 +1,7 @@
-"""Authentication for one listener: from a signed request to its caller.
+"""Authentication for one listener: verifies a request's signature and resolves its caller.
 
-Invariants: the listener, never a header, determines aws:SourceVpce and the endpoint policy. Everything that is cached
-belongs to one `AccessVersion`, which is replaced as a whole, so the console's threads need no lock.
+Invariants: the listener, never a header, determines aws:SourceVpce and the endpoint policy. All cached state belongs to
+one `AccessVersion`, which is replaced as a whole, so the console's threads need no lock.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from router.access.files import AccessFiles
 from router.access.policy_warnings import PolicyWarnings
 from runtime.clock import Clock
 
-# The cache is emptied when it reaches this size.
+# The cache of callers is cleared when it reaches this size.
 CALLERS_MAX: Final = 1024
 # aws:UserAgent is cut to this length.
 USER_AGENT_CHARACTERS_MAX: Final = 1024
@@ -31,7 +31,7 @@ USER_AGENT_CHARACTERS_MAX: Final = 1024
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """Credentials whose holder has proved to know the secret."""
+    """Credentials whose holder has proved knowledge of the secret key."""
 
     access_key: str
     region: str
@@ -43,16 +43,16 @@ class Login:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class AccessVersion:
-    """One version of the files, and the callers that have been seen under it."""
+    """One version of the access file and the endpoint policy, with the callers that were resolved under it."""
 
     accounts: Accounts
     endpoint_policy: Policy | None
-    # By access key, token, source address and user agent.
+    # Keyed by access key, token, source address and user agent.
     callers: dict[tuple[str, str, str, str], tuple[Identity, Caller]] = field(default_factory=dict, repr=False)
 
 
 class Gate:
-    """`link` is the name of a private link, and empty for the router's ordinary ports."""
+    """Authenticates the requests of one listener. `link` names its private link, or is "" for an ordinary port."""
 
     def __init__(
         self,
@@ -91,15 +91,15 @@ class Gate:
         return self.log_in(self.read(method, path, headers, service), body_hash(body), source_ip)
 
     def read(self, method: bytes, path: bytes, headers: Sequence[tuple[bytes, bytes]], service: str) -> Signature:
-        """The signature in the head of a request. Raises DynamoError."""
+        """Parse the signature from a request's path and headers, without verifying it. Raises DynamoError."""
         return read_signature(method, path, headers, service=service, now_ms=self.clock.wall_ms())
 
     def check_key(self, signature: Signature) -> None:
-        """Raises DynamoError if no body could make this request authentic."""
+        """Raise DynamoError if the access key or session token is invalid. This does not need the request's body."""
         identify(self.version.accounts, signature.access_key, signature.token)
 
     def log_in(self, signature: Signature, hash_of_body: str, source_ip: str) -> Login:
-        """Compare a signature with its key's secret. Raises DynamoError."""
+        """Verify a signature with the secret of its access key. Raises DynamoError."""
         version, user_agent = self.version, signature.user_agent[:USER_AGENT_CHARACTERS_MAX]
         known = version.callers.get((signature.access_key, signature.token, source_ip, user_agent))
         identity = known[0] if known else identify(version.accounts, signature.access_key, signature.token)
@@ -108,7 +108,7 @@ class Gate:
         return Login(signature.access_key, signature.region, source_ip, signature.token, identity.secret, user_agent)
 
     def caller_of(self, login: Login) -> Caller:
-        """The caller under the current files. Raises DynamoError once its key is removed, replaced or expired."""
+        """Return the login's caller. Raises DynamoError once its key has been removed or replaced, or has expired."""
         version, key = self.version, (login.access_key, login.token, login.source_ip, login.user_agent)
         if (known := version.callers.get(key)) is None:
             if len(version.callers) >= CALLERS_MAX:

@@ -1,7 +1,7 @@
-"""DynamoDB's condition keys for requests that read or write items. Pure.
+"""DynamoDB's IAM condition keys for requests that read or write items. Pure.
 
-Invariants: expressions are read by the parsers that the operations use, key values are canonical, and the request is
-not changed. A request whose keys cannot be determined raises DynamoError; it never has fewer keys.
+Invariants: expressions are read by the same parsers as in the operations, key values are canonical, and the request is
+not modified. If the keys of a request cannot be determined, DynamoError is raised. Keys are never silently omitted.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _PARTITION_KEYS: Final = tuple(
     f"dynamodb:{place}partitionkeyvalues" for place in ("first", "second", "third", "fourth")
 )
 _CONDITIONS: Final = ("ConditionExpression", FILTER, KEY_CONDITION)
-# Maps by attribute name, and one list of names.
+# The request members that name attributes: AttributesToGet is a list of names, and the others are maps keyed by name.
 _NAMING_MEMBERS: Final = (
     *("Key", "Item", "AttributesToGet", "AttributeUpdates"),
     *("Expected", "KeyConditions", "QueryFilter", "ScanFilter"),
@@ -33,7 +33,7 @@ _NAMING_MEMBERS: Final = (
 
 
 def partition_keys(table: TableInfo, index_name: str | None, items: Sequence[Mapping[str, Any]]) -> Keys:
-    """LeadingKeys and its relatives, for these keys or items of a table or an index."""
+    """Return dynamodb:LeadingKeys and the *PartitionKeyValues keys for these items of a table or index."""
     if not items:
         return {}
     keys = {
@@ -53,14 +53,14 @@ def _partition_of(table: TableInfo, index_name: str | None) -> tuple[KeyAttribut
 
 
 def _key_text(attribute: KeyAttribute, value: object) -> str:
-    """A string as it is, a number in its shortest form, and binary data in base64."""
+    """Return a key value as text: a string unchanged, a number in its shortest form, or binary data in base64."""
     if not isinstance(value, dict) or not isinstance(value.get(attribute.type), str):
         raise schema_mismatch()
     return str(canonical_value(dict(value))[attribute.type])
 
 
 def queried_key(request: Json) -> Json:
-    """The attributes that the key condition of a Query sets equal to a value."""
+    """Return the attributes that a Query's key condition tests for equality, with their values."""
     if KEY_CONDITION not in request:
         return {
             name: condition["AttributeValueList"][0]
@@ -76,7 +76,7 @@ def queried_key(request: Json) -> Json:
 
 
 def attributes_in(request: Json) -> Iterator[str]:
-    """The top-level attributes that a request, or one member of a batch or transaction, names."""
+    """Yield the top-level attributes named by a request, or by one member of a batch or transaction."""
     for member in _NAMING_MEMBERS:
         yield from request.get(member, ())
     names = request.get("ExpressionAttributeNames", {})
@@ -90,7 +90,7 @@ def attributes_in(request: Json) -> Iterator[str]:
 
 
 def paths_in(update: Update) -> Iterator[Path]:
-    """The paths that an update writes, and those that it reads."""
+    """Yield the paths that an update writes or reads."""
     yield from update.paths
     operands: list[Operand | Arithmetic] = [node.value for node in update.nodes if isinstance(node, SetAction)]
     while operands:
@@ -104,7 +104,7 @@ def paths_in(update: Update) -> Iterator[Path]:
 
 
 def top_level_names(paths: Iterable[Path], names: Mapping[str, str]) -> Iterator[str]:
-    """The attribute that each path starts with."""
+    """Yield the attribute that each path starts with, resolving `#name` placeholders."""
     for path in paths:
         name = str(path.elements[0])
         if not name.startswith("#"):
@@ -118,32 +118,32 @@ def top_level_names(paths: Iterable[Path], names: Mapping[str, str]) -> Iterator
 
 
 def attribute_keys(names: Iterable[str | None]) -> Keys:
-    """The service model lets a list of names contain null, which names nothing."""
+    """Return the dynamodb:Attributes key. Nulls, which the service model allows in a list of names, are skipped."""
     distinct = tuple(name for name in dict.fromkeys(names) if name is not None)
     return {"dynamodb:attributes": distinct} if distinct else {}
 
 
 def select_keys(given: str | None, *, has_projection: bool, is_index: bool) -> Keys:
-    """Select as it was given, or as the read behaves without one."""
+    """Return the dynamodb:Select key: the given value, or else the default that applies to the read."""
     default = "ALL_PROJECTED_ATTRIBUTES" if is_index else "ALL_ATTRIBUTES"
     return {"dynamodb:select": (given or ("SPECIFIC_ATTRIBUTES" if has_projection else default),)}
 
 
 def read_keys(request: Json) -> Keys:
-    """Select for a native read."""
+    """Return the dynamodb:Select key for a read that is not a PartiQL statement."""
     has_projection = "ProjectionExpression" in request or "AttributesToGet" in request
     return select_keys(request.get("Select"), has_projection=has_projection, is_index="IndexName" in request)
 
 
 def return_keys(on_success: str, request: Json) -> list[Keys]:
-    """ReturnValues for each way in which a write can return attributes. Every one of them must be allowed."""
+    """Return one dynamodb:ReturnValues key for each way in which a write returns attributes. All must be allowed."""
     ways = (on_success, request.get("ReturnValuesOnConditionCheckFailure", "NONE"))
     returned = [way for way in dict.fromkeys(ways) if way != "NONE"] or ["NONE"]
     return [{"dynamodb:returnvalues": (way,)} for way in returned]
 
 
 def request_keys(request: Json, enclosing_operation: str = "") -> Keys:
-    """The keys that all members of a request share."""
+    """Return the condition keys that all members of a request share."""
     keys: Keys = {"dynamodb:returnconsumedcapacity": (request.get("ReturnConsumedCapacity", "NONE"),)}
     if enclosing_operation:
         keys["dynamodb:enclosingoperation"] = (enclosing_operation,)

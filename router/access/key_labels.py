@@ -1,7 +1,7 @@
-"""The condition keys that describe the KMS keys of tables, such as their aliases and tags.
+"""The labels of the tables' KMS keys: condition keys such as their aliases and tags.
 
-The authorizer cannot wait for the KMS, so `services.kms.labels` keeps a copy here, once a policy needs it. Invariant:
-a condition is never evaluated on a key that the copy does not have yet.
+The authorizer cannot wait for KMS, so `services.kms.labels` keeps a copy here once a policy needs it. Invariant: a
+condition is never evaluated on a KMS key that is not in the copy yet.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _MISSED_MAX: Final = 4096
 
 
 def labels_in(policies: Iterable[Policy | None], actions: Iterable[str] = TABLE_KEY_ACTIONS) -> set[str]:
-    """The labels that the statements for these actions mention."""
+    """Return the label condition keys that the policies' statements for these actions use."""
     with_keys = [policy for policy in policies if policy is not None and policy.keys]
     statements = (one for action in actions for policy in with_keys for one in policy.statements_for(action))
     return {key for statement in statements for key in statement.keys if key.startswith(_LABELS)}
@@ -29,21 +29,21 @@ async def _nothing() -> None:
 
 
 class KeyLabels:
-    """`find` is thread-safe."""
+    """The local copy of the labels of KMS keys. `find` is thread-safe."""
 
     def __init__(self) -> None:
         # Replaced as a whole.
         self.by_arn: Mapping[str, Context] = {}
-        # What `find` returns for any other key.
+        # What `find` returns for a key that is not in `by_arn`.
         self.default: Context | None = None
-        # The keys that `find` did not know. The next copy has them, without labels if they do not exist.
+        # The ARNs that `find` did not find. The next copy includes them, without labels if the keys do not exist.
         self.missed: frozenset[str] = frozenset()
-        # Set by the task that keeps the copy: one asks for a new copy from any thread, the other waits for one.
+        # Set by the task that maintains the copy. `wake` requests a new copy from any thread. `refresh` awaits one.
         self.wake: Callable[[], object] = lambda: None
         self.refresh: Callable[[], Awaitable[None]] = _nothing
 
     def find(self, arn: str) -> Context | None:
-        """None if the key is not in the copy yet."""
+        """Return the labels of a KMS key. If it is not in the copy yet, request a new copy and return `default`."""
         if (labels := self.by_arn.get(arn)) is not None:
             return labels
         if arn not in self.missed:

@@ -14,7 +14,7 @@ Family = CounterMetricFamily | GaugeMetricFamily
 
 
 class AccessCollector(Collector):
-    """The metric families of a router that checks signatures. `links` has the counts of its private links by name."""
+    """The Prometheus collector of a router that checks signatures. `links` has each private link's counts by name."""
 
     def __init__(self, access: AccessFiles, total: Counts, links: Mapping[str, Counts]) -> None:
         self._access = access
@@ -22,7 +22,6 @@ class AccessCollector(Collector):
         self._links = links
 
     def collect(self) -> Iterable[Family]:
-        """Called by prometheus_client for each scrape."""
         text = "1 while the access file or an endpoint policy is invalid and an earlier version is in force"
         yield GaugeMetricFamily("trizone_router_access_file_refused", text, value=bool(self._access.problem))
         failures = CounterMetricFamily(

@@ -1,4 +1,4 @@
-"""What the rules of operations receive and return."""
+"""The argument and result types of the rules that list each operation's required permissions."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ Json = dict[str, Any]
 
 
 class Requirement(NamedTuple):
-    """A need whose condition keys are computed only when a policy or a recording asks for them."""
+    """A required permission, whose condition keys are computed only if a policy or a recording needs them."""
 
     action: str
     resource: str
-    # Raises DynamoError if the request is too malformed to have them.
+    # Raises DynamoError if the request is too malformed to determine the keys.
     keys: Callable[[], Context] = dict
-    # It reads or writes items, so it also needs the table's customer managed key.
+    # The action reads or writes items, so it also needs access to the table's customer managed key.
     uses_items: bool = False
-    # As in a Need.
+    # See `Need.open_keys`.
     open_keys: frozenset[str] = frozenset()
-    # False if only a Deny statement refuses it. It is then not recorded.
+    # If False, no Allow is needed and only an explicit Deny fails the request. The need is then not recorded.
     needs_allow: bool = True
-    # The position of its statement in an ExecuteTransaction.
+    # The position of the statement in an ExecuteTransaction.
     position: int = 0
 
 
@@ -43,12 +43,12 @@ class Target(NamedTuple):
         return table_arn(self.region, self.name)
 
     def arn_of(self, index_name: str | None) -> str:
-        """The ARN of an index, or of the table if no index is named."""
+        """Return the ARN of an index, or of the table if `index_name` is None."""
         return self.arn if index_name is None else f"{self.arn}/index/{index_name}"
 
 
 class Scope(NamedTuple):
-    """What a rule knows besides the request."""
+    """The context in which a rule is evaluated: the operation's name, the call and the catalog's tables."""
 
     operation: str
     call: Call
@@ -56,7 +56,7 @@ class Scope(NamedTuple):
 
     @property
     def action(self) -> str:
-        """The action that is named after the operation."""
+        """The IAM action with the operation's name."""
         return f"dynamodb:{self.operation}"
 
     def target(self, given: str) -> Target:
@@ -70,12 +70,12 @@ Rule = Callable[[Scope, Json], Iterable[Requirement]]
 
 
 def requirements(names: Iterable[str], resource: str) -> Iterator[Requirement]:
-    """DynamoDB's actions of these names on one resource."""
+    """Return a requirement on `resource` for each of these DynamoDB actions."""
     return (Requirement(f"dynamodb:{name}", resource) for name in names)
 
 
 def tag_keys(prefix: str, tags: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-    """Tags as condition keys. Tags whose names differ only in case share a key."""
+    """Convert tags to condition keys. Tags whose names differ only in case share a key."""
     keys: dict[str, tuple[str, ...]] = {}
     for name, value in tags:
         key = prefix + name.lower()
@@ -88,12 +88,12 @@ def resource_tag_keys(tags: Iterable[tuple[str, str]]) -> Context:
 
 
 def request_tag_keys(tags: Iterable[tuple[str, str]]) -> Context:
-    """The keys of a request that sets these tags."""
+    """Return the condition keys of a request that sets these tags."""
     pairs = list(tags)
     return tag_keys("aws:requesttag/", pairs) | tag_name_keys(name for name, _ in pairs)
 
 
 def tag_name_keys(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """The key of a request that sets or removes the tags of these names."""
+    """Return the aws:TagKeys key of a request that sets or removes these tags."""
     listed = tuple(names)
     return {"aws:tagkeys": listed} if listed else {}

@@ -8,7 +8,7 @@ from runtime.logs import get_logger
 
 log = get_logger()
 
-# One more replaces the oldest.
+# At the limit, a new warning evicts the oldest.
 WARNINGS_MAX: Final = 32
 
 
@@ -24,7 +24,7 @@ class PolicyWarnings:
         self._by_subject: dict[str, str] = {}
 
     def report(self, subject: str, warning: str) -> None:
-        """An empty warning removes the previous one."""
+        """Store the subject's warning, and log it if it is new. An empty warning removes the previous one."""
         if self._by_subject.pop(subject, "") != warning:
             log_policy_warning(warning)
         if warning:
@@ -33,5 +33,5 @@ class PolicyWarnings:
             del self._by_subject[next(iter(self._by_subject))]
 
     def current(self) -> list[str]:
-        """Thread-safe."""
+        """Return the stored warnings. Thread-safe."""
         return list(self._by_subject.values())

@@ -17,7 +17,7 @@ class RateLimit:
         self._filled_at_s = now_s()
 
     def take(self) -> bool:
-        """Count one request. False if it exceeds the rate."""
+        """Take a token for one request. Returns False if the request exceeds the rate."""
         now_s = self._now_s()
         self._tokens = min(self._rate, self._tokens + (now_s - self._filled_at_s) * self._rate)
         self._filled_at_s = now_s
@@ -28,5 +28,5 @@ class RateLimit:
 
 
 def rate_exceeded() -> DynamoError:
-    """The error for such a request. AWS clients retry it with backoff."""
+    """Return the error for a request that exceeds a link's rate. AWS clients retry it with backoff."""
     return DynamoError("ThrottlingException", "Rate of requests exceeds the limit of this private link")

@@ -1,7 +1,7 @@
 """`Trizone.StartRecording` and `Trizone.FinishRecording`, which `trizone policy record` calls on every router.
 
-Invariants: recording credentials have exactly the rights of whoever asked for them, and only that principal can read
-the recording.
+Invariants: recording credentials have exactly the permissions of the principal that requested them, and only that
+principal can read the recording.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from router.access.files import AccessFiles
 from router.operations.call import Call
 from runtime.clock import Clock
 
-# One more ends the oldest, which is most likely that of a command that was killed.
+# At the limit, a new recording ends the oldest, which most likely belongs to a command that was killed.
 RECORDINGS_MAX: Final = 16
 DURATION_MS: Final = 12 * 3600 * 1000
 _BODY_BYTES_MAX: Final = 1024
@@ -35,7 +35,7 @@ _NEED: Final = Need("trizone:RecordPolicy", "*")
 @dataclass(frozen=True, slots=True)
 class _Running:
     owner_arn: str
-    # For a cluster without an access file.
+    # The caller to use on a cluster without an access file.
     caller: Caller
     recording: Recording
 
@@ -56,12 +56,12 @@ class Recordings:
         return None if running is None else running.recording
 
     def unchecked_caller(self, access_key: str) -> Caller:
-        """The caller with this key on a cluster that checks no signatures."""
+        """Return the caller for an access key on a cluster that does not check signatures."""
         running = self._running.get(access_key)
         return UNRESTRICTED if running is None else running.caller
 
     def take(self, call: Call) -> bool:
-        """Respond to a call; False if it is neither of the two operations."""
+        """Handle a StartRecording or FinishRecording call. Returns False for any other call."""
         if call.target not in (_START, _FINISH):
             return False
         try:
@@ -108,6 +108,6 @@ class Recordings:
                 f" {RECORDINGS_MAX} other recordings"
             )
         body = orjson.dumps(running.recording.to_json())
-        # Open connections may still refer to it.
+        # Close it explicitly, because open connections may still refer to it.
         running.recording.close()
         return body

@@ -1,4 +1,4 @@
-"""What the catalog says about the resource of a need: its table, its resource policy and its tags."""
+"""Looks up a resource's table, resource policy and tags in the catalog."""
 
 from __future__ import annotations
 
@@ -27,26 +27,26 @@ _ARN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class ResourceFacts:
-    """An index has the policy and the tags of its table. A stream has its own."""
+    """The catalog's data about a resource. An index has its table's policy and tags, and a stream has its own."""
 
     table: TableInfo | None = None
     policy: Policy | None = None
     tags: Context = field(default_factory=dict)
-    # The ARN is that of a table, index or stream which the router's copy of the catalog does not have.
+    # The ARN names a table, index or stream that is not in the router's catalog copy.
     is_missing: bool = False
-    # It is a stream whose table has been deleted, together with the stream's policy, its tags and the table's key.
+    # The resource is a stream whose table was deleted, along with the stream's policy and tags and the table's key.
     is_orphan: bool = False
 
 
 def facts_of(copy: CatalogCopy, arn: str) -> ResourceFacts:
-    """Other resources, such as backups, have neither a policy nor tags."""
+    """Look up a table, index or stream by ARN. Other resources, such as backups, have neither a policy nor tags."""
     parts = _ARN.fullmatch(arn)
     if parts is None or parts["account"] != own_account():
         return ResourceFacts()
     if parts["label"] is None:
         table = copy.tables.find(parts["region"], parts["name"])
     else:
-        # By id: a stream outlives its table, and another table may have the name by now.
+        # Look the table up by id: a stream outlives its table, and another table may have the name by now.
         stream = copy.streams.get(arn)
         table = None if stream is None else copy.tables.by_id.get(stream.table_id)
         if stream is not None and table is None:
@@ -60,20 +60,20 @@ def facts_of(copy: CatalogCopy, arn: str) -> ResourceFacts:
 
 
 def resource_policy_warnings(copy: CatalogCopy) -> list[str]:
-    """The warnings about the policies of all tables and streams."""
+    """Return the warnings about the policies of all tables and streams."""
     arns = [*(table_arn(table.region, table.name) for table in copy.tables.by_id.values()), *copy.streams]
     policies = ((arn, facts_of(copy, arn).policy) for arn in arns)
     return [text for arn, policy in policies if policy and (text := policy.warning(f"the resource policy of {arn}"))]
 
 
 def parse_resource_policy(text: str) -> Policy:
-    """Takes valid JSON. Raises InvalidPolicy."""
+    """Parse a resource policy from text that is known to be valid JSON. Raises InvalidPolicy."""
     return parse_policy(orjson.loads(text), "resource", "the resource policy")
 
 
 @lru_cache(POLICIES_CACHED_MAX)
 def _stored_policy(text: str) -> Policy:
-    """A cluster without an access file stores policies that it has not parsed."""
+    """Parse a stored policy, or return UNREADABLE. A cluster without an access file stores policies unvalidated."""
     try:
         return parse_resource_policy(text)
     except (InvalidPolicy, orjson.JSONDecodeError):

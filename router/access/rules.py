@@ -1,6 +1,6 @@
 """The permissions that each operation needs (docs/reference/permissions.md).
 
-Invariant: an operation that is missing from RULES is refused to every caller whose rights are checked.
+Invariant: an operation that is missing from RULES is denied to every caller whose permissions are checked.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def _everything(scope: Scope, _request: Json) -> Iterator[Requirement]:
 
 
 def _describe_endpoints(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """A valid signature is enough."""
+    """DescribeEndpoints needs a valid signature, but no permission."""
     if scope.call.caller is NOBODY:
         yield from _everything(scope, request)
 
@@ -70,7 +70,7 @@ def _create_table(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def table_or_stream_arn(scope: Scope, given: str) -> str:
-    """The canonical form of a checked ResourceArn."""
+    """Return the canonical form of a validated ResourceArn."""
     table, label = split_resource_arn(given)
     arn = scope.target(table).arn
     return f"{arn}/stream/{label}" if label else arn
@@ -91,7 +91,7 @@ def _stream(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _get_records(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """An iterator grants nothing, because clients can forge it."""
+    """Require access to the iterator's stream. The iterator itself grants nothing, because clients can forge it."""
     limit_of(request)
     arn, separator, _ = request["ShardIterator"].partition("|")
     if not separator or "/stream/" not in arn:
@@ -178,7 +178,7 @@ RULES: Final[dict[str, Rule]] = {
     "StartBulkPutItems": _bulk_put,
     "UpdateContributorInsights": _update_insights,
 }
-# These are decided on a fresh catalog. For the others, a changed policy applies once it has reached the router.
+# These are authorized after a strong catalog read. For the others, a policy change applies once it reaches the router.
 CHANGING_OPERATIONS: Final = frozenset(
     name for name in RULES if name not in rules_items.RULES and not name.startswith(("Describe", "Get", "List"))
 )

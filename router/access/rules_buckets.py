@@ -1,7 +1,7 @@
 """The S3 permissions of exports, imports and bulk puts.
 
-The cluster reaches S3 with its own credentials, so the caller's rights there are checked when the job is requested.
-The objects are not known yet. Invariant: a prefix is refused if a policy denies any object that could be under it.
+The cluster accesses S3 with its own credentials, so the caller's S3 permissions are checked when the job is requested.
+The objects are not known yet. Invariant: a prefix is denied if a policy denies any object that could be under it.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ _VARIABLE: Final = re.compile(r"\$\{\s*(?P<key>[^{},]*?)\s*(?:,\s*'(?P<default>[
 
 
 def owner_keys(bucket: Json) -> dict[str, tuple[str, ...]]:
-    """A bucket belongs to the cluster's account unless the request has S3BucketOwner."""
+    """Return the condition keys for a bucket's owner: S3BucketOwner if given, otherwise the cluster's account."""
     return dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), (bucket.get("S3BucketOwner", own_account()),))
 
 
 def reading_objects(caller: Caller, source: Json) -> Iterator[Requirement]:
-    """`source` has S3Bucket, and may have S3KeyPrefix."""
+    """Yield the permissions to list and read the objects under `source`'s S3Bucket and optional S3KeyPrefix."""
     bucket, prefix = source.get("S3Bucket", ""), source.get("S3KeyPrefix", "")
     owner = owner_keys(source)
     yield Requirement("s3:ListBucket", _S3 + bucket, lambda: owner | {"s3:prefix": (prefix,)})
@@ -34,7 +34,7 @@ def reading_objects(caller: Caller, source: Json) -> Iterator[Requirement]:
 
 
 def writing_objects(caller: Caller, target: Json, prefix: str) -> Iterator[Requirement]:
-    """The objects go into the folder AWSDynamoDB under `prefix`. `target` has S3Bucket."""
+    """Yield the permissions to write objects to `target`'s S3Bucket, in the folder AWSDynamoDB under `prefix`."""
     bucket, owner = target.get("S3Bucket", ""), owner_keys(target)
     folder = f"{bucket}/{prefix and prefix.removesuffix('/') + '/'}"
     yield Requirement("s3:PutObject", f"{_S3}{folder}*", owner.copy)
@@ -42,9 +42,9 @@ def writing_objects(caller: Caller, target: Json, prefix: str) -> Iterator[Requi
 
 
 def _excluded_objects(caller: Caller, action: str, start: str, owner: Context) -> Iterator[Requirement]:
-    """For each resource that a policy excludes, one object that matches it and whose path begins with `start`.
+    """For each resource pattern that a policy excludes, yield a requirement on a matching object under `start`.
 
-    The evaluator then decides on that object as on any other, with the conditions of the statement.
+    That example object is then evaluated like any other, including the statement's conditions.
     """
     principal = caller.principal
 

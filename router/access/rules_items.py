@@ -31,7 +31,7 @@ from router.operations.statements.preparation import CURRENT_READ, BoundStatemen
 from topology.tables import TableInfo
 
 _READS: Final = ("GetItem", "Query", "Scan")
-# Each of these operations is about one table or index, so a decision can be cached by their names.
+# Each of these operations uses a single table or index, so its decision can be cached by table and index name.
 SINGLE_TABLE_OPERATIONS: Final = frozenset((*_READS, "PutItem", "UpdateItem", "DeleteItem"))
 _STATEMENT_ACTIONS: Final[dict[type[Statement], str]] = {
     Select: "dynamodb:PartiQLSelect",
@@ -73,7 +73,7 @@ def _native_keys(target: Target, operation: str, request: Json, known: Keys) -> 
 
 
 def _addressed_items(operation: str, request: Json) -> list[Json]:
-    """The key or item that has the partition key of a native request. A Scan has none."""
+    """Return the key or item that holds the partition key of a non-PartiQL request. A Scan has none."""
     if operation == "Scan":
         return []
     if operation == "Query":
@@ -109,7 +109,7 @@ def _batch_keys(target: Target, given: list[Json | None], projected: Iterator[st
 
 
 def _execute_statement(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """Also the rule for each statement of a batch."""
+    """The rule for ExecuteStatement, and for each statement of a BatchExecuteStatement."""
     operation = operation_of(scope.call)
     shared = item_keys.request_keys(request, operation if operation == "BatchExecuteStatement" else "")
     return _statement(scope, parse_statement(request["Statement"]), request, shared)
@@ -121,13 +121,16 @@ def _execute_transaction(scope: Scope, request: Json) -> Iterator[Requirement]:
         try:
             statement = parse_statement(member["Statement"], in_transaction=True)
         except DynamoError:
-            # The operation refuses the request at this statement or an earlier one, before it looks at later ones.
+            # The operation fails at this statement or an earlier one, so the later ones never run.
             return
         yield from (one._replace(position=position) for one in _statement(scope, statement, member, shared))
 
 
 def transaction_refusal(request: Json, refusals: Sequence[tuple[Requirement, DynamoError]]) -> DynamoError:
-    """The error of an ExecuteTransaction: a cancellation with a reason for each denied statement, if there is one."""
+    """Return the error for a denied ExecuteTransaction.
+
+    If any statement got AccessDeniedException, this is a cancellation with a reason for each denied statement.
+    """
     reasons = {
         required.position: {"Code": "AccessDenied", "Message": error.message}
         for required, error in reversed(refusals)
@@ -139,7 +142,7 @@ def transaction_refusal(request: Json, refusals: Sequence[tuple[Requirement, Dyn
 
 
 def _batch_execute_statement(_scope: Scope, _request: Json) -> Iterator[Requirement]:
-    """The operation authorizes each statement as an ExecuteStatement, because each has an error of its own."""
+    """Require nothing here. Each statement is authorized as an ExecuteStatement, because each can fail separately."""
     return iter(())
 
 
@@ -177,7 +180,7 @@ def _statement_keys(table: TableInfo | None, statement: Statement, request: Json
 
 
 def _first_read(table: TableInfo, select: Select, request: Json) -> Read:
-    """The read that the page begins with. The operation authorizes each further one before it runs."""
+    """Return the read that starts this page of a SELECT. The operation authorizes each later read before running it."""
     values = bind(select, request.get("Parameters", []))
     position = decode_token(select, values, request["NextToken"]).read if "NextToken" in request else 0
     reads = plan_select(BoundStatement(select, values, request), select, table).reads

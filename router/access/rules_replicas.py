@@ -1,7 +1,7 @@
 """The permissions of operations that can affect a table's replicas in other regions.
 
-Invariants: items flow both ways between replicas, so whoever connects two tables must be allowed to use both; a setting
-that replicas share needs the permission on each of them.
+Invariants: items flow both ways between replicas, so a caller who connects two tables must be allowed to use both.
+Changing a setting that the replicas share needs the permission on each of them.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from dynamo.arns import own_account, table_arn
 from router.access.needs import Json, Requirement, Rule, Scope, Target
 from topology.members import replicas_of
 
-# What a restore or a replication does to a table on behalf of its caller.
+# The actions that a restore or replication performs on a table on behalf of its caller.
 ITEM_ACTIONS: Final = ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query", "Scan", "BatchWriteItem")
 # The members of UpdateTable that do not change a shared setting.
 _UNSHARED_MEMBERS: Final = frozenset(
     {"TableName", "AttributeDefinitions", "StreamSpecification", "DeletionProtectionEnabled"}
     | {"DisassociationProtectionEnabled", "ReplicaUpdates", "MultiRegionConsistency", "GlobalTableWitnessUpdates"}
 )
-# By the kind of a replica update: the actions on the table in the region that it names.
+# For each kind of replica update, the actions that it needs on the table in the update's region.
 _REPLICA_ACTIONS: Final = {
     "Create": ("CreateTable", "CreateTableReplica"),
     "Update": ("UpdateTable",),
@@ -30,7 +30,7 @@ _REPLICA_ACTIONS: Final = {
 
 
 def on_all_items(name: str, arn: str) -> Requirement:
-    """An action on every item and attribute of a table."""
+    """Return the requirement for an action on every item and attribute of a table."""
     keys = {"dynamodb:select": ("ALL_ATTRIBUTES",)} if name in ("GetItem", "Query", "Scan") else {}
     # If these keys were absent, ForAllValues would always be true for them, and no Deny for a value would apply.
     open_keys = {"dynamodb:attributes"}
@@ -44,12 +44,12 @@ def _item_access(arn: str) -> Iterator[Requirement]:
 
 
 def _updates(listed: Iterable[Json | None]) -> Iterator[tuple[str, Json]]:
-    """The kind and the members of each update."""
+    """Yield the kind (such as "Create") and the parameters of each update."""
     return (action for update in listed for action in (update or {}).items())
 
 
 def _replica_arns(target: Target) -> list[str]:
-    """The ARN of a table, then those of its replicas in other regions."""
+    """Return the ARN of a table, followed by those of its replicas in other regions."""
     group = None if target.table is None else target.table.global_table
     regions = () if group is None else replicas_of(group)
     return [table_arn(region, target.name) for region in dict.fromkeys((target.region, *regions))]
@@ -60,7 +60,7 @@ def _shared_setting(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _update_table(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """Replacing a table's KMS key needs the present key, or it would be a way around that key's permissions."""
+    """The rule for UpdateTable. Replacing a KMS key needs access to the current key, or it would bypass its policy."""
     source = scope.target(request["TableName"])
     for arn in [source.arn] if _UNSHARED_MEMBERS.issuperset(request) else _replica_arns(source):
         yield Requirement(scope.action, arn, uses_items=bool(request.get("SSESpecification")))
@@ -80,7 +80,7 @@ def _global_table(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _change_global_table(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """The operation's action on the global table, and on its table in every present or future region."""
+    """Require the operation's action on the global table, and on its replica in every current or added region."""
     yield from _global_table(scope, request)
     name = request["GlobalTableName"]
     added = [(one or {}).get("RegionName", "") for one in request.get("ReplicationGroup", ())]

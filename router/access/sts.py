@@ -26,12 +26,12 @@ from dynamo.errors import DynamoError
 from router.access.gate import Gate
 from router.access.needs import request_tag_keys, resource_tag_keys
 
-# `Action` is looked for only in the beginning of a form. SDKs send it first.
+# Only this much of a form is searched for `Action`. SDKs send it first.
 FORM_BYTES_MAX: Final = 16 * 1024
 POLICY_CHARACTERS_MAX: Final = 2048
 _DURATION_S_MIN: Final = 900
 _DURATION_S_MAX: Final = 12 * 3600
-# Also the limit for a session that another session has started.
+# Also the maximum duration of a session created by role chaining.
 _DURATION_S_DEFAULT: Final = 3600
 _NAMESPACE: Final = "https://sts.amazonaws.com/doc/2011-06-15/"
 _ACTION_NAME: Final = re.compile(r"[A-Za-z0-9]{1,128}")
@@ -42,7 +42,7 @@ _PATTERNS: Final = {
     "ExternalId": r"[\w+=,.@:/-]{2,1224}",
 }
 _SUPPORTED: Final = frozenset(("Action", "Version", "Policy", "Tags", "TransitiveTagKeys", *_PATTERNS))
-# The query protocol has its own names for the errors of authentication.
+# The query protocol has its own codes for authentication errors.
 _CODES: Final = {
     "MissingAuthenticationTokenException": "MissingAuthenticationToken",
     "IncompleteSignatureException": "IncompleteSignature",
@@ -61,13 +61,13 @@ def _fields(form: bytes) -> dict[str, str]:
 
 
 def action_of(form: bytes) -> str:
-    """The `Action` of a form-encoded body or query string; empty if it has no well-formed one."""
+    """Return the `Action` of a form-encoded body or query string, or "" if it is missing or malformed."""
     action = _fields(form).get("Action", "")
     return action if _ACTION_NAME.fullmatch(action) else ""
 
 
 def error_response(error: DynamoError, request_id: str) -> tuple[int, bytes]:
-    """The HTTP status and XML body of an error."""
+    """Return the HTTP status and XML body of an error."""
     code = _CODES.get(error.code, error.code)
     message = "".join(character if character.isprintable() else "?" for character in error.message)
     content = _xml({"Error": {"Type": "Sender", "Code": code, "Message": message}, "RequestId": request_id})
@@ -82,14 +82,14 @@ def _xml(members: Mapping[str, object]) -> str:
 
 
 class Sts:
-    """`gate` is None if the cluster has no access file."""
+    """Handles STS requests. `gate` is None if the cluster has no access file."""
 
     def __init__(self, gate: Gate | None, wall_ms: Callable[[], int]) -> None:
         self._gate = gate
         self._wall_ms = wall_ms
 
     def response(self, action: str, form: bytes, caller: Caller, region: str, request_id: str) -> tuple[int, bytes]:
-        """The HTTP status and XML body for an action that `action_of` returned."""
+        """Run an action that `action_of` returned, and return the HTTP status and XML body."""
         try:
             if action == "GetCallerIdentity":
                 principal = caller.principal
@@ -175,7 +175,7 @@ def _needs_of(request: Mapping[str, str], tags: RequestedTags, *, inherits_tags:
 
 
 def _assumable_role(role: Role | None, needs: list[Need], caller: Caller, region: str, now_ms: int) -> Role:
-    """The role, if the caller may assume it. A role that does not exist gets the same error."""
+    """Return the role if the caller may assume it. Otherwise raise AccessDenied, also for a nonexistent role."""
     if role is None or role.arn != needs[0].resource:
         raise _denied(caller, needs[0])
     context = {
@@ -200,7 +200,7 @@ def _denied(caller: Caller, need: Need) -> DynamoError:
 
 
 def _check_limits(request: Mapping[str, str], duration_s: int, role: Role, caller: Caller) -> None:
-    # Ignoring PolicyArns or SourceIdentity would give the session other rights than the caller intends.
+    # Ignoring PolicyArns or SourceIdentity would give the session different permissions than the caller intends.
     if others := sorted({name.partition(".")[0][:64] for name in request} - _SUPPORTED):
         raise _invalid(f"Trizone does not support the parameter {others[0]} of AssumeRole")
     if duration_s > role.max_session_s:
