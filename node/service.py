@@ -38,7 +38,7 @@ from topology.streams import arn_of
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
-from wire.levels import LEVEL, is_command_allowed, needs_finished_upgrade, refusal
+from wire.levels import LEVEL, is_command_allowed, join_refusal, needs_finished_upgrade
 
 log = get_logger()
 # Of one replica, in its status.
@@ -128,7 +128,7 @@ class NodeService:
             return
         node_hello = data_pb2.NodeHello(node_id=self._host.settings.node_id, az=self._az, cluster_id=self._cluster_id)
         node_hello.level = LEVEL
-        if too_old := refusal(first.hello.level, self._host.level):
+        if too_old := join_refusal(first.hello.level, self._host.level):
             log.error("router_too_old", router=first.hello.router_id, reason=too_old)
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, too_old)
         if first.hello.cluster_id != self._cluster_id:

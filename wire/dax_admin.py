@@ -17,8 +17,8 @@ def cache_node_channels(addresses: Mapping[str, str], certificates: Certificates
 
 def ask_cache_nodes(channels: Channels, path: str, cluster_id: str, timeout_s: float) -> dict[str, DaxStatus | str]:
     """Call DAX_STATUS, DAX_FLUSH or DAX_RELOAD on all nodes at once. Returns each status, or why there is none."""
-    waiting = channels.start(path, DaxAdminRequest(cluster_id=cluster_id), DaxStatus, timeout_s)
-    return {node_id: node_reply(call, node_id, cluster_id) for node_id, call in waiting.items()}
+    calls = channels.start(path, DaxAdminRequest(cluster_id=cluster_id), DaxStatus, timeout_s)
+    return {node_id: node_reply(call, node_id, cluster_id) for node_id, call in calls.items()}
 
 
 def why_not_caching(status: DaxStatus) -> str:

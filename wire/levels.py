@@ -116,7 +116,7 @@ def needs_finished_upgrade(feature: str) -> str:
     return f"{feature} cannot be used until the cluster's upgrade is finished: run `trizone upgrade finish`"
 
 
-def refusal(program_level: int, cluster_level: int) -> str:
+def join_refusal(program_level: int, cluster_level: int) -> str:
     """Why a program that reads up to `program_level` may not join a cluster; empty when it may."""
     if program_level >= cluster_level:
         return ""

@@ -17,5 +17,5 @@ _REASONS = {grpc.StatusCode.UNIMPLEMENTED: "runs a version that does not support
 
 def fetch_transactions(channels: Channels, cluster_id: str, timeout_s: float) -> dict[str, pb.TransactionsReply | str]:
     """By node its answer, or why there is none."""
-    waiting = channels.start(ADMIN_TRANSACTIONS, pb.TransactionsRequest(), pb.TransactionsReply, timeout_s)
-    return {node_id: node_reply(call, node_id, cluster_id, _REASONS) for node_id, call in waiting.items()}
+    calls = channels.start(ADMIN_TRANSACTIONS, pb.TransactionsRequest(), pb.TransactionsReply, timeout_s)
+    return {node_id: node_reply(call, node_id, cluster_id, _REASONS) for node_id, call in calls.items()}

@@ -36,7 +36,7 @@ class MembershipService:
         if request.cluster_id != self._cluster_id:
             reason = f"the node belongs to cluster {request.cluster_id}, but this is cluster {self._cluster_id}"
             return data_pb2.NodeReply(reason=reason)
-        if too_old := levels.refusal(request.level, self._host.level):
+        if too_old := levels.join_refusal(request.level, self._host.level):
             return data_pb2.NodeReply(reason=too_old)
         return await self._apply(catalog_pb2.CatalogCommand(add_node=catalog_pb2.AddNode(node=request.node)), context)
 

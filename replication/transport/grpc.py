@@ -24,7 +24,7 @@ from wire import replication_pb2, services
 from wire.http2 import direct
 from wire.http2.client import TLS_ERROR
 from wire.http2.stream import Stream
-from wire.levels import LEVEL, refusal
+from wire.levels import LEVEL, join_refusal
 from wire.tls import Certificates
 
 log = get_logger()
@@ -218,7 +218,7 @@ class PeerLink:
             raise ConnectionError("the peer closed the stream")
         # Epochs start at the wall clock; if that was set back, go on above what the peer has seen.
         self._epoch = max(self._epoch, answer.epoch)
-        reason = refusal(answer.level, self._cluster_level()) if answer.accepted else answer.reason
+        reason = join_refusal(answer.level, self._cluster_level()) if answer.accepted else answer.reason
         if reason:
             log.error("peer_refused", peer=self.peer, address=self.address, reason=reason)
             raise ConnectionError(reason)
@@ -323,7 +323,7 @@ class PeerService:
             return f"node {hello.node_id} is not part of the cluster"
         if hello.epoch <= self._epochs.get(hello.node_id, 0):
             return f"epoch {hello.epoch} is not newer than the last one seen"
-        too_old = refusal(hello.level, self._cluster_level())
+        too_old = join_refusal(hello.level, self._cluster_level())
         return too_old or self._compare_directories(hello.node_id, hello.first_directories)
 
     async def pipe(

@@ -23,7 +23,7 @@ from runtime.logs import get_logger
 from wire import data_pb2 as pb
 from wire.http2 import direct
 from wire.http2.stream import Stream
-from wire.levels import refusal
+from wire.levels import join_refusal
 from wire.services import OpenPipeChannel, data_pipe, open_pipe_channel
 
 log = get_logger()
@@ -181,7 +181,7 @@ class NodeLink:
             raise WrongPeer(f"the peer belongs to cluster {hello.cluster_id}; expected {self._hello.cluster_id}")
         if hello.node_id != self.node_id:
             raise WrongPeer(f"the peer is node {hello.node_id}")
-        if too_old := refusal(hello.level, self._cluster_level()):
+        if too_old := join_refusal(hello.level, self._cluster_level()):
             raise WrongPeer(too_old)
         self._first_frame = frame
 
